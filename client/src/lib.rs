@@ -27,6 +27,7 @@
 //! * [`tls`] and [`token`]: the trusted authorities, and the token that the client sends.
 //! * [`target`] and [`resolve`]: from names to addresses. `nodes` keeps the connections, `throttle` limits the retries.
 //! * `owners` finds the connections to the owner of a key. `batcher` sends Gets there, many in each message.
+//! * `cli`, with the feature of that name: the commands of `groupcachectl`.
 //!
 //! Nodes report the owners of the keys when the client connects and after each change, so a Get needs no second node.
 //! If the owner has no address of its own, such as behind a load balancer, the client asks any node, which asks the
@@ -34,6 +35,8 @@
 
 pub mod answer;
 mod batcher;
+#[cfg(feature = "cli")]
+pub mod cli;
 pub mod client;
 pub mod config;
 pub mod dial;

@@ -11,19 +11,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use groupcache_client::client::{Answer, Client};
-use groupcache_client::error::GetError;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Barrier, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
-use crate::args::{LoadArgs, SharedArgs};
-use crate::load::keys::Keys;
-use crate::load::pace::Pace;
-use crate::load::record::{LiveCounters, Record};
-use crate::load::summary::{Second, Summary};
-use crate::output::{Outcome, Output};
+use crate::cli::args::{LoadArgs, SharedArgs};
+use crate::cli::load::keys::Keys;
+use crate::cli::load::pace::Pace;
+use crate::cli::load::record::{LiveCounters, Record};
+use crate::cli::load::summary::{Second, Summary};
+use crate::cli::output::{Outcome, Output};
+use crate::client::{Answer, Client};
+use crate::error::GetError;
 
 /// The duration of a load without another end.
 const DEFAULT_DURATION: Duration = Duration::from_secs(10);

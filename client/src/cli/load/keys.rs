@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::args::{KeysFrom, LoadArgs};
+use crate::cli::args::{KeysFrom, LoadArgs};
 
 /// Characters whose names are generated from the code point. Loaders of names leave them out.
 const GENERATED_NAMES: [&str; 2] = ["CJK UNIFIED IDEOGRAPH-", "HANGUL SYLLABLE "];

@@ -3,11 +3,11 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use groupcache_client::client::Attempts;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::load::record::{LiveCounters, Record};
+use crate::cli::load::record::{LiveCounters, Record};
+use crate::client::Attempts;
 
 /// The data of the report.
 pub(crate) struct Summary {

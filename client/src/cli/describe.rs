@@ -5,17 +5,17 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use groupcache_client::config::Builder;
-use groupcache_client::dial::dial;
-use groupcache_client::resolve::{Dns, Resolve};
-use groupcache_client::target::Target;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::{DescribeRequest, DescribeResponse, MemberState};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::args::SharedArgs;
-use crate::output::{Outcome, Output};
+use crate::cli::args::SharedArgs;
+use crate::cli::output::{Outcome, Output};
+use crate::config::Builder;
+use crate::dial::dial;
+use crate::resolve::{Dns, Resolve};
+use crate::target::Target;
 
 /// The default time limit for the answer of a node.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use groupcache_client::client::SetOptions;
-use groupcache_client::error::RemoveError;
 use serde_json::{Map, Value, json};
 
-use crate::args::SharedArgs;
-use crate::call::connect;
-use crate::output::{Outcome, Output};
+use crate::cli::args::SharedArgs;
+use crate::cli::call::connect;
+use crate::cli::output::{Outcome, Output};
+use crate::client::SetOptions;
+use crate::error::RemoveError;
 
 /// The largest value that any group can allow.
 const MAX_VALUE_BYTES: u64 = 8 << 20;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use groupcache_client::client::Answer;
-use groupcache_client::error::GetError;
 use hdrhistogram::Histogram;
 
-use crate::output::source_name;
+use crate::cli::output::source_name;
+use crate::client::Answer;
+use crate::error::GetError;
 
 /// Latencies are recorded with 1 % precision: a histogram then takes about 10 KiB, and each caller has one.
 const DIGITS: u8 = 2;

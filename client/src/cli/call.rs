@@ -4,12 +4,12 @@ use std::io::{Write, stderr, stdout};
 
 use anyhow::Context;
 use bytes::Bytes;
-use groupcache_client::client::{Answer, Client};
-use groupcache_client::error::GetError;
 use serde_json::{Map, Value, json};
 
-use crate::args::SharedArgs;
-use crate::output::{Outcome, Output, bytes_field, source_name};
+use crate::cli::args::SharedArgs;
+use crate::cli::output::{Outcome, Output, bytes_field, source_name};
+use crate::client::{Answer, Client};
+use crate::error::GetError;
 
 /// Connects with the shared arguments.
 pub(crate) async fn connect(shared: &SharedArgs) -> anyhow::Result<Client> {

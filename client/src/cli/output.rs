@@ -1,8 +1,9 @@
 //! Exit codes and output formats.
 
 use clap::ValueEnum;
-use groupcache_client::client::Source;
 use serde_json::{Value, json};
+
+use crate::client::Source;
 
 /// The exit code for "no such key"; 0 is success, 1 failure, 2 wrong usage.
 pub(crate) const NO_SUCH_KEY: u8 = 3;
@@ -13,10 +14,12 @@ pub(crate) const READER_GONE: u8 = 141;
 
 /// The result of a command that could run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub enum Outcome {
+    /// The command succeeded.
     Done,
     /// The command ran, and reports a failure.
     Failed,
+    /// The key has no value.
     NoSuchKey,
 }
 

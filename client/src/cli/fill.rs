@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 
-use crate::args::SharedArgs;
-use crate::call::{connect, print_bytes};
-use crate::output::{Outcome, Output, bytes_field, source_name};
+use crate::cli::args::SharedArgs;
+use crate::cli::call::{connect, print_bytes};
+use crate::cli::output::{Outcome, Output, bytes_field, source_name};
 
 pub(crate) async fn fill(
     shared: &SharedArgs,

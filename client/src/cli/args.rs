@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{ArgGroup, Parser, Subcommand, ValueEnum};
-use groupcache_client::client::Client;
-use groupcache_client::config::Builder;
-use groupcache_client::tls::Tls;
-use groupcache_client::token::Token;
 
-use crate::output::Output;
+use crate::cli::output::Output;
+use crate::client::Client;
+use crate::config::Builder;
+use crate::tls::Tls;
+use crate::token::Token;
 
 /// A client of groupcache clusters: get, fill, set, remove, flush, describe, and a load generator.
 #[derive(Debug, Parser)]
 #[command(
+    name = "groupcachectl",
     version,
     after_help = "Exit codes: 0 success, 1 failure, 2 wrong usage, 3 no such key, 141 the reader of the output \
         has gone.\n\n\
@@ -25,16 +26,18 @@ use crate::output::Output;
         groupcachectl load --group unicode --cold-key U+1F980 --concurrent 1000\n  \
         groupcachectl load --group unicode --keys-from unicode --callers 32 --duration 10s --output json"
 )]
-pub(crate) struct Args {
+pub struct Args {
+    /// The arguments of every command.
     #[command(flatten)]
-    pub(crate) shared: SharedArgs,
+    pub shared: SharedArgs,
+    /// The command.
     #[command(subcommand)]
-    pub(crate) command: Command,
+    pub command: Command,
 }
 
 /// The arguments of every command.
 #[derive(Debug, clap::Args)]
-pub(crate) struct SharedArgs {
+pub struct SharedArgs {
     /// Address of the cluster's data port: dns:///HOST:PORT, https://HOST:PORT or HOST:PORT; separate several with
     /// commas. All addresses of a name are used.
     #[arg(long, env = "GROUPCACHE_ADDRESS", default_value = "127.0.0.1:8080", global = true)]
@@ -97,8 +100,9 @@ impl SharedArgs {
     }
 }
 
+/// The commands.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub enum Command {
     /// Print the value of one key. Exit code 3 if there is no such key.
     Get {
         /// The group's name.
@@ -179,7 +183,7 @@ pub(crate) enum Command {
 #[derive(Debug, clap::Args)]
 #[command(group = ArgGroup::new("end").args(["duration", "gets", "until_signal", "cold_key"]))]
 #[command(group = ArgGroup::new("source").args(["keys_file", "keys_from", "key_pattern", "cold_key"]))]
-pub(crate) struct LoadArgs {
+pub struct LoadArgs {
     /// The group's name.
     #[arg(long)]
     pub(crate) group: String,

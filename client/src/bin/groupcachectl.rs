@@ -1,0 +1,13 @@
+//! The command-line client of a cluster.
+
+use std::process::ExitCode;
+
+use clap::Parser;
+use groupcache_client::cli::args::Args;
+use groupcache_client::cli::{exit_code, run};
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let Args { shared, command } = Args::parse();
+    exit_code("groupcachectl", &shared, run(&shared, &command).await)
+}

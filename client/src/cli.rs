@@ -1,0 +1,61 @@
+//! The commands of `groupcachectl`. They are a library, so that the plugin of kubectl has them, too.
+
+// `println!` panics when the program that reads the output has ended, as in `groupcachectl ... | head`.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod args;
+mod call;
+mod change;
+mod describe;
+mod fill;
+mod load;
+pub mod output;
+
+use std::io::{self, ErrorKind, Write, stderr};
+use std::process::ExitCode;
+
+use crate::cli::args::{Command, SharedArgs};
+use crate::cli::output::Outcome;
+
+/// Runs one command.
+///
+/// # Errors
+/// If the command could not run, or failed without a report of its own.
+pub async fn run(shared: &SharedArgs, command: &Command) -> anyhow::Result<Outcome> {
+    match command {
+        Command::Get { group, key } => call::get(shared, group, key).await,
+        Command::GetMany { group, keys } => call::get_many(shared, group, keys).await,
+        Command::Fill { group, key, command } => fill::fill(shared, group, key, command).await,
+        Command::Remove { group, keys, source_version } => {
+            change::remove(shared, group, keys, *source_version).await
+        }
+        Command::Set { group, key, value, ttl, source_version } => {
+            change::set(shared, group, key, value.as_deref(), *ttl, *source_version).await
+        }
+        Command::Flush { group, yes } => change::flush(shared, group, *yes).await,
+        Command::Describe => describe::describe(shared).await,
+        Command::Load(load) => load::load(shared, load).await,
+    }
+}
+
+/// The exit code for the result of a command. An error is printed, after the name of the `program`.
+#[must_use]
+pub fn exit_code(program: &str, shared: &SharedArgs, result: anyhow::Result<Outcome>) -> ExitCode {
+    match result {
+        Ok(Outcome::Done) => ExitCode::SUCCESS,
+        Ok(Outcome::Failed) => ExitCode::FAILURE,
+        Ok(Outcome::NoSuchKey) => ExitCode::from(output::NO_SUCH_KEY),
+        Err(error) if is_reader_gone(&error) => ExitCode::from(output::READER_GONE),
+        Err(error) => {
+            let hint = shared.hint(&format!("{error:#}")).unwrap_or_default();
+            // Without a reader there is only the exit code.
+            let _ = writeln!(stderr(), "{program}: {error:#}{hint}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// True if the program that reads the output has ended. Errors of connections to nodes are of another type.
+fn is_reader_gone(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::BrokenPipe)
+}
