@@ -406,6 +406,15 @@ spec:
                       maxItems: 8
                       type: array
                       x-kubernetes-list-type: set
+                    copies:
+                      description: |-
+                        How many nodes hold each entry of an Owned group with `loader: None`. With 2 a value survives the loss of one
+                        node, and takes twice the memory. It cannot be changed later. Unset: 1.
+                      format: int32
+                      maximum: 2.0
+                      minimum: 1.0
+                      nullable: true
+                      type: integer
                     earlyRefreshPercent:
                       default: 0
                       description: |-
@@ -425,10 +434,16 @@ spec:
                       maximum: 50.0
                       minimum: 0.0
                       type: integer
+                    loader:
+                      description: Set for a group without a loader. It cannot be changed later.
+                      enum:
+                      - None
+                      nullable: true
+                      type: string
                     loaderName:
                       description: |-
                         The name of the entry of `loaders` that loads this group's values. It may be left out if there is exactly one
-                        loader. A Replicated group without it has no loader: applications store the values with Set and Fill.
+                        loader. A Replicated group without it has no loader.
                       maxLength: 63
                       minLength: 1
                       nullable: true
@@ -545,9 +560,18 @@ spec:
                   - fieldPath: .mode
                     message: 'mode must not change, nor whether a Replicated group has a loaderName: its nodes would misread each other''s entries; remove the group, or add one with another name'
                     rule: self.mode == oldSelf.mode && (self.mode != 'Replicated' || has(self.loaderName) == has(oldSelf.loaderName))
+                  - fieldPath: .loader
+                    message: 'loader and copies must not change: the nodes would misread each other''s entries; remove the group, or add one with another name'
+                    rule: 'self.mode != ''Owned'' || (has(self.loader) == has(oldSelf.loader) && (has(self.copies) ? self.copies : 1) == (has(oldSelf.copies) ? oldSelf.copies : 1))'
+                  - fieldPath: .loader
+                    message: 'a group with loader: None must have no loaderName'
+                    rule: '!has(self.loader) || !has(self.loaderName)'
+                  - fieldPath: .copies
+                    message: 'copies must be set only with mode: Owned and loader: None: other groups load a lost value again, or have it at every node'
+                    rule: '!has(self.copies) || (has(self.loader) && self.mode == ''Owned'')'
                   - fieldPath: .mode
-                    message: 'a Replicated group without loaderName must have none of negativeTtlSeconds, staleWhileRevalidateSeconds, staleIfErrorSeconds, earlyRefreshPercent and sourceLagSeconds: they only affect loads'
-                    rule: self.mode != 'Replicated' || has(self.loaderName) || (!has(self.staleWhileRevalidateSeconds) && !has(self.staleIfErrorSeconds) && !has(self.sourceLagSeconds) && !has(self.negativeTtlSeconds) && self.earlyRefreshPercent == 0)
+                    message: 'a group without a loader must have none of negativeTtlSeconds, staleWhileRevalidateSeconds, staleIfErrorSeconds, earlyRefreshPercent and sourceLagSeconds: they only affect loads'
+                    rule: (self.mode != 'Replicated' && !has(self.loader)) || has(self.loaderName) || (!has(self.staleWhileRevalidateSeconds) && !has(self.staleIfErrorSeconds) && !has(self.sourceLagSeconds) && !has(self.negativeTtlSeconds) && self.earlyRefreshPercent == 0)
                   - fieldPath: .negativeTtlSeconds
                     message: 'negativeTtlSeconds must not be greater than ttlSeconds: "no such key" must not outlive values'
                     rule: '!has(self.negativeTtlSeconds) || !has(self.ttlSeconds) || self.negativeTtlSeconds <= self.ttlSeconds'
@@ -2069,8 +2093,8 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .groups
-              message: groups[].loaderName must name an entry of loaders; it may be left out only if there is exactly one loader, or if mode is Replicated
-              rule: 'self.groups.all(g, has(g.loaderName) ? self.loaders.exists(l, l.name == g.loaderName) : (g.mode == ''Replicated'' || size(self.loaders) == 1))'
+              message: 'groups[].loaderName must name an entry of loaders; it may be left out only if there is exactly one loader, with loader: None, or if mode is Replicated'
+              rule: 'self.groups.all(g, has(g.loaderName) ? self.loaders.exists(l, l.name == g.loaderName) : (g.mode == ''Replicated'' || has(g.loader) || size(self.loaders) == 1))'
             - fieldPath: .loaders
               message: loaders[].sql.database must name an entry of databases
               rule: self.loaders.all(l, !has(l.sql) || (has(self.databases) && self.databases.exists(d, d.name == l.sql.database)))

@@ -126,8 +126,8 @@ const BUDGETS_TOO_LARGE: &str = "'groups[].maxBytes together must not be greater
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("self.groups.all(g, has(g.loaderName) ? self.loaders.exists(l, l.name == g.loaderName) : (g.mode == 'Replicated' || size(self.loaders) == 1))")
-        .message("groups[].loaderName must name an entry of loaders; it may be left out only if there is exactly one loader, or if mode is Replicated")
+    validation = Rule::new("self.groups.all(g, has(g.loaderName) ? self.loaders.exists(l, l.name == g.loaderName) : (g.mode == 'Replicated' || has(g.loader) || size(self.loaders) == 1))")
+        .message("groups[].loaderName must name an entry of loaders; it may be left out only if there is exactly one loader, with loader: None, or if mode is Replicated")
         .field_path(".groups"),
     validation = Rule::new("self.loaders.all(l, !has(l.sql) || (has(self.databases) && self.databases.exists(d, d.name == l.sql.database)))")
         .message("loaders[].sql.database must name an entry of databases")

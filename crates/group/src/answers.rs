@@ -10,7 +10,7 @@ use crate::peer::{
     Answer, BarRequest, Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeysRequest,
     PeekManyRequest, PeekRequest, PeerError, Reply, Request, StoreRequest,
 };
-use crate::replica::ReplicaAnswer;
+use crate::replica::{ReplicaAnswer, ReplicaQuestion};
 use crate::value::{Entry, Outcome};
 
 /// How long a peek may wait for this node's grants under a new view. The asker waits longer before it calls its loader.
@@ -78,6 +78,7 @@ impl Groups {
     pub fn should_catch_up(&self, call: &Call) -> bool {
         let depends_on_view = match call.request {
             Request::Heartbeat(_) | Request::Keys(_) => true,
+            Request::Replica(ReplicaQuestion::Part { share: Some(_), .. }) => true,
             Request::Fetch(_) | Request::FetchMany(_) => self.get(&call.group).is_none(),
             _ => false,
         };

@@ -110,7 +110,7 @@ impl Cache {
     }
 
     /// Keeps only the entries whose source version passes `stays`.
-    pub(crate) fn retain(&self, stays: impl Fn(Option<u64>) -> bool) {
+    fn retain(&self, stays: impl Fn(Option<u64>) -> bool) {
         self.store.for_each(&mut |entry| {
             if !stays(entry.source_version()) {
                 self.remove(entry.key_bytes());
@@ -279,12 +279,33 @@ impl Caches {
         self.both().for_each(|cache| cache.remove_older(key, by));
     }
 
+    /// Drops the key's entries whose versions are below `version`.
+    pub(crate) fn remove_before(&self, key: &[u8], version: u64) {
+        let is_older = |entry: &StoredEntry| entry.source_version() < Some(version);
+        self.both().filter(|cache| cache.store.matches(key, is_older)).for_each(|cache| cache.remove(key));
+    }
+
+    /// Drops all entries whose versions are not above `version`.
+    pub(crate) fn remove_up_to(&self, version: u64) {
+        self.both().for_each(|cache| cache.retain(|of_entry| of_entry > Some(version)));
+    }
+
+    /// The highest version of the key's entries, also of expired ones.
+    pub(crate) fn version(&self, key: &[u8]) -> Option<u64> {
+        self.both().filter_map(|cache| cache.version(key)).max()
+    }
+
+    /// The key's entry with the highest version, unless it has expired. This does not count as a use of the entry.
+    pub(crate) fn peek(&self, key: &[u8], now: Instant) -> Option<Entry> {
+        self.both().filter_map(|cache| cache.peek(key, now)).max_by_key(|entry| entry.source_version)
+    }
+
     /// True if either cache has an entry with this outcome for the key, fresh or stale.
     pub(crate) fn holds_outcome(&self, key: &[u8], outcome: &Outcome) -> bool {
         self.both().any(|cache| cache.store.matches(key, |entry| entry.entry().outcome == *outcome))
     }
 
-    fn both(&self) -> impl Iterator<Item = &Cache> {
+    pub(crate) fn both(&self) -> impl Iterator<Item = &Cache> {
         [&self.main].into_iter().chain(&self.hot)
     }
 }

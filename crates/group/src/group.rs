@@ -228,13 +228,11 @@ impl Group {
     #[inline(always)]
     fn cached_at(&self, state: &State, key: &[u8], origin: Origin, at: LookupTime) -> Option<Answer> {
         let (mut hit, source) = state.look_up(key, origin, at)?;
-        if self.whole.is_some() {
-            if !state.answers_whole(self) {
-                return None;
-            }
-            // The version is the number of a change, which means nothing to callers.
-            hit.source_version = None;
-        }
+        let keep = match &self.whole {
+            Some(_) if !state.answers_whole(self) => return None,
+            Some(whole) => whole.prepare_answer(&mut hit.source_version, origin),
+            None => true,
+        };
         self.counters.add(match (source, origin) {
             (Source::Hot, _) => Count::HotHits,
             (_, Origin::Peer) => Count::PeerMainHits,
@@ -244,7 +242,7 @@ impl Group {
             self.counters.add(Count::NotFound);
         }
         // Built last, so that the compiler constructs the entry in place of the return value.
-        Some(Answer { entry: hit.entry(), source, keep: true })
+        Some(Answer { entry: hit.entry(), source, keep })
     }
 
     /// Answers a Get that is no plain hit: joins or starts the key's flight, and waits until the deadline.

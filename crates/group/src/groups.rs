@@ -225,16 +225,19 @@ impl Groups {
         if group.is_none() && name.known_as() != 0 && !self.table.load().all.is_empty() {
             return PurgeAck { refused: true, ..PurgeAck::default() };
         }
-        let (generation, highest) = match (&group, &request.change) {
-            (Some(group), Some(change)) => (0, group.apply_change(&request.what, change)),
+        let mut ack = PurgeAck { checks_basis: true, ..PurgeAck::default() };
+        match (&group, &request.change) {
+            (Some(group), Some(change)) => {
+                (ack.highest, ack.holds) = group.receive_change(&request.what, change);
+            }
             (Some(group), None) => {
                 let PurgeRequest { what, window, source_version, store_follows, .. } = request;
-                (group.purge(what, *window, *source_version, *store_follows), 0)
+                ack.generation = group.purge(what, *window, *source_version, *store_follows);
             }
-            (None, change) => (0, change.as_ref().map_or(0, |change| change.number)),
-        };
+            (None, change) => ack.highest = change.as_ref().map_or(0, |change| change.number),
+        }
         let barred = if request.round > 1 { self.grants.confirm_bars(request.id) } else { Vec::new() };
-        PurgeAck { barred, generation, highest, refused: false, checks_basis: true }
+        PurgeAck { barred, ..ack }
     }
 
     /// The version of the view in force.

@@ -12,7 +12,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::named::GroupName;
-use crate::replica::{Change, Part, ReplicaAnswer, ReplicaQuestion, Step};
+use crate::replica::{Change, Part, Reading, ReplicaAnswer, ReplicaQuestion, Step};
 use crate::value::{Entry, Key};
 
 mod requests;
@@ -82,7 +82,7 @@ requests! {
     /// Asks a grantor to bar nodes for a Remove, or to lift its bars. The answer is how long the last grant that it
     /// gave to any of the nodes may still run.
     Bar(BarRequest) -> Duration, "bar";
-    /// A question about a group without a loader, which every node holds whole.
+    /// A question about a group without a loader.
     Replica(ReplicaQuestion) -> ReplicaAnswer, "ask";
 }
 
@@ -117,6 +117,7 @@ impl Answer {
             Answer::Peek(entry) => entry.iter_mut().collect(),
             Answer::PeekMany(entries) => entries.iter_mut().flatten().collect(),
             Answer::Replica(ReplicaAnswer::Entry(entry)) => vec![entry],
+            Answer::Replica(ReplicaAnswer::Reading(Reading { entry, .. })) => entry.iter_mut().collect(),
             Answer::Replica(ReplicaAnswer::Part(Part { entries, .. })) => {
                 entries.iter_mut().map(|(_, entry)| entry).collect()
             }

@@ -1,4 +1,4 @@
-//! Messages between nodes about a group without a loader, which every node holds whole.
+//! Messages between nodes about a group without a loader.
 //!
 //! The values of such a group exist nowhere else. So a node must not miss a change, and changes must have the same
 //! result everywhere: each change has a number, and the one with the highest number wins at every node (W1).
@@ -25,26 +25,33 @@ pub struct Change {
 }
 
 /// What an atomic change was computed from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Basis {
     /// The number of the key's latest change at that time.
     pub change: u64,
     /// Changes with numbers between this one and the atomic change are not contained in the result, except `change`.
     pub since: u64,
+    /// True if the key was read as missing in an Owned group. A node that has a value then refuses the change (S5).
+    pub is_missing: bool,
+    /// True if the new value expires when the one that was read does. A node that has that one keeps its own time:
+    /// times are rounded on their way, and a number that changes often would expire early.
+    pub keeps_expiry: bool,
 }
 
-/// One of the two steps of a change.
+/// A step of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Only announces the change: the node learns its number, and answers with the highest number that it knows (W2).
     Announce,
     /// Stores the entry in place of the present one.
     Store(Entry),
+    /// In an Owned group: the key's holders have stored the entry. Removes older ones (S1).
+    Stored,
     /// Removes the present entries.
     Remove,
 }
 
-/// A question about a group that every node holds whole.
+/// A question about a group without a loader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplicaQuestion {
     /// Whether the node holds the whole group, and when it last barred the sender.
@@ -55,7 +62,15 @@ pub enum ReplicaQuestion {
         copy: u64,
         /// The index of the part, from 0 on.
         part: u32,
+        /// In an Owned group: the entries that the sender lacks.
+        share: Option<WantedShare>,
     },
+    /// The receiver's own entry of a key, in an Owned group.
+    Read(Key),
+    /// The receiver's keys, in an Owned group.
+    List(KeyRange),
+    /// The changes that were made at the receiver within this time, in an Owned group.
+    ChangesWithin(Duration),
     /// The value of a missing key, or the turn to fill it in.
     Turn(Key),
     /// The turn to update a key.
@@ -71,6 +86,50 @@ pub enum ReplicaQuestion {
     },
     /// These changes are at every node, so no node has to complete them.
     Finished(Vec<u64>),
+}
+
+/// Selects the entries that the sender has to hold, and does not have yet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WantedShare {
+    /// A hash of the Active members. A receiver with other ones does not answer.
+    pub ring: u64,
+    /// The Active members of the ring before, if the sender has all entries that it had to hold there.
+    pub former_ring: Vec<String>,
+}
+
+/// Selects keys in the order of their hashes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyRange {
+    /// The lowest hash.
+    pub from: u64,
+    /// The most keys.
+    pub limit: usize,
+    /// Only keys that begin with one of these.
+    pub prefixes: Vec<Bytes>,
+}
+
+/// The latest changes at one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecentChanges {
+    /// For each change, the XXH64 of its key and its number.
+    pub keys: Vec<(u64, u64)>,
+    /// The number of the last Flush.
+    pub flushed: u64,
+    /// The highest number that the node knows.
+    pub highest: u64,
+    /// True if the node has missed no change.
+    pub is_whole: bool,
+}
+
+/// What one node has of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reading {
+    /// The key's value, if the node has one. Its version is the number of its change.
+    pub entry: Option<Entry>,
+    /// For an atomic change that is computed from this.
+    pub basis: Basis,
+    /// True if no other node needs to be asked for a missing value (S2).
+    pub is_certain: bool,
 }
 
 /// The value for a turn.
@@ -93,6 +152,17 @@ pub enum ReplicaAnswer {
     Standing(Standing),
     /// See [`ReplicaQuestion::Part`].
     Part(Part),
+    /// See [`ReplicaQuestion::Read`].
+    Reading(Reading),
+    /// See [`ReplicaQuestion::ChangesWithin`].
+    Changes(RecentChanges),
+    /// See [`ReplicaQuestion::List`].
+    Listed {
+        /// The first keys.
+        keys: Vec<Key>,
+        /// True if further keys may follow.
+        has_more: bool,
+    },
     /// The key's entry, or "no such key".
     Entry(Entry),
     /// The sender has the turn to fill the key in, or to update it.
@@ -120,6 +190,12 @@ pub struct Standing {
     pub uptime: Duration,
     /// How long ago it last barred the sender; `None`: never.
     pub barred: Option<Duration>,
+    /// The highest number of a change that it knows.
+    pub highest: u64,
+    /// The number of entries in its main cache.
+    pub entries: u64,
+    /// In an Owned group: the [`WantedShare::ring`] for which it has all entries of its share.
+    pub complete_for: Option<u64>,
 }
 
 /// A part of a copy.

@@ -34,7 +34,7 @@
 //! * R4: a bar belongs to the Remove that set it, and is lifted once the barred node has acknowledged the second round.
 //! * R5: a bar ends unless its Remove renews it, so that a coordinator that died does not bar a node forever.
 //!
-//! **W, a group without a loader, which every node holds whole**
+//! **W, a group without a loader**
 //!
 //! * W1: of two changes of a key, the one with the higher number wins at every node, whichever arrives last.
 //! * W2: every reachable member knows a change's number before any member makes the change. So all later changes have
@@ -49,6 +49,19 @@
 //!   had ended has the higher number, also if the caller of that one had only given up.
 //! * W8: an atomic change names the change whose result it was computed from. A node refuses it after a later change,
 //!   and refuses changes in between after it. So of two such changes, at most one succeeds.
+//!
+//! **S, an Owned group without a loader, of which each node holds a share**
+//!
+//! The rules W hold, too. A node is whole if it has missed no change, so that each of its entries is the latest.
+//!
+//! * S1: the holders of a key store its value before other nodes drop their older entries. The next node in the key's
+//!   ranking stands in for a holder that is barred or not whole.
+//! * S2: a key is missing only if a holder says so that has its whole share, or if no member has it.
+//! * S3: a holder that learns of a value which it has not got fetches it. Its coordinator had another membership.
+//! * S4: a node drops entries that it need not hold only when all Active members have their shares.
+//! * S5: a node that has a value refuses an atomic change that was computed from a missing key.
+//! * S6: in place of a copy (W5), a node that may have missed changes drops the entries that other nodes name as
+//!   changed, or all if they do not remember.
 
 use tokio::time::Instant;
 
@@ -194,6 +207,31 @@ pub(crate) fn must_copy_anew(was_barred: bool) -> bool {
 /// W6: must a caller wait for another one's turn?
 pub(crate) fn must_wait_for_turn(is_taken: bool) -> bool {
     is_taken && !is_off(Rule::OneTurn)
+}
+
+/// S1: how many nodes store a value.
+pub(crate) fn copies_to_store(copies: usize) -> usize {
+    if is_off(Rule::AllCopies) { 1 } else { copies }
+}
+
+/// S2: may a holder say that a key is missing?
+pub(crate) fn may_answer_missing(has_share: bool) -> bool {
+    has_share || is_off(Rule::ShareFirst)
+}
+
+/// S3: does a holder fetch a value that it has not got?
+pub(crate) fn fetches_skipped() -> bool {
+    !is_off(Rule::FetchSkipped)
+}
+
+/// S4: may a node drop the entries that it need not hold?
+pub(crate) fn may_drop_surplus(all_have_shares: bool) -> bool {
+    all_have_shares || is_off(Rule::KeepSurplus)
+}
+
+/// S6: does a node drop the entries whose changes it has missed?
+pub(crate) fn drops_missed() -> bool {
+    !is_off(Rule::DropChanged)
 }
 
 /// Not a rule of invalidation, but a promise: does a Get join a running load of its key?

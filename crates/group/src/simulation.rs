@@ -75,6 +75,16 @@ pub enum Rule {
     CopyMissed,
     /// W6: one caller at a time fills a missing key in.
     OneTurn,
+    /// S1: as many nodes store a value as the group has copies.
+    AllCopies,
+    /// S2: only a holder that has its whole share says that a key is missing.
+    ShareFirst,
+    /// S3: a holder that a Set has skipped fetches the value.
+    FetchSkipped,
+    /// S4: a former holder drops an entry only when the present ones have their shares.
+    KeepSurplus,
+    /// S6: a node that has missed changes drops the entries of their keys.
+    DropChanged,
     /// Loads and fetches have separate tables of flights.
     TwoTables,
     /// A Get of a key that is being loaded joins that load.

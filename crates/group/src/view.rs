@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use groupcache_ring::{Fault, Member, Placement, Prior, SharedRing, Snapshot, State, Version};
+use groupcache_ring::{Fault, Member, Placement, Prior, Ring, SharedRing, Snapshot, State, Version};
 
 use crate::rules;
 
@@ -14,6 +14,8 @@ pub struct View {
     another_pods: bool,
     snapshot: Arc<Snapshot>,
     ring: Placement,
+    /// The ring of the nodes alone, for groups that Go processes take no part in.
+    nodes: Ring,
     /// The ring that this cluster shares with Go processes.
     fleet: Option<Arc<SharedRing>>,
     /// These Go processes.
@@ -53,7 +55,8 @@ impl View {
         let my_state = mine.map(|member| if another_pods { State::Joining } else { member.state });
         let unsettled = snapshot.priors().iter().cloned().chain([snapshot.as_prior()]).collect();
         let (fleet, go_processes) = (None, Arc::from([]));
-        View { me, my_state, another_pods, snapshot, ring, fleet, go_processes, unsettled }
+        let nodes = Ring::new(snapshot.members());
+        View { me, my_state, another_pods, snapshot, ring, nodes, fleet, go_processes, unsettled }
     }
 
     /// The same view in a process that is no member, because another process with its name is.
@@ -92,6 +95,16 @@ impl View {
     #[must_use]
     pub fn ranked(&self, key: &[u8], count: usize) -> Vec<Place<'_>> {
         self.ring.ranked(key, count).into_iter().map(|at| self.place(at)).collect()
+    }
+
+    /// The first `count` nodes in the key's ranking, which hold its entry in an Owned group without a loader.
+    pub(crate) fn holders(&self, key: &[u8], count: usize) -> impl Iterator<Item = &Member> + use<'_> {
+        self.nodes.ranked(key, count).into_iter().map(|at| &self.snapshot.members()[at])
+    }
+
+    /// A hash of the nodes that [`View::holders`] chooses from.
+    pub(crate) fn holders_hash(&self) -> u64 {
+        self.nodes.hash()
     }
 
     /// All members except this node, in any state.

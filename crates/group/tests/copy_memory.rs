@@ -29,7 +29,7 @@ fn resident() -> usize {
 }
 
 async fn request_part(groups: &Groups, part: u32) -> (u32, usize) {
-    let request = ReplicaQuestion::Part { copy: 1, part }.into_request();
+    let request = ReplicaQuestion::Part { copy: 1, part, share: None }.into_request();
     let (version, deadline) = (groups.version(), Instant::now() + Duration::from_secs(1));
     let call = Call { group: "g".into(), version, deadline, request };
     let answer = ReplicaQuestion::answer(groups.answer("b", call, usize::MAX).await.unwrap().answer);

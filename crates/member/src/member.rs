@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use groupcache_group::grants::beats;
 use groupcache_group::groups::Groups;
 use groupcache_process::readiness::{Condition, Readiness};
@@ -49,6 +50,8 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const TAKE_OVER_TIME: Duration = Duration::from_secs(1);
 /// How long it may wait afterwards for a ring that still depends on it. A change settles in one staleness bound.
 const SETTLING_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long it waits meanwhile for the others to copy entries that exist nowhere else.
+const SHARES_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the remaining calls may take afterwards.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -185,10 +188,15 @@ impl Member {
     pub fn hand_over(&self) -> impl Future<Output = ()> + use<> {
         let (has_joined, control) = (self.gossip.is_some(), Arc::clone(&self.parts.control));
         let handover = wait_for_handover(Arc::clone(&self.parts.membership));
+        let groups = self.groups().all();
         async move {
             // If all members leave at the same time, they remain owners, and none has to wait for the others.
             if has_joined && timeout(HANDOVER_TIMEOUT, handover).await.is_ok() {
-                let _ = timeout(SETTLING_TIMEOUT, control.wait_until_dispensable()).await;
+                let shares = join_all(groups.iter().map(|group| group.wait_until_handed_over()));
+                let _ = tokio::join!(
+                    timeout(SETTLING_TIMEOUT, control.wait_until_dispensable()),
+                    timeout(SHARES_TIMEOUT, shares)
+                );
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Delays readiness until this node is whole: it has all of every group without a loader.
+//! Delays readiness until this node has its entries of every group without a loader.
 //!
 //! Until then the node asks other nodes for values and takes no changes, so clients are better served elsewhere.
 //! Copying a group may take any time.

@@ -23,6 +23,9 @@ const MAX_KEYS: i64 = 1 << 40;
 /// Longest lag of a source. Purges are recorded for this time, and a new process keeps no values until it has passed.
 const MAX_SOURCE_LAG_SECONDS: u32 = 300;
 
+/// Most nodes that hold an entry of an Owned group without a loader.
+const MAX_COPIES: i32 = 2;
+
 /// Default of [`Group::hot_cache_percent`]: a ninth of the memory. A copy of a value that another node also has is
 /// worth less than a value that only this node has.
 pub const DEFAULT_HOT_CACHE_PERCENT: i32 = 11;
@@ -52,8 +55,23 @@ pub const DEFAULT_HOT_CACHE_PERCENT: i32 = 11;
         "fieldPath": ".mode",
     },
     {
-        "rule": "self.mode != 'Replicated' || has(self.loaderName) || (!has(self.staleWhileRevalidateSeconds) && !has(self.staleIfErrorSeconds) && !has(self.sourceLagSeconds) && !has(self.negativeTtlSeconds) && self.earlyRefreshPercent == 0)",
-        "message": "a Replicated group without loaderName must have none of negativeTtlSeconds, staleWhileRevalidateSeconds, staleIfErrorSeconds, earlyRefreshPercent and sourceLagSeconds: they only affect loads",
+        "rule": "self.mode != 'Owned' || (has(self.loader) == has(oldSelf.loader) && (has(self.copies) ? self.copies : 1) == (has(oldSelf.copies) ? oldSelf.copies : 1))",
+        "message": "loader and copies must not change: the nodes would misread each other's entries; remove the group, or add one with another name",
+        "fieldPath": ".loader",
+    },
+    {
+        "rule": "!has(self.loader) || !has(self.loaderName)",
+        "message": "a group with loader: None must have no loaderName",
+        "fieldPath": ".loader",
+    },
+    {
+        "rule": "!has(self.copies) || (has(self.loader) && self.mode == 'Owned')",
+        "message": "copies must be set only with mode: Owned and loader: None: other groups load a lost value again, or have it at every node",
+        "fieldPath": ".copies",
+    },
+    {
+        "rule": "(self.mode != 'Replicated' && !has(self.loader)) || has(self.loaderName) || (!has(self.staleWhileRevalidateSeconds) && !has(self.staleIfErrorSeconds) && !has(self.sourceLagSeconds) && !has(self.negativeTtlSeconds) && self.earlyRefreshPercent == 0)",
+        "message": "a group without a loader must have none of negativeTtlSeconds, staleWhileRevalidateSeconds, staleIfErrorSeconds, earlyRefreshPercent and sourceLagSeconds: they only affect loads",
         "fieldPath": ".mode",
     },
     {
@@ -153,10 +171,20 @@ pub struct Group {
     pub max_value_bytes: Quantity,
 
     /// The name of the entry of `loaders` that loads this group's values. It may be left out if there is exactly one
-    /// loader. A Replicated group without it has no loader: applications store the values with Set and Fill.
+    /// loader. A Replicated group without it has no loader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub loader_name: Option<String>,
+
+    /// Set for a group without a loader. It cannot be changed later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub loader: Option<WithoutLoader>,
+
+    /// How many nodes hold each entry of an Owned group with `loader: None`. With 2 a value survives the loss of one
+    /// node, and takes twice the memory. It cannot be changed later. Unset: 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = MAX_COPIES))]
+    pub copies: Option<i32>,
 
     /// How a node answers while it is cut off from the others, so that Removes cannot reach it.
     #[serde(default)]
@@ -183,7 +211,7 @@ impl Group {
     /// True if applications store the values, and no loader loads them.
     #[must_use]
     pub fn has_no_loader(&self) -> bool {
-        self.mode == Mode::Replicated && self.loader_name.is_none()
+        self.loader.is_some() || (self.mode == Mode::Replicated && self.loader_name.is_none())
     }
 
     /// Adds the faults that would keep nodes from serving this group.
@@ -223,6 +251,13 @@ impl Group {
             (0, MAX_EARLY_REFRESH_PERCENT),
         );
         faults.require_range(path, "maxKeys", self.max_keys.unwrap_or(1), (1, MAX_KEYS));
+        faults.require(self.loader.is_none() || self.loader_name.is_none(), || {
+            format!("{path} has loader: None, so it must have no loaderName")
+        });
+        faults.require(self.copies.is_none() || (self.loader.is_some() && self.mode == Mode::Owned), || {
+            format!("{path}.copies must be set only with mode: Owned and loader: None")
+        });
+        faults.require_range(path, "copies", self.copies.unwrap_or(1), (1, MAX_COPIES));
         let lag = self.source_lag_seconds.unwrap_or_default();
         faults.require_range(
             path,
@@ -247,6 +282,13 @@ pub enum Mode {
     Owned,
     /// Every node holds it, and answers without asking others.
     Replicated,
+}
+
+/// Set for a group without a loader. It cannot be changed later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum WithoutLoader {
+    /// Applications store the values.
+    None,
 }
 
 /// How a node answers while it is cut off.

@@ -83,7 +83,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The loader that a group names, or else the only loader. A Replicated group may have none.
+    /// The loader that a group names, or else the only loader; `None` for a group without a loader.
     #[must_use]
     pub fn loader_of(&self, group: &Group) -> Option<&Loader> {
         if group.has_no_loader() {
@@ -163,7 +163,9 @@ impl Settings {
                 format!("{path}.loaderName is {}, which is not in loaders", quoted(name))
             }
             (None, count) => {
-                format!("{path}.loaderName must be set: there are {count} loaders, not one")
+                format!(
+                    "{path}.loaderName must be set: there are {count} loaders, not one; a group without a loader has loader: None"
+                )
             }
         }
     }

@@ -4,7 +4,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::group::GetError;
+use groupcache_group::group::{GetError, Origin};
+use groupcache_group::value::{Key, Outcome};
+use tokio::time::Instant;
 
 use crate::access::rules::Verb;
 use crate::calls::{CallError, CallerCalls};
@@ -14,14 +16,16 @@ pub(crate) type ListedKeys = Vec<(u64, Bytes)>;
 
 impl CallerCalls<'_> {
     /// At most `limit` keys of all groups without a loader, beginning with the hash `from`, in the order of their
-    /// hashes. `name` gets the name of a group and a key, and returns the name to list; `None` leaves the key out.
+    /// hashes. `name` gets the name of a group and a key, and returns the name to list; `None` leaves the key out. Each
+    /// name is the key or `GROUP:KEY`, and begins with `prefix`.
     ///
     /// # Errors
-    /// If there is no such group that the caller may Get, or if this node does not hold all keys now.
+    /// If there is no such group that the caller may Get, or if this node cannot learn of all keys now.
     pub(crate) async fn keys(
         &self,
         from: u64,
         limit: usize,
+        prefix: &Bytes,
         name: impl Fn(&str, &[u8]) -> Option<Bytes> + Clone + Send + 'static,
     ) -> Result<ListedKeys, CallError> {
         let none = "only groups without a loader can list their keys, and there is none";
@@ -34,17 +38,41 @@ impl CallerCalls<'_> {
             }
             allowed = Ok(());
             let (wanted_name, is_wanted) = (Arc::clone(&group_name), name.clone());
-            let keys = group.keys(from, limit, move |key| is_wanted(&wanted_name, key).is_some()).await;
+            let is_wanted = move |key: &[u8]| is_wanted(&wanted_name, key).is_some();
+            let keys = group.keys(from, limit, key_prefixes(&group_name, prefix), is_wanted).await;
             let names = keys.ok_or(GetError::NotReady)?.into_iter();
             listed.extend(names.filter_map(|(hash, key)| Some((hash, name(&group_name, key.as_bytes())?))));
         }
         allowed.map(|()| listed)
     }
 
-    /// How many of these keys this node has; `None` if the group has a loader, whose keys nodes do not know.
-    pub(crate) fn count_present(&self, group: &str, keys: &[Bytes]) -> Option<usize> {
+    /// How many of these keys exist; `None` if the group has a loader, whose keys nodes do not know.
+    pub(crate) async fn count_present(
+        &self,
+        group: &str,
+        keys: &[Bytes],
+        deadline: Instant,
+    ) -> Option<usize> {
         let group = self.calls.groups.get(group).filter(|group| group.has_no_loader())?;
         let distinct: HashSet<&Bytes> = keys.iter().collect();
-        Some(distinct.into_iter().filter(|key| group.held(key).is_some()).count())
+        let (held, others): (Vec<&Bytes>, Vec<&Bytes>) =
+            distinct.into_iter().partition(|key| group.held(key).is_some());
+        let mut count = held.len();
+        if group.copies().is_some() {
+            // One by one, so that only one value is in memory.
+            for key in others.into_iter().filter_map(|key| Key::new(key.clone(), usize::MAX).ok()) {
+                let answer = group.get(key, Origin::Client, deadline).await;
+                count += usize::from(answer.is_ok_and(|answer| answer.entry.outcome != Outcome::NotFound));
+            }
+        }
+        Some(count)
     }
+}
+
+/// How a key begins if it, or `GROUP:KEY`, begins with `prefix`.
+fn key_prefixes(group: &str, prefix: &Bytes) -> Vec<Bytes> {
+    let head = [group.as_bytes(), b":"].concat();
+    let shared = head.len().min(prefix.len());
+    let after_group = (head[..shared] == prefix[..shared]).then(|| prefix.slice(shared..));
+    [prefix.clone()].into_iter().chain(after_group).collect()
 }

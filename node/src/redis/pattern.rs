@@ -24,6 +24,11 @@ pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     pattern[at..].iter().all(|byte| *byte == b'*')
 }
 
+/// The length of the pattern's beginning in which each character stands for itself.
+pub(super) fn literal_length(pattern: &[u8]) -> usize {
+    pattern.iter().take_while(|byte| !b"*?[\\".contains(byte)).count()
+}
+
 /// The length of the pattern's first element, if it matches this character.
 fn match_one(pattern: &[u8], byte: u8) -> Option<usize> {
     match pattern {

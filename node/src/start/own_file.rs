@@ -113,6 +113,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_spec_whose_groups_have_no_loader_is_not_taken_for_the_short_form() {
+        let spec = "
+resources: { limits: { memory: 256Mi } }
+groups: [{ name: pages, loader: None, copies: 2, maxBytes: 64Mi }]
+loaders: []
+";
+        let own = parse(spec).unwrap();
+        assert!(own.configuration.settings.contains(r#""copies":2"#), "{}", own.configuration.settings);
+        assert!(own.configuration.groups.is_empty(), "nodes of the first release must not get the group");
+        for (from, to, fault) in [
+            ("copies: 2", "copies: 3", "copies"),
+            ("copies: 2", "loaderName: people", "must have no loaderName"),
+            ("loader: None", "mode: Replicated", "copies must be set only with"),
+            ("copies: 2", "negativeTtlSeconds: 5", "they only affect loads"),
+        ] {
+            let error = format!("{:#}", parse(&spec.replace(from, to)).unwrap_err());
+            assert!(error.contains(fault), "{to}: {error}");
+        }
+    }
+
+    #[test]
     fn a_file_is_a_spec_a_whole_object_or_the_short_form() {
         let short = r#"{"groups": [{"name": "users", "loader": "people", "maxBytes": "64Mi", "ttl": "1m"}],
             "loaders": [{"name": "people", "http": {"url": "http://people/{key}"}}]}"#;

@@ -117,6 +117,10 @@ mod tests {
         owned["groups"] = json!([{"name": "sessions", "maxBytes": "64Mi"}]);
         let faults = check(&object(&owned), Some(&before)).unwrap_err();
         assert!(faults[0].contains("mode must not change"), "{faults:?}");
+        let copies =
+            |copies| spec(json!({"name": "pages", "loader": "None", "copies": copies, "maxBytes": "64Mi"}));
+        let faults = check(&copies(2), Some(&check(&copies(1), None).unwrap())).unwrap_err();
+        assert!(faults[0].contains("loader and copies must not change"), "{faults:?}");
         let mut stale = group;
         (stale["ttlSeconds"], stale["staleIfErrorSeconds"]) = (json!(60), json!(60));
         let faults = check(&spec(stale), None).unwrap_err();

@@ -11,6 +11,12 @@ pub(crate) async fn start_without_loader(count: usize) -> Cluster {
     start_with(count, r#"{"groups":[{"name":"sessions","mode":"Replicated","maxBytes":"16Mi"}]}"#).await
 }
 
+/// The same group with `copies` nodes for each entry.
+async fn start_owned(count: usize, copies: usize) -> Cluster {
+    let group = format!(r#"{{"name":"sessions","loader":"None","copies":{copies},"maxBytes":"16Mi"}}"#);
+    start_with(count, &format!(r#"{{"groups":[{group}]}}"#)).await
+}
+
 async fn start_with(count: usize, settings: &str) -> Cluster {
     let settings = settings.to_owned();
     let configuration = Configuration { settings, staleness_bound_ms: 2_000, ..Configuration::default() };
@@ -75,7 +81,15 @@ const REPLIES: [(&str, &str); 46] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_that_depend_on_the_present_value_reply_as_redis_does() {
-    let cluster = start_without_loader(2).await;
+    check_replies(start_without_loader(2).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_reply_the_same_if_each_node_holds_only_some_keys() {
+    check_replies(start_owned(3, 1).await).await;
+}
+
+async fn check_replies(cluster: Cluster) {
     let mut client = Client::connect(&cluster, 0).await;
     for (command, expected) in REPLIES {
         client.call(command, &format!("{expected}\r\n")).await;
@@ -89,6 +103,7 @@ async fn commands_that_depend_on_the_present_value_reply_as_redis_does() {
     let mut other = Client::connect(&cluster, 1).await;
     other.call("MGET sessions:a sessions:lock", "*2\r\n$1\r\n1\r\n$1\r\nx\r\n").await;
     other.call("SCAN 0 MATCH sessions:lo*", "*2\r\n$1\r\n0\r\n*1\r\n$13\r\nsessions:lock\r\n").await;
+    other.call("DEL a b n none", ":3\r\n").await;
     other.call("FLUSHDB", "+OK\r\n").await;
     client.call("DBSIZE", ":0\r\n").await;
 }
@@ -96,7 +111,11 @@ async fn commands_that_depend_on_the_present_value_reply_as_redis_does() {
 /// Catches: an addition that is lost or made twice, through one connection or several, at one node or several.
 #[tokio::test(flavor = "multi_thread")]
 async fn additions_through_all_nodes_add_up() {
-    let cluster = start_without_loader(3).await;
+    add_up(start_without_loader(3).await).await;
+    add_up(start_owned(3, 2).await).await;
+}
+
+async fn add_up(cluster: Cluster) {
     let mut clients = Vec::new();
     for at in 0..6 {
         clients.push(Client::connect(&cluster, at % 3).await);

@@ -691,7 +691,7 @@ pub struct Change {
     /// Only of an atomic change: what its result was computed from.
     #[prost(message, optional, tag = "6")]
     pub basis: ::core::option::Option<Basis>,
-    #[prost(oneof = "change::Step", tags = "2, 3, 4")]
+    #[prost(oneof = "change::Step", tags = "2, 3, 4, 7")]
     pub step: ::core::option::Option<change::Step>,
 }
 /// Nested message and enum types in `Change`.
@@ -707,6 +707,9 @@ pub mod change {
         /// Step 2 of a Remove or Flush: delete the entry.
         #[prost(message, tag = "4")]
         Remove(super::Removal),
+        /// Step 3 of a Set in an Owned group: the key's holders have stored the value. Delete older entries.
+        #[prost(message, tag = "7")]
+        Stored(super::StoredElsewhere),
     }
 }
 /// Basis says what an atomic change was computed from. A receiver refuses it if it has made a later change of the key.
@@ -719,7 +722,16 @@ pub struct Basis {
     /// Changes with numbers between this one and the atomic change are not contained, except the one above.
     #[prost(uint64, tag = "2")]
     pub since: u64,
+    /// True: the key was read as missing in an Owned group. A receiver that has a value refuses the change.
+    #[prost(bool, tag = "3")]
+    pub missing: bool,
+    /// True: the new value expires when the one that was read does. A receiver that has that one keeps its time.
+    #[prost(bool, tag = "4")]
+    pub keeps_expiry: bool,
 }
+/// StoredElsewhere is the last step of a Set in an Owned group.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredElsewhere {}
 /// Announcement is the first step of a change.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Announcement {}
@@ -752,6 +764,9 @@ pub struct PurgeResponse {
     /// True if the receiver's release knows atomic changes.
     #[prost(bool, tag = "7")]
     pub checks_basis: bool,
+    /// For `store` in an Owned group: true if the receiver counts as a holder. Otherwise the caller asks the next node.
+    #[prost(bool, tag = "8")]
+    pub holds: bool,
 }
 /// StoreRequest sends a value to the owner of its key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1115,7 +1130,7 @@ pub struct AskRequest {
     /// Milliseconds until the caller stops waiting.
     #[prost(uint64, tag = "3")]
     pub deadline_ms: u64,
-    #[prost(oneof = "ask_request::Question", tags = "4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "ask_request::Question", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub question: ::core::option::Option<ask_request::Question>,
 }
 /// Nested message and enum types in `AskRequest`.
@@ -1143,13 +1158,22 @@ pub mod ask_request {
         /// Give the caller the turn to update this key.
         #[prost(bytes, tag = "10")]
         UpdateTurn(::prost::bytes::Bytes),
+        /// Return the receiver's own entry of this key, in an Owned group.
+        #[prost(bytes, tag = "11")]
+        Read(::prost::bytes::Bytes),
+        /// List the receiver's keys, in an Owned group.
+        #[prost(message, tag = "12")]
+        List(super::ListQuestion),
+        /// List the changes that were made at the receiver within so many milliseconds, in an Owned group.
+        #[prost(uint64, tag = "13")]
+        ChangesWithinMs(u64),
     }
 }
 /// StandingQuestion asks whether the receiver has all entries of the group, and when it last barred the caller.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StandingQuestion {}
 /// PartQuestion asks for a part of the group's entries.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartQuestion {
     /// A random number that identifies the copy; the same for all of its parts.
     #[prost(fixed64, tag = "1")]
@@ -1157,6 +1181,32 @@ pub struct PartQuestion {
     /// The index of the part, from 0.
     #[prost(uint32, tag = "2")]
     pub part: u32,
+    /// In an Owned group: only the entries that the caller has to hold.
+    #[prost(message, optional, tag = "3")]
+    pub share: ::core::option::Option<WantedShare>,
+}
+/// WantedShare selects the entries that the caller has to hold, and does not have yet.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WantedShare {
+    /// A hash of the Active members. A receiver with other ones answers `not_whole`.
+    #[prost(fixed64, tag = "1")]
+    pub ring: u64,
+    /// The names of the Active members of the ring before, if the caller has all entries that it had to hold there.
+    #[prost(string, repeated, tag = "2")]
+    pub former_ring: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// ListQuestion asks for keys in the order of their hashes (XXH64).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQuestion {
+    /// The lowest hash.
+    #[prost(fixed64, tag = "1")]
+    pub from: u64,
+    /// The most keys to return.
+    #[prost(uint32, tag = "2")]
+    pub limit: u32,
+    /// Only keys that begin with one of these; at most 16.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Filling has the value that was computed in a turn. Without an outcome the caller gives up its turn.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1205,7 +1255,10 @@ pub struct AskResponse {
     /// The receiver's version.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
-    #[prost(oneof = "ask_response::Told", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(
+        oneof = "ask_response::Told",
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+    )]
     pub told: ::core::option::Option<ask_response::Told>,
 }
 /// Nested message and enum types in `AskResponse`.
@@ -1242,12 +1295,62 @@ pub mod ask_response {
         /// The receiver does not have all entries of the group now: ask another node.
         #[prost(message, tag = "11")]
         NotWhole(super::NotWhole),
+        /// To `read`.
+        #[prost(message, tag = "12")]
+        Reading(super::Reading),
+        /// To `list`.
+        #[prost(message, tag = "13")]
+        Listed(super::ListedKeys),
+        /// To `changes_within_ms`, if the receiver remembers all of them.
+        #[prost(message, tag = "14")]
+        Changes(super::RecentChanges),
     }
+}
+/// RecentChanges lists the latest changes at one node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecentChanges {
+    /// For each change, the XXH64 of its key.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub hashes: ::prost::alloc::vec::Vec<u64>,
+    /// For each change, its number.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub numbers: ::prost::alloc::vec::Vec<u64>,
+    /// The number of the last Flush.
+    #[prost(uint64, tag = "3")]
+    pub flushed: u64,
+    /// The highest number of a change that the node knows.
+    #[prost(uint64, tag = "4")]
+    pub highest: u64,
+    /// True: the node has missed no change.
+    #[prost(bool, tag = "5")]
+    pub whole: bool,
+}
+/// Reading is what one node has of a key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reading {
+    /// Absent: it has no value. Its source_version is the number of the change that has stored it.
+    #[prost(message, optional, tag = "1")]
+    pub entry: ::core::option::Option<Entry>,
+    /// For an atomic change that is computed from this.
+    #[prost(message, optional, tag = "2")]
+    pub basis: ::core::option::Option<Basis>,
+    /// True: it holds the key and has all entries of its share, so that no other node needs to be asked.
+    #[prost(bool, tag = "3")]
+    pub certain: bool,
+}
+/// ListedKeys has the first keys of a list.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedKeys {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// True: further keys may follow.
+    #[prost(bool, tag = "2")]
+    pub more: bool,
 }
 /// Standing tells whether the receiver has all entries of a group, and when it last barred the caller.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Standing {
-    /// True: it has all entries, and may serve them.
+    /// True: it has missed no change, and may serve its entries. In a Replicated group it has all entries then.
     #[prost(bool, tag = "1")]
     pub whole: bool,
     /// True: it has had all entries since its process started.
@@ -1259,6 +1362,15 @@ pub struct Standing {
     /// Milliseconds since it last barred the caller. Absent: it never did.
     #[prost(uint64, optional, tag = "4")]
     pub barred_ms: ::core::option::Option<u64>,
+    /// The highest number of a change that it knows.
+    #[prost(uint64, tag = "5")]
+    pub highest: u64,
+    /// The number of entries in its main cache.
+    #[prost(uint64, tag = "6")]
+    pub entries: u64,
+    /// In an Owned group: the WantedShare.ring for which it has all entries of its share. Absent: none.
+    #[prost(fixed64, optional, tag = "7")]
+    pub complete_for: ::core::option::Option<u64>,
 }
 /// CopiedPart is a part of the group's entries.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -92,7 +92,7 @@ fn other_cache(caches: &Caches, kind: CacheKind) -> Option<&Cache> {
     }
 }
 
-fn cache_of(caches: &Caches, kind: CacheKind) -> Option<&Cache> {
+pub(super) fn cache_of(caches: &Caches, kind: CacheKind) -> Option<&Cache> {
     match kind {
         CacheKind::Main => Some(&caches.main),
         CacheKind::Hot => caches.hot.as_ref(),

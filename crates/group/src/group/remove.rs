@@ -22,6 +22,7 @@ mod bars;
 pub(super) mod caller;
 pub(super) mod failure;
 mod go_processes;
+mod holders;
 pub(super) mod removal;
 mod round;
 
@@ -184,6 +185,7 @@ impl Removal {
                 return Ok(());
             }
             self.check_grants().await?;
+            self.store_at_holders(&unreachable).await?;
             let second = self.round(2, &unreachable).await;
             // A node that acknowledges the second round is no longer barred (R4).
             let acknowledged: Vec<String> = unreachable.intersection(&second.acknowledged).cloned().collect();

@@ -3,6 +3,7 @@
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use groupcache_ring::hash::xxh64;
 
 use crate::cache::StoredEntry;
@@ -13,10 +14,24 @@ use crate::value::Key;
 impl Group {
     /// At most `limit` keys that `is_wanted` accepts, in the order of their hashes, beginning with the hash `from`. The
     /// order is the same at every node, and does not change, so that a list can be continued anywhere.
+    /// Each wanted key begins with one of the `prefixes`, so that other nodes need not send the rest.
     ///
-    /// `None` if this node does not hold the whole group now, or if the group has a loader. Visits all entries on a
-    /// thread that may block, while Gets continue.
+    /// `None` if this node cannot learn of all keys now, or if the group has a loader.
     pub async fn keys(
+        self: &Arc<Self>,
+        from: u64,
+        limit: usize,
+        prefixes: Vec<Bytes>,
+        is_wanted: impl Fn(&[u8]) -> bool + Send + 'static,
+    ) -> Option<Vec<(u64, Key)>> {
+        match self.copies() {
+            Some(_) => self.keys_of_all(from, limit, prefixes, is_wanted).await,
+            None => self.own_keys(from, limit, is_wanted).await,
+        }
+    }
+
+    /// The same for the keys at this node. Visits all entries on a thread that may block, while Gets continue.
+    pub(super) async fn own_keys(
         self: &Arc<Self>,
         from: u64,
         limit: usize,

@@ -62,7 +62,7 @@ impl Group {
     /// The source is not changed: after an eviction a Get loads the key again. If the caller goes away before the
     /// former value is removed everywhere, this one is not stored: the caller may have Set a newer one at another node.
     ///
-    /// In a Replicated group without a loader every node holds the value when this succeeds, and `source_version` is
+    /// In a group without a loader its holders have the value when this succeeds, and `source_version` is
     /// ignored. A Set that fails may still take effect later, unless another Set or Remove of the key is called first.
     ///
     /// # Errors

@@ -24,6 +24,8 @@ pub struct Settings {
     pub aliases: Vec<String>,
     /// Which nodes hold an entry. The mode of a group never changes.
     pub mode: Mode,
+    /// How many nodes hold an entry of an Owned group without a loader. It never changes.
+    pub copies: usize,
     /// Memory for the group's entries at this node, main and hot together. An entry may take an eighth of its cache, or
     /// half if the limits below allow it.
     pub max_bytes: u64,
@@ -69,6 +71,7 @@ impl Settings {
             name: name.into(),
             aliases: Vec::new(),
             mode: Mode::default(),
+            copies: 1,
             max_bytes,
             max_keys: None,
             hot_percent: DEFAULT_HOT_CACHE_PERCENT.unsigned_abs(),
@@ -95,6 +98,7 @@ impl Settings {
         Settings {
             aliases: group.aliases.clone(),
             mode: group.mode,
+            copies: group.copies.and_then(|copies| usize::try_from(copies).ok()).unwrap_or(1),
             max_keys: group.max_keys.map(i64::unsigned_abs),
             hot_percent: group.hot_cache_percent.unsigned_abs(),
             ttl: time(group.ttl_seconds),
@@ -116,7 +120,8 @@ impl Settings {
     #[must_use]
     pub fn named(&self, has_loader: bool) -> GroupName {
         let kind = match self.mode {
-            Mode::Owned => "",
+            Mode::Owned if has_loader => "",
+            Mode::Owned => &format!("owned, without a loader, {} copies", self.copies),
             Mode::Replicated if has_loader => "replicated",
             Mode::Replicated => "replicated, without a loader",
         };
@@ -133,10 +138,11 @@ impl Settings {
         self.mode == Mode::Replicated
     }
 
-    /// Creates empty caches. `whole`: the group has no loader, and needs only a main cache.
+    /// Creates empty caches. `whole`: the group has no loader.
     pub(super) fn new_caches(&self, whole: bool) -> Caches {
         let hot = match self.mode {
-            _ if whole => 0,
+            // Every entry is in main.
+            Mode::Replicated if whole => 0,
             // Most keys belong to other nodes, and copies of them are as useful as entries in main.
             Mode::Replicated => REPLICATED_HOT_PERCENT,
             Mode::Owned => self.hot_percent,

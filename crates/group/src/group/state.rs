@@ -130,6 +130,7 @@ impl Group {
             self.drop_everything(Generations::raise_all);
         }
         if self.whole.is_some() {
+            self.note_ring();
             self.keep_whole();
         } else if moved {
             self.start_take_over();
@@ -219,7 +220,7 @@ impl Group {
     pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
-        let settings = Settings { mode: state.settings.mode, ..settings };
+        let settings = Settings { mode: state.settings.mode, copies: state.settings.copies, ..settings };
         let budget = |settings: &Settings| (settings.max_bytes, settings.max_keys, settings.hot_percent);
         let large_enough = state.caches.main.accepts_entries_of(settings.largest_entry());
         let same = budget(&settings) == budget(&state.settings) && large_enough;

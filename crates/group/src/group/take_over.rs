@@ -97,11 +97,13 @@ impl Group {
         *self.take_over.lock() = task;
     }
 
-    /// True while this node takes over entries, which takes a minute at most. A group without a loader is copied as a
-    /// whole, however long that takes.
+    /// True while this node takes over entries, which takes a minute at most. The entries of a group without a
+    /// loader are all copied, however long that takes.
     #[must_use]
     pub fn is_taking_over(&self) -> bool {
-        self.waiting_for().is_some() || self.take_over.lock().as_ref().is_some_and(|task| !task.is_finished())
+        self.waiting_for().is_some()
+            || self.is_moving_share()
+            || self.take_over.lock().as_ref().is_some_and(|task| !task.is_finished())
     }
 
     /// Lists the keys in `holder`'s main cache that this node owns.

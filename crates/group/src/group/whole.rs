@@ -1,8 +1,8 @@
-//! A group without a loader: every node holds all its entries, all nodes change them together, and each node answers
-//! Gets by itself.
+//! A group without a loader: all nodes change its entries together. A node is *whole* while it has missed no change. In
+//! a Replicated group it then holds all entries, and answers Gets by itself. In an Owned group it holds a `share`.
 //!
-//! * `changes`: the order of changes. `change`: a Set, Remove or Flush, at its coordinator and at every node. `finish`:
-//!   completes the changes of coordinators that died.
+//! * `changes`: the order of changes. `change`: a Set, Remove or Flush at its coordinator. `apply`: the same at every
+//!   node. `finish`: completes the changes of coordinators that died.
 //! * `answer`: Gets, answered by this node or by another one that holds the whole group.
 //! * `keeper`: makes sure that this node holds the whole group. `copy`: copies the group from another node.
 //! * `turns`: an owner lets one caller in the cluster fill a missing key in, or update it. `filling`: how callers get
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use groupcache_ring::Version;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -22,6 +23,7 @@ use crate::group::whole::changes::ChangeLog;
 use crate::group::whole::copy::OutgoingCopies;
 use crate::group::whole::filling::TurnFlights;
 use crate::group::whole::finish::UnfinishedChanges;
+use crate::group::whole::share::Share;
 use crate::group::whole::turns::{GivenTurns, answer_time};
 use crate::group::whole::update::UpdateLocks;
 use crate::group::{Group, Origin, Settings};
@@ -30,6 +32,7 @@ use crate::replica::{ReplicaAnswer, ReplicaQuestion};
 use crate::rules;
 
 mod answer;
+mod apply;
 pub(super) mod change;
 mod changes;
 mod copy;
@@ -37,6 +40,7 @@ mod filling;
 mod finish;
 mod keeper;
 pub(super) mod proposal;
+mod share;
 mod turns;
 mod update;
 
@@ -46,7 +50,9 @@ pub use update::{Expiry, Update, UpdateError};
 /// The state of such a group beside its entries.
 #[derive(Default)]
 pub(super) struct WholeGroup {
-    /// True while this node holds the whole group. Counts only while it has grants.
+    /// Only in an Owned group.
+    share: Option<Share>,
+    /// True while this node is whole. Counts only while it has grants.
     is_whole: AtomicBool,
     /// How often the grants have run out. A copy that was in progress then is not complete.
     lapses: AtomicU64,
@@ -68,6 +74,8 @@ pub(super) struct WholeGroup {
 struct Memory {
     /// When this node last held the whole group for certain; `None`: never, or it cannot tell.
     complete_at: Option<Instant>,
+    /// The version of its membership at that time, or of an earlier one.
+    version: Version,
     /// True if it has held the whole group since its process began.
     remembers: bool,
     /// What it waits for, as shown to users.
@@ -77,7 +85,8 @@ struct Memory {
 impl WholeGroup {
     /// The state for a group with these settings; `None` if the group has a loader.
     pub(super) fn of(settings: &Settings, loader: &dyn Loader) -> Option<Self> {
-        (settings.is_replicated() && !loader.knows_values()).then(Self::default)
+        let share = (!settings.is_replicated()).then(|| Share::new(settings.copies));
+        (!loader.knows_values()).then(|| WholeGroup { share, ..Self::default() })
     }
 
     /// True if this node may answer by itself, provided that it has grants (W4).
@@ -101,23 +110,27 @@ impl WholeGroup {
     fn lapse(&self) {
         // This lock is also held when the node is marked as whole.
         let mut memory = self.memory.lock();
-        self.lapses.fetch_add(1, Ordering::AcqRel);
+        // In this order, so that no copy is requested as if this node were whole after the lapse.
         self.is_whole.store(false, Ordering::Release);
+        self.lapses.fetch_add(1, Ordering::AcqRel);
         "the grants of the other nodes".clone_into(&mut memory.waits_for);
     }
 }
 
 impl Group {
-    /// What this node waits for before it holds the whole group, as shown to users; `None` if it does, or if the group
-    /// has a loader.
+    /// What this node waits for before it has its entries of the group, as shown to users; `None` if it has them, or if
+    /// the group has a loader.
     #[must_use]
     pub fn waiting_for(&self) -> Option<String> {
-        let whole = self.whole.as_ref().filter(|whole| !whole.is_whole.load(Ordering::Acquire))?;
+        let whole = self.whole.as_ref()?;
+        if whole.is_whole.load(Ordering::Acquire) {
+            return whole.share.as_ref()?.waiting_for();
+        }
         let waits_for = whole.memory.lock().waits_for.clone();
         Some(if waits_for.is_empty() { "the other nodes".to_owned() } else { waits_for })
     }
 
-    /// True if the group has no loader. Then every node holds all of it.
+    /// True if the group has no loader.
     #[must_use]
     pub fn has_no_loader(&self) -> bool {
         self.whole.is_some()
@@ -145,6 +158,7 @@ impl Group {
         if self.grants.is_standalone() {
             // A process that is its own whole cluster cannot miss a change.
             whole.is_whole.store(true, Ordering::Release);
+            whole.share.iter().for_each(Share::complete_alone);
             return;
         }
         let mut task = whole.keeper.lock();
@@ -152,15 +166,18 @@ impl Group {
             && let Ok(runtime) = Handle::try_current()
         {
             let group = Arc::downgrade(self);
-            *task = Some(AbortOnDropHandle::new(runtime.spawn(keeper::keep(group))));
+            *task = Some(AbortOnDropHandle::new(runtime.spawn(async move {
+                futures::join!(keeper::keep(group.clone()), share::keep(group));
+            })));
         }
     }
 
     /// True if a group with these settings and this loader would be of the same kind. The kind of a group never
     /// changes.
     pub(crate) fn has_same_kind(&self, settings: &Settings, loader: &dyn Loader) -> bool {
-        self.settings().mode == settings.mode
-            && self.whole.is_some() == WholeGroup::of(settings, loader).is_some()
+        let present = self.settings();
+        (present.mode, present.copies) == (settings.mode, settings.copies)
+            && self.whole.is_none() == loader.knows_values()
     }
 
     /// Answers another node's question about this group.
@@ -173,8 +190,20 @@ impl Group {
         let Some(whole) = &self.whole else { return ReplicaAnswer::NotWhole };
         match question {
             ReplicaQuestion::Standing => ReplicaAnswer::Standing(self.standing(whole, asker)),
-            ReplicaQuestion::Part { copy, part } => {
-                self.copy_part(copy, part).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Part)
+            ReplicaQuestion::Part { copy, part, share } => {
+                let part = self.copy_part(copy, part, (asker, share.as_ref()));
+                part.map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Part)
+            }
+            ReplicaQuestion::Read(key) => {
+                self.grants.wait_after_change(deadline).await;
+                self.read_here(whole, &key).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Reading)
+            }
+            ReplicaQuestion::ChangesWithin(time) => {
+                self.changes_within(whole, time).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Changes)
+            }
+            ReplicaQuestion::List(range) => {
+                self.grants.wait_after_change(deadline).await;
+                self.list_here(range).await
             }
             ReplicaQuestion::Turn(key) => self.turn_here(&key, Origin::Peer, answer_time(deadline)).await,
             ReplicaQuestion::UpdateTurn(key) => self.update_turn_here(&key, answer_time(deadline)).await,

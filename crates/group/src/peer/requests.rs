@@ -85,6 +85,8 @@ pub struct PurgeAck {
     pub refused: bool,
     /// True if the peer's release knows atomic changes.
     pub checks_basis: bool,
+    /// For a value in an Owned group without a loader: true if the peer counts as one of its holders.
+    pub holds: bool,
 }
 
 /// See [`crate::peer::Request::Store`].

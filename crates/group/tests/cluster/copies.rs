@@ -53,7 +53,8 @@ pub(crate) async fn ask<R: Ask>(node: &Groups, asker: &str, request: R) -> R::An
 async fn a_copy_in_use_is_kept_and_only_a_first_part_starts_one() {
     let cluster = replicated_cluster(1).await;
     set_large_values(&cluster, 20).await;
-    let request = |copy, part| ask(&cluster.nodes[0], "n9", ReplicaQuestion::Part { copy, part });
+    let request =
+        |copy, part| ask(&cluster.nodes[0], "n9", ReplicaQuestion::Part { copy, part, share: None });
     let parts = async |copy, part| match request(copy, part).await {
         ReplicaAnswer::Part(part) => Some(part.parts),
         _ => None,

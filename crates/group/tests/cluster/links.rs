@@ -14,6 +14,7 @@ use groupcache_group::view::View;
 use groupcache_ring::Member;
 
 use crate::network::{Cluster, Message, Network, view};
+use crate::shares::WITHOUT_LOADER;
 
 /// Calls other nodes on behalf of the node `me`.
 struct NetworkPeers {
@@ -88,8 +89,8 @@ impl Cluster {
         let groups = Arc::new(Groups::new(Arc::new(peers), Grants::new(self.network.clock(&me))));
         groups.grants().set_bounds(bound, bound);
         self.heartbeats.insert(at, tokio::spawn(beats::keep_up(groups.clone())).abort_handle());
-        let loader: Arc<dyn Loader> =
-            if settings.mode == Mode::Replicated { Arc::new(NoLoader) } else { self.source.clone() };
+        let has_none = settings.mode == Mode::Replicated || settings.aliases == [WITHOUT_LOADER];
+        let loader: Arc<dyn Loader> = if has_none { Arc::new(NoLoader) } else { self.source.clone() };
         groups.configure(vec![(settings.clone(), loader)]);
         self.network.nodes.lock().insert(me, groups.clone());
         groups

@@ -27,6 +27,7 @@ mod renamed;
 mod retired;
 mod serve_stale;
 mod sets;
+mod shares;
 mod source;
 mod stale;
 mod stress;

@@ -1,18 +1,18 @@
-//! Atomic changes of a replicated group without a loader: no update is lost or made twice, whatever else changes the
-//! key.
+//! Atomic changes of a group without a loader: no update is lost or made twice, whatever else changes the key.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::group::{Expiry, Update, UpdateError};
+use groupcache_group::group::{Expiry, Settings, Update, UpdateError};
 use groupcache_group::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, default_deadline, key};
 use crate::random::random_below;
-use crate::whole::{replicated_cluster, wait_until_whole};
+use crate::shares::owned;
+use crate::whole::{replicated, wait_until_whole};
 
 fn text(entry: Option<&Entry>) -> String {
     match entry.map(|entry| &entry.outcome) {
@@ -23,7 +23,7 @@ fn text(entry: Option<&Entry>) -> String {
 
 impl Cluster {
     /// Appends a word to the value of a key.
-    async fn append(&self, at: usize, key: &Key, word: &str) -> Result<(), UpdateError> {
+    pub(crate) async fn append(&self, at: usize, key: &Key, word: &str) -> Result<(), UpdateError> {
         let append = |present: Option<&Entry>| {
             let value = Bytes::from(text(present) + word + " ");
             (Update::Store(value, Expiry::After(None)), ())
@@ -45,7 +45,13 @@ impl Cluster {
 
 #[tokio::test(start_paused = true)]
 async fn updates_at_all_nodes_are_made_once_each() {
-    let cluster = replicated_cluster(3).await;
+    for settings in [replicated(), owned(1), owned(2)] {
+        make_updates(settings).await;
+    }
+}
+
+async fn make_updates(settings: Settings) {
+    let cluster = Cluster::without_loader(3, settings).await;
     cluster.network.random_delays.store(true, Ordering::Relaxed);
     let keys = [key("a"), key("b")];
     let words: Vec<String> = (0..60).map(|n| n.to_string()).collect();
@@ -62,7 +68,13 @@ async fn updates_at_all_nodes_are_made_once_each() {
 /// Catches: a Set that is acknowledged, and neither contained in a later update nor after it.
 #[tokio::test(start_paused = true)]
 async fn an_update_and_a_set_of_a_key_come_one_after_the_other() {
-    let cluster = replicated_cluster(3).await;
+    for settings in [replicated(), owned(1), owned(2)] {
+        update_and_set(settings).await;
+    }
+}
+
+async fn update_and_set(settings: Settings) {
+    let cluster = Cluster::without_loader(3, settings).await;
     cluster.network.delay_up_to(Message::Purge, 50);
     for round in 0..40 {
         let key = key(&format!("key-{}", round % 3));
@@ -88,7 +100,13 @@ async fn an_update_and_a_set_of_a_key_come_one_after_the_other() {
 /// Catches: an update that is lost or made twice because the coordinator, or the owner that gives the turns, is lost.
 #[tokio::test(start_paused = true)]
 async fn updates_go_on_while_one_node_after_the_other_is_lost() {
-    let cluster = replicated_cluster(3).await;
+    for settings in [replicated(), owned(2)] {
+        update_while_nodes_are_lost(settings).await;
+    }
+}
+
+async fn update_while_nodes_are_lost(settings: Settings) {
+    let cluster = Cluster::without_loader(3, settings).await;
     cluster.network.random_delays.store(true, Ordering::Relaxed);
     let key = key("counter");
     let (mut made, mut unknown) = (Vec::new(), Vec::new());

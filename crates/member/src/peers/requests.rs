@@ -81,15 +81,16 @@ impl TonicPeers {
 
     /// Sends a request that has no message of its own.
     async fn ask(&self, to: &Target, request: &Request) -> Result<Reply, PeerError> {
-        use ReplicaQuestion::{Fill, Part, Turn};
+        use ReplicaQuestion::{ChangesWithin, Fill, List, Part, Read, Turn};
         // Another node can give the turn as well, so a silent node is not called for a while, as with fetches.
         let is_turn = matches!(request, Request::Replica(Turn(_)));
         let breaker_permit = is_turn.then(|| to.link.breaker.ask()).transpose()?;
         let _permit = acquire(&to.link.call_permits, to.deadline).await?;
         // A node of an earlier release that waits for a turn to end answers only at its deadline.
         let margin = if is_turn { MARGIN * 10 } else { MARGIN };
-        // Parts of a copy are large, and go over the connection where they delay no small call.
-        let is_large = matches!(request, Request::Replica(Part { .. } | Fill(_)));
+        // These may be large, and go over the connection where they delay no small call.
+        let is_large =
+            matches!(request, Request::Replica(Part { .. } | Fill(_) | Read(_) | List(_) | ChangesWithin(_)));
         let client = if is_large { &to.link.bulk } else { &to.link.client };
         let mut reply = self.by_method::<wire::AskRequest>(to, client, margin, request).await;
         if let Some(breaker_permit) = breaker_permit {

@@ -66,14 +66,16 @@ impl RequestMessage for wire::PurgeRequest {
     }
 
     fn new_answer(Reply { version, answer }: Reply<PurgeAck>, _: Instant) -> wire::PurgeResponse {
-        let PurgeAck { barred, generation, highest, refused, checks_basis } = answer;
+        let PurgeAck { barred, generation, highest, refused, checks_basis, holds } = answer;
         let version = Some(convert::version_to_wire(version));
-        wire::PurgeResponse { version, boot: 0, barred, generation, highest, refused, checks_basis }
+        wire::PurgeResponse { version, boot: 0, barred, generation, highest, refused, checks_basis, holds }
     }
 
     fn read_answer(answer: wire::PurgeResponse, _: Instant) -> Option<Reply<PurgeAck>> {
-        let wire::PurgeResponse { version, barred, generation, highest, refused, checks_basis, .. } = answer;
-        let answer = PurgeAck { barred, generation, highest, refused, checks_basis };
+        let wire::PurgeResponse {
+            version, barred, generation, highest, refused, checks_basis, holds, ..
+        } = answer;
+        let answer = PurgeAck { barred, generation, highest, refused, checks_basis, holds };
         Some(Reply { version: convert::version(version.as_ref()), answer })
     }
 }
@@ -82,9 +84,10 @@ fn change_to_wire(change: &Change, now: Instant) -> wire::Change {
     let step = match &change.step {
         Step::Announce => change::Step::Announce(wire::Announcement {}),
         Step::Store(entry) => change::Step::Store(entry_to_wire(entry, now)),
+        Step::Stored => change::Step::Stored(wire::StoredElsewhere {}),
         Step::Remove => change::Step::Remove(wire::Removal {}),
     };
-    let basis = change.basis.map(|Basis { change, since }| wire::Basis { change, since });
+    let basis = change.basis.map(basis_to_wire);
     wire::Change { number: change.number, as_of: change.as_of, step: Some(step), basis }
 }
 
@@ -93,10 +96,19 @@ fn change_from_wire(change: wire::Change, now: Instant) -> Option<Change> {
     let step = match change.step? {
         change::Step::Announce(_) => Step::Announce,
         change::Step::Store(entry) => Step::Store(entry_from_wire(entry, now)),
+        change::Step::Stored(_) => Step::Stored,
         change::Step::Remove(_) => Step::Remove,
     };
-    let basis = change.basis.map(|wire::Basis { change, since }| Basis { change, since });
+    let basis = change.basis.map(basis_from_wire);
     Some(Change { number: change.number, as_of: change.as_of, step, basis })
+}
+
+pub(super) fn basis_to_wire(Basis { change, since, is_missing, keeps_expiry }: Basis) -> wire::Basis {
+    wire::Basis { change, since, missing: is_missing, keeps_expiry }
+}
+
+pub(super) fn basis_from_wire(wire::Basis { change, since, missing, keeps_expiry }: wire::Basis) -> Basis {
+    Basis { change, since, is_missing: missing, keeps_expiry }
 }
 
 impl RequestMessage for wire::StoreRequest {

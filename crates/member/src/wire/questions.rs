@@ -3,17 +3,27 @@
 use std::time::Duration;
 
 use groupcache_group::peer::{Answer, Reply, Request};
-use groupcache_group::replica::{Filling, Part, ReplicaAnswer, ReplicaQuestion, Standing, Turn};
+use groupcache_group::replica::{
+    Filling, KeyRange, Part, Reading, RecentChanges, ReplicaAnswer, ReplicaQuestion, Standing, Turn,
+    WantedShare,
+};
 use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_proto::cluster::ask_request::Question as WireQuestion;
 use groupcache_proto::cluster::ask_response::Told as WireAnswer;
 use groupcache_proto::cluster::{self as wire, filling};
 use groupcache_proto::convert;
+use groupcache_ring::snapshot::MAX_MEMBERS;
 use tokio::time::Instant;
 use tonic::Status;
 
+use crate::wire::changes::{basis_from_wire, basis_to_wire};
 use crate::wire::copies::{any_key, key};
-use crate::wire::{Head, RequestMessage, entry_from_wire, entry_to_wire, invalid, millis, require_caller};
+use crate::wire::{
+    Head, RequestMessage, check_count, entry_from_wire, entry_to_wire, invalid, millis, require_caller,
+};
+
+/// Most prefixes in a question for keys. Each is compared with every key.
+const MAX_PREFIXES: usize = 16;
 
 impl RequestMessage for wire::AskRequest {
     type Request = Request;
@@ -68,7 +78,18 @@ impl RequestMessage for wire::AskRequest {
 fn question_to_wire(question: ReplicaQuestion) -> WireQuestion {
     match question {
         ReplicaQuestion::Standing => WireQuestion::Standing(wire::StandingQuestion {}),
-        ReplicaQuestion::Part { copy, part } => WireQuestion::Part(wire::PartQuestion { copy, part }),
+        ReplicaQuestion::Part { copy, part, share } => {
+            let share =
+                share.map(|WantedShare { ring, former_ring }| wire::WantedShare { ring, former_ring });
+            WireQuestion::Part(wire::PartQuestion { copy, part, share })
+        }
+        ReplicaQuestion::ChangesWithin(time) => WireQuestion::ChangesWithinMs(millis(time)),
+        ReplicaQuestion::Read(key) => WireQuestion::Read(key.to_bytes()),
+        ReplicaQuestion::List(KeyRange { from, limit, prefixes }) => WireQuestion::List(wire::ListQuestion {
+            from,
+            limit: u32::try_from(limit).unwrap_or(u32::MAX),
+            prefixes,
+        }),
         ReplicaQuestion::Turn(key) => WireQuestion::Turn(key.to_bytes()),
         ReplicaQuestion::UpdateTurn(key) => WireQuestion::UpdateTurn(key.to_bytes()),
         ReplicaQuestion::Fill(Filling { key, token, outcome, ttl }) => WireQuestion::Fill(wire::Filling {
@@ -90,7 +111,18 @@ fn question_to_wire(question: ReplicaQuestion) -> WireQuestion {
 fn request_from_wire(question: WireQuestion) -> Result<Request, Status> {
     Ok(Request::Replica(match question {
         WireQuestion::Standing(_) => ReplicaQuestion::Standing,
-        WireQuestion::Part(wire::PartQuestion { copy, part }) => ReplicaQuestion::Part { copy, part },
+        WireQuestion::Part(wire::PartQuestion { copy, part, share }) => {
+            check_count(share.as_ref().map_or(0, |share| share.former_ring.len()), MAX_MEMBERS, "members")?;
+            let share =
+                share.map(|wire::WantedShare { ring, former_ring }| WantedShare { ring, former_ring });
+            ReplicaQuestion::Part { copy, part, share }
+        }
+        WireQuestion::ChangesWithinMs(ms) => ReplicaQuestion::ChangesWithin(Duration::from_millis(ms)),
+        WireQuestion::Read(bytes) => ReplicaQuestion::Read(key(bytes)?),
+        WireQuestion::List(wire::ListQuestion { from, limit, prefixes }) => {
+            check_count(prefixes.len(), MAX_PREFIXES, "prefixes")?;
+            ReplicaQuestion::List(KeyRange { from, limit: limit as usize, prefixes })
+        }
         WireQuestion::Turn(bytes) => ReplicaQuestion::Turn(key(bytes)?),
         WireQuestion::UpdateTurn(bytes) => ReplicaQuestion::UpdateTurn(key(bytes)?),
         WireQuestion::Fill(wire) => ReplicaQuestion::Fill(Filling {
@@ -111,14 +143,36 @@ fn request_from_wire(question: WireQuestion) -> Result<Request, Status> {
 
 fn answer_to_wire(answer: ReplicaAnswer, now: Instant) -> WireAnswer {
     match answer {
-        ReplicaAnswer::Standing(Standing { whole, remembers, uptime, barred }) => {
-            WireAnswer::Standing(wire::Standing {
-                whole,
-                remembers,
-                lived_ms: millis(uptime),
-                barred_ms: barred.map(millis),
-            })
+        ReplicaAnswer::Standing(Standing {
+            whole,
+            remembers,
+            uptime,
+            barred,
+            highest,
+            entries,
+            complete_for,
+        }) => WireAnswer::Standing(wire::Standing {
+            whole,
+            remembers,
+            lived_ms: millis(uptime),
+            barred_ms: barred.map(millis),
+            highest,
+            entries,
+            complete_for,
+        }),
+        ReplicaAnswer::Reading(Reading { entry, basis, is_certain }) => WireAnswer::Reading(wire::Reading {
+            entry: entry.map(|entry| entry_to_wire(&entry, now)),
+            basis: Some(basis_to_wire(basis)),
+            certain: is_certain,
+        }),
+        ReplicaAnswer::Changes(RecentChanges { keys, flushed, highest, is_whole }) => {
+            let (hashes, numbers) = keys.into_iter().unzip();
+            WireAnswer::Changes(wire::RecentChanges { hashes, numbers, flushed, highest, whole: is_whole })
         }
+        ReplicaAnswer::Listed { keys, has_more } => WireAnswer::Listed(wire::ListedKeys {
+            keys: keys.iter().map(Key::to_bytes).collect(),
+            more: has_more,
+        }),
         ReplicaAnswer::Part(Part { parts, highest, entries }) => {
             let keyed = |(key, entry): &(Key, Entry)| wire::KeyedEntry {
                 key: key.to_bytes(),
@@ -152,7 +206,22 @@ fn answer_from_wire(answer: WireAnswer, now: Instant) -> Answer {
             remembers: wire.remembers,
             uptime: Duration::from_millis(wire.lived_ms),
             barred: wire.barred_ms.map(Duration::from_millis),
+            highest: wire.highest,
+            entries: wire.entries,
+            complete_for: wire.complete_for,
         }),
+        WireAnswer::Reading(wire::Reading { entry, basis, certain }) => ReplicaAnswer::Reading(Reading {
+            entry: entry.map(|entry| entry_from_wire(entry, now)),
+            basis: basis_from_wire(basis.unwrap_or_default()),
+            is_certain: certain,
+        }),
+        WireAnswer::Changes(wire::RecentChanges { hashes, numbers, flushed, highest, whole }) => {
+            let keys = hashes.into_iter().zip(numbers).collect();
+            ReplicaAnswer::Changes(RecentChanges { keys, flushed, highest, is_whole: whole })
+        }
+        WireAnswer::Listed(wire::ListedKeys { keys, more }) => {
+            ReplicaAnswer::Listed { keys: keys.into_iter().filter_map(any_key).collect(), has_more: more }
+        }
         WireAnswer::Part(wire::CopiedPart { parts, highest, entries }) => {
             let keyed =
                 |wire: wire::KeyedEntry| Some((any_key(wire.key)?, entry_from_wire(wire.entry?, now)));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::join_all;
 use groupcache_group::group::Group;
 use groupcache_member::ports::deadlines;
 
@@ -10,7 +11,7 @@ use crate::redis::call::{Call, CallResult, later};
 use crate::redis::commands::expiry::parse_integer;
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
-use crate::redis::pattern::matches;
+use crate::redis::pattern::{literal_length, matches};
 use crate::redis::reply::Reply;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -33,7 +34,7 @@ const MIN_SCANNED: usize = 1000;
 
 async fn count(call: Call) -> CallResult {
     let groups = call.connection.server.database.groups();
-    let entries: u64 = groups.iter().map(|group| group.sizes().main_entries).sum();
+    let entries: u64 = join_all(groups.iter().map(|group| group.count_entries())).await.into_iter().sum();
     Ok(Reply::Integer(entries as i64).into())
 }
 
@@ -88,6 +89,7 @@ async fn scan(call: Call) -> CallResult {
 async fn list(call: &Call, from: u64, limit: usize, pattern: Bytes) -> Result<Vec<(u64, Bytes)>, Reply> {
     let groups = call.connection.server.database.groups();
     let groups: Arc<[Arc<str>]> = groups.iter().map(|group| Arc::clone(&group.settings().name)).collect();
+    let prefix = pattern.slice(..literal_length(&pattern));
     let name = move |group: &str, key: &[u8]| {
         if !groups.iter().any(|name| **name == *group) {
             return None;
@@ -98,5 +100,5 @@ async fn list(call: &Call, from: u64, limit: usize, pattern: Bytes) -> Result<Ve
         let name = [group.as_bytes(), b":", key].concat();
         matches(&pattern, &name).then(|| name.into())
     };
-    call.calls().keys(from, limit, name).await.map_err(|error| Reply::failure(&error))
+    call.calls().keys(from, limit, &prefix, name).await.map_err(|error| Reply::failure(&error))
 }

@@ -89,9 +89,10 @@ const BREAKER: &[Field] = &[
 const TOKEN: &[Field] =
     &[("name", "/name", Form::Same), ("groups", "/groups", Form::Same), ("verbs", "/verbs", Form::Same)];
 
-/// True for a file in the short form: its groups have a field `loader`, which a `spec` does not know.
+/// True for a file in the short form: its groups name a `loader`. In a `spec` that field can only be `None`, which is
+/// no valid name.
 pub(super) fn is_short(document: &Value) -> bool {
-    let is_spec = |group: &Value| group.get("loader").is_none();
+    let is_spec = |group: &Value| group.get("loader").is_none_or(|loader| loader == "None");
     document.get("kind").is_none()
         && document["loaders"].is_array()
         && document["groups"].as_array().is_some_and(|groups| !groups.iter().any(is_spec))

@@ -45,7 +45,10 @@ impl Removal {
             }
             contacted.extend(self.members.keys().cloned());
             round.required = self.required(contacted.iter(), optional);
-            let Some(patience) = self.patience(&round) else { break };
+            // In an Owned group the next try reads the key at all members. In a Replicated group it needs the other
+            // change to arrive here first, which an early try would refuse again.
+            let is_refused = number == 1 && self.refusal().is_some() && self.group.copies().is_some();
+            let Some(patience) = self.patience(&round).filter(|_| !is_refused) else { break };
             let wait_end = deadline.min(after(started, patience));
             tokio::select! {
                 biased;

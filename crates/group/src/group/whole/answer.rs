@@ -1,5 +1,5 @@
-//! Gets of a group without a loader: answered by this node while it holds the whole group, else by another node that
-//! does.
+//! Gets of a group without a loader. In a Replicated group this node answers while it holds the whole group, and else
+//! another node that does.
 
 use std::sync::Arc;
 
@@ -7,8 +7,10 @@ use futures::{StreamExt, stream};
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::state::State;
+use crate::group::whole::WholeGroup;
 use crate::group::{Answer, FlightResult, GetError, Group, Origin, Source, ValueRoom};
 use crate::peer::{FetchOutcome, FetchRequest};
+use crate::replica::{Basis, Reading};
 use crate::stats::Count;
 use crate::value::{Entry, Key, Outcome};
 
@@ -23,8 +25,22 @@ impl State {
     }
 }
 
-/// The answer "no such key" of a node that holds all keys.
-fn no_such_key(now: Instant) -> Entry {
+impl WholeGroup {
+    /// Prepares an entry's version for an answer, and returns whether the asker may keep a copy.
+    ///
+    /// The version is the number of a change. Only another node needs it, for a copy in an Owned group. That node would
+    /// not complete a change whose coordinator has died, so it gets no copy before the change is at every node.
+    #[inline(never)]
+    pub(in crate::group) fn prepare_answer(&self, version: &mut Option<u64>, origin: Origin) -> bool {
+        if origin == Origin::Client || self.share.is_none() {
+            *version = None;
+        }
+        version.is_none_or(|number| !self.unfinished.contains(number))
+    }
+}
+
+/// The answer "no such key".
+pub(super) fn no_such_key(now: Instant) -> Entry {
     Entry { outcome: Outcome::NotFound, loaded: now, expires: None, source_version: None }
 }
 
@@ -45,6 +61,18 @@ impl Group {
         })
     }
 
+    /// What this node has of a key; `None` if it may have missed changes.
+    pub(super) fn read_here(&self, whole: &WholeGroup, key: &Key) -> Option<Reading> {
+        let now = self.grants.clock().now();
+        let changes = whole.changes.lock();
+        let state = self.state.load();
+        let entry = state.caches.peek(key.as_bytes(), now);
+        let basis = changes.basis(self.change_hash(key.as_bytes()), state.caches.version(key.as_bytes()));
+        let basis = Basis { is_missing: entry.is_none() && whole.share.is_some(), ..basis };
+        let is_certain = whole.share.as_ref().is_none_or(|share| share.is_certain_of(state.view(), key));
+        self.may_change().then_some(Reading { entry, basis, is_certain })
+    }
+
     /// Answers a Get that is no plain hit.
     pub(in crate::group) async fn answer_whole(
         &self,
@@ -52,6 +80,9 @@ impl Group {
         origin: Origin,
         deadline: Instant,
     ) -> (FlightResult, Count) {
+        if let Some(whole) = self.whole.as_ref().filter(|whole| whole.share.is_some()) {
+            return self.answer_from_shares(whole, key, origin, deadline).await;
+        }
         if let Some(answer) = self.answer_from_whole(key, origin) {
             return (Ok(answer), Count::LateMainHits);
         }

@@ -6,9 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::expiry::after;
-use crate::replica::Basis;
-#[cfg(doc)]
-use crate::replica::Change;
+use crate::replica::{Basis, Change, RecentChanges, Step};
 use crate::rules;
 
 /// Most keys whose latest change is remembered, also after their entries are gone. That takes about 5 MiB.
@@ -50,12 +48,25 @@ pub(super) struct ChangeLog {
     flushed: u64,
     /// The highest number of a change that is no longer remembered by key.
     forgotten: u64,
+    /// When the latest of these changes arrived.
+    forgotten_at: Option<Instant>,
     /// The latest change of each key, by the key's hash.
     latest: HashMap<u64, u64>,
     /// The latest atomic change of each key, unless a later change that is not atomic was made. It may not be made yet.
     atomic: HashMap<u64, AtomicChange>,
-    /// All remembered changes in the order of their arrival: time, hash and number.
-    order: VecDeque<(Instant, u64, u64)>,
+    /// All remembered changes in the order of their arrival.
+    order: VecDeque<Arrival>,
+    /// In an Owned group: since when changes are noted here.
+    noted_since: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Arrival {
+    at: Instant,
+    hash: u64,
+    number: u64,
+    /// False if the change was only announced.
+    is_made: bool,
 }
 
 impl ChangeLog {
@@ -101,7 +112,8 @@ impl ChangeLog {
         };
         // All changes of a forgotten absent key have at most this number.
         let is_forgotten = present.is_none() && !self.latest.contains_key(&hash);
-        Basis { change: if is_forgotten { change.max(self.forgotten) } else { change }, since }
+        let change = if is_forgotten { change.max(self.forgotten) } else { change };
+        Basis { change, since, ..Basis::default() }
     }
 
     /// Announces an atomic change: from now on, earlier changes that it lacks are refused. Returns false if such a
@@ -120,16 +132,17 @@ impl ChangeLog {
         }
         if self.atomic.get(&hash).is_none_or(|latest| latest.number < number) {
             self.atomic.insert(hash, AtomicChange { number, basis });
-            self.order.push_back((now, hash, number));
+            self.order.push_back(Arrival { at: now, hash, number, is_made: false });
         }
         true
     }
 
-    /// True if a change must be refused because it, or a later atomic one, lacks the other's result (W8). `basis`: of
-    /// the change, if it is atomic.
-    pub(super) fn refuses(&self, hash: u64, present: Option<u64>, number: u64, basis: Option<Basis>) -> bool {
-        let known = self.known(hash, present);
-        self.atomic.get(&hash).is_some_and(|atomic| atomic.lacks(number))
+    /// True if a change must be refused because it, or a later atomic one, lacks the other's result (W8).
+    pub(super) fn refuses(&self, hash: u64, present: Option<u64>, change: &Change) -> bool {
+        let (known, &Change { number, basis, .. }) = (self.known(hash, present), change);
+        // A value that its holders have stored wins over an atomic change that is only announced: they refuse that one.
+        let counts = |atomic: &&AtomicChange| change.step != Step::Stored || atomic.number <= known;
+        self.atomic.get(&hash).filter(counts).is_some_and(|atomic| atomic.lacks(number))
             || basis.is_some_and(|basis| basis.change < known && known < number)
     }
 
@@ -139,31 +152,43 @@ impl ChangeLog {
     }
 
     /// The highest known number if this is the latest change of the key; else 0.
-    pub(super) fn latest_as_of(&self, hash: u64, number: u64) -> u64 {
-        if self.latest.get(&hash) == Some(&number) { self.highest } else { 0 }
+    pub(super) fn latest_as_of(&self, hash: u64, present: Option<u64>, number: u64) -> u64 {
+        if self.compare(hash, present, number, 0) == Verdict::Newest { self.highest } else { 0 }
+    }
+
+    /// True if a copy that was requested at `asked` can be compared with all changes that the other node may not have
+    /// made then: they have arrived here within one window before, or later.
+    pub(super) fn remembers_since(&self, asked: Instant, window: Duration) -> bool {
+        self.forgotten_at.is_none_or(|forgotten_at| after(forgotten_at, window) < asked)
+    }
+
+    /// Notes that a change has arrived which is not remembered by key.
+    pub(super) fn note_unremembered(&mut self, now: Instant) {
+        self.forgotten_at = Some(now);
     }
 
     /// True if an entry that was copied from another node is newer than what is known of its key here. The other node
-    /// has the latest entry, unless a change has reached this node first. Such a change is remembered here for at least
-    /// a window.
+    /// has the latest entry, unless a change has reached this node first: see [`ChangeLog::remembers_since`].
     pub(super) fn accepts_copy(&self, hash: u64, present: Option<u64>, number: u64) -> bool {
         let known = self.latest.get(&hash).copied().unwrap_or_default().max(self.flushed);
         !rules::is_superseded(number < known) && present.is_none_or(|present| number > present)
     }
 
-    /// Notes a change of a key that was made here. It is remembered for at least `window`.
+    /// Notes a change of a key that was made here. It is remembered for at least three windows: one in which it may
+    /// not have reached another node, and two for a copy from there.
     pub(super) fn note(&mut self, hash: u64, number: u64, now: Instant, window: Duration) {
-        self.latest.insert(hash, number);
+        self.latest.entry(hash).and_modify(|latest| *latest = number.max(*latest)).or_insert(number);
         if self.atomic.get(&hash).is_some_and(|atomic| atomic.number < number) {
             self.atomic.remove(&hash);
         }
-        self.order.push_back((now, hash, number));
+        self.order.push_back(Arrival { at: now, hash, number, is_made: true });
         while self.order.len() > MAX_REMEMBERED
-            && let Some((noted, hash, number)) = self.order.front().copied()
-            && after(noted, window) < now
+            && let Some(Arrival { at: noted, hash, number, .. }) = self.order.front().copied()
+            && after(noted, window * 3) < now
         {
             self.order.pop_front();
             self.forgotten = self.forgotten.max(number);
+            self.forgotten_at = self.forgotten_at.max(Some(noted));
             if self.latest.get(&hash) == Some(&number) {
                 self.latest.remove(&hash);
             }
@@ -185,6 +210,24 @@ impl ChangeLog {
     /// other node still has.
     pub(super) fn forget(&mut self) {
         *self = ChangeLog { highest: self.highest, forgotten: self.highest, ..ChangeLog::default() };
+    }
+
+    /// Notes that changes up to this number may have been made without this node, but no later ones.
+    pub(super) fn begin_after(&mut self, highest: u64, now: Instant) {
+        (self.forgotten, self.noted_since) = (self.forgotten.max(highest), Some(now));
+        self.note_highest(highest);
+    }
+
+    /// The changes that were made here since that time; `None` if some are not remembered.
+    pub(super) fn made_since(&self, since: Instant) -> Option<RecentChanges> {
+        let is_complete = self.noted_since? <= since && self.forgotten_at.is_none_or(|at| at < since);
+        let made = self.order.iter().filter(|arrival| arrival.is_made && arrival.at >= since);
+        is_complete.then(|| RecentChanges {
+            keys: made.map(|arrival| (arrival.hash, arrival.number)).collect(),
+            flushed: self.flushed,
+            highest: self.highest,
+            is_whole: false,
+        })
     }
 
     /// Notes a Flush.
@@ -237,7 +280,11 @@ mod tests {
             "within the window all is known"
         );
         let number = changes.new_number(0);
-        changes.note(u64::MAX, number, now + WINDOW * 2, WINDOW);
+        changes.note(u64::MAX, number, now + WINDOW * 4, WINDOW);
+        assert!(
+            !changes.remembers_since(now + WINDOW, WINDOW)
+                && changes.remembers_since(now + WINDOW * 2, WINDOW)
+        );
         assert_eq!(changes.compare(0, None, removed - 1, 0), Verdict::TooLate);
         assert_eq!(
             changes.compare(0, Some(removed - 2), removed - 1, 0),

@@ -1,8 +1,9 @@
-//! Copies a whole group from one node to another, part by part.
+//! Copies a whole group, or a node's share of it, from one node to another, part by part.
 //!
 //! Each part is requested by a short call of its own. So when a part arrives, the copying node still remembers changes
 //! that reached it, but not yet the other node, and does not undo them.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -11,20 +12,31 @@ use groupcache_ring::Member;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::cache::{Cache, Caches, Position};
+use crate::cache::{Cache, Caches, Position, StoredEntry};
+use crate::group::keep::cache_of;
 use crate::group::whole::WholeGroup;
-use crate::group::{Group, Origin};
+use crate::group::whole::share::Holdings;
+use crate::group::{CacheKind, Group, Origin};
 use crate::peer::PeerError;
-use crate::replica::{Part, ReplicaAnswer, ReplicaQuestion};
-use crate::simulation::WORKS_ASIDE;
+use crate::replica::{Part, ReplicaAnswer, ReplicaQuestion, WantedShare};
+use crate::simulation::{WORKS_ASIDE, random_state};
 use crate::stats::Count;
 use crate::value::{Entry, Key};
+use crate::view::View;
 
 /// Bytes of keys and values in one part; a single entry may be larger.
-const PART_BYTES: usize = 512 << 10;
+pub(super) const PART_BYTES: usize = 512 << 10;
+
+/// A part is not sent if it has grown to this size since the cache was cut, by entries that this node has copied.
+const MAX_PART_BYTES: usize = 4 * PART_BYTES;
 
 /// Bytes that an entry takes in a part beside its key and value.
 const ENTRY_OVERHEAD: usize = 32;
+
+/// The size of an entry in a part. One that is left out counts a little, so that no part takes long to read.
+pub(super) fn size_in_part(entry: &StoredEntry, is_wanted: bool) -> usize {
+    ENTRY_OVERHEAD + if is_wanted { entry.len() } else { 0 }
+}
 
 /// Most copies that other nodes make from this one at the same time, and how long an unused one is kept. A node that
 /// makes a copy requests a part at least every second.
@@ -50,6 +62,8 @@ pub(super) struct OutgoingCopies(Mutex<Vec<OutgoingCopy>>);
 struct OutgoingCopy {
     id: u64,
     used: Instant,
+    /// True once its last part was requested. It then makes room for another copy.
+    is_ending: bool,
     /// `None` while the cache is being cut into parts.
     parts: Option<Arc<Parts>>,
 }
@@ -62,27 +76,48 @@ struct Parts {
     caches: Weak<Caches>,
     /// The highest change that was known then.
     highest: u64,
+    /// In an Owned group: the keys that the other node lacks.
+    wanted: Option<Holdings>,
 }
 
 impl Parts {
-    /// Reads the entries of one part.
-    fn read(&self, part: u32, main: &Cache, now: Instant) -> Vec<(Key, Entry)> {
+    /// Reads the entries of one part; `None` if they have become too many.
+    fn read(&self, part: u32, main: &Cache, now: Instant) -> Option<Vec<(Key, Entry)>> {
         let Some((at, from)) = usize::try_from(part).ok().and_then(|at| Some((at, *self.starts.get(at)?)))
         else {
-            return Vec::new();
+            return Some(Vec::new());
         };
-        let (mut entries, mut bytes) = (Vec::new(), 0);
+        let (mut entries, mut bytes, mut older_bytes, mut is_complete) = (Vec::new(), 0, 0, true);
         main.visit(from, self.starts.get(at + 1).copied(), &mut |entry| {
             // Entries that are newer than the copy reach the other node anyway. They must not make a part too large.
             let is_newer = entry.source_version() > Some(self.highest);
-            if entry.freshness.is_expired(now) || (is_newer && bytes > PART_BYTES) {
+            if entry.freshness.is_expired(now)
+                || (is_newer && bytes > PART_BYTES)
+                || !is_wanted(&self.wanted, entry)
+            {
                 return;
             }
-            bytes += entry.len() + ENTRY_OVERHEAD;
-            entries.push((entry.key(), entry.entry()));
+            is_complete &= older_bytes <= MAX_PART_BYTES;
+            if is_complete {
+                bytes += size_in_part(entry, true);
+                older_bytes += if is_newer { 0 } else { size_in_part(entry, true) };
+                entries.push((entry.key(), entry.entry()));
+            }
         });
-        entries
+        is_complete.then_some(entries)
     }
+}
+
+fn is_wanted(wanted: &Option<Holdings>, entry: &StoredEntry) -> bool {
+    wanted.as_ref().is_none_or(|wanted| wanted.contains(entry.key_bytes()))
+}
+
+/// The state of this node before it asks another one for entries. They are stored only if this node knows all changes
+/// that the other one may not have made then.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CopyFence {
+    lapses: u64,
+    asked: Instant,
 }
 
 impl OutgoingCopies {
@@ -94,12 +129,14 @@ impl OutgoingCopies {
         let mut copies = self.0.lock();
         if let Some(copy) = copies.iter_mut().find(|copy| copy.id == id) {
             copy.used = now;
+            copy.is_ending |=
+                copy.parts.as_ref().is_some_and(|parts| part as usize + 1 >= parts.starts.len());
             return Some((copy.parts.clone(), false));
         }
-        if part > 0 || copies.len() >= MAX_COPIES {
+        if part > 0 || copies.iter().filter(|copy| !copy.is_ending).count() >= MAX_COPIES {
             return None;
         }
-        copies.push(OutgoingCopy { id, used: now, parts: None });
+        copies.push(OutgoingCopy { id, used: now, is_ending: false, parts: None });
         Some((None, true))
     }
 
@@ -117,27 +154,39 @@ impl OutgoingCopies {
 
 impl Group {
     /// Returns one part of a copy; it says "0 parts" while the cache is being cut. `None` if this node does not hold
-    /// the whole group, may not serve it, has new caches since the copy began, or has no room for another copy.
-    pub(super) fn copy_part(self: &Arc<Self>, id: u64, part: u32) -> Option<Part> {
+    /// the whole group, may not serve it, has new caches since the copy began, has another ring than the `share` of the
+    /// `asker`, or has no room for another copy.
+    pub(super) fn copy_part(
+        self: &Arc<Self>,
+        id: u64,
+        part: u32,
+        (asker, share): (&str, Option<&WantedShare>),
+    ) -> Option<Part> {
         let whole = self.whole.as_ref()?;
+        let has_ring = |view: &View| share.is_none_or(|share| share.ring == view.holders_hash());
+        let view = self.view().filter(|view| has_ring(view) && whole.may_answer())?;
         let now = self.grants.clock().now();
         let (parts, begin) = whole.outgoing_copies.find_or_begin(id, part, now)?;
         if begin {
-            let group = self.clone();
+            let (group, copies) = (self.clone(), self.settings().copies);
+            let wanted =
+                share.map(|share| Holdings::new(&view, asker, copies).without(&share.former_ring, asker));
             let cut = move || {
                 if let Some(whole) = &group.whole {
-                    whole.outgoing_copies.set_parts(id, group.cut_into_parts(whole));
+                    whole.outgoing_copies.set_parts(id, group.cut_into_parts(whole, wanted));
                 }
             };
             // This takes long, so the other node asks again.
             if WORKS_ASIDE { drop(tokio::task::spawn_blocking(cut)) } else { cut() }
         }
         let state = self.state.load_full();
-        let entries = parts.as_ref().map_or_else(Vec::new, |parts| parts.read(part, &state.caches.main, now));
+        let entries =
+            parts.as_ref().map_or(Some(Vec::new()), |parts| parts.read(part, &state.caches.main, now))?;
         let highest = whole.changes.lock().note_highest(0);
         // This is checked after the entries were read, to be sure that none was missing.
         let now = self.grants.clock().now();
         let is_complete = whole.may_answer()
+            && self.view().is_some_and(|view| has_ring(&view))
             && state.may_serve_to(Origin::Peer, now)
             && Arc::ptr_eq(&self.state.load().caches, &state.caches)
             && parts.as_ref().is_none_or(|parts| parts.caches.as_ptr() == Arc::as_ptr(&state.caches));
@@ -146,44 +195,52 @@ impl Group {
     }
 
     /// Cuts the cache into parts of about the same size.
-    fn cut_into_parts(&self, whole: &WholeGroup) -> Parts {
+    fn cut_into_parts(&self, whole: &WholeGroup, wanted: Option<Holdings>) -> Parts {
         let highest = whole.changes.lock().note_highest(0);
         let caches = self.state.load_full().caches.clone();
-        let starts = caches.main.cut(PART_BYTES, |entry| entry.len() + ENTRY_OVERHEAD);
-        Parts { starts, caches: Arc::downgrade(&caches), highest }
+        let starts = caches.main.cut(PART_BYTES, |entry| size_in_part(entry, is_wanted(&wanted, entry)));
+        Parts { starts, caches: Arc::downgrade(&caches), highest, wanted }
     }
 
-    /// Copies all entries from a member that holds the whole group. Returns false if that fails. `copy`: a random
-    /// number that identifies the copy.
-    pub(super) async fn copy_from(&self, member: &Member, copy: u64, progress: impl Fn(u32, u32)) -> bool {
-        let started = Instant::now();
-        let first = loop {
-            match self.request_part(member, copy, 0).await {
-                Some(first) if first.parts > 0 => break first,
+    /// Copies all entries, or those of a `share`, from a member that is whole. Returns false if that fails.
+    pub(super) async fn copy_from(
+        &self,
+        member: &Member,
+        share: Option<&WantedShare>,
+        progress: impl Fn(u32, u32),
+    ) -> bool {
+        let (copy, started) = (random_state().hash_one(0u8), Instant::now());
+        let take = |part| self.take_part(member, ReplicaQuestion::Part { copy, part, share: share.cloned() });
+        let parts = loop {
+            match take(0).await {
+                Some(parts) if parts > 0 => break parts,
                 Some(_) if started.elapsed() < LIST_TIMEOUT => sleep(PAUSE).await,
                 _ => return false,
             }
         };
-        let parts = first.parts;
-        self.store_part(first);
-        let rest = (1..parts).map(|part| self.request_part(member, copy, part));
-        let mut parts_in_any_order = std::pin::pin!(stream::iter(rest).buffer_unordered(CONCURRENT_PARTS));
+        let mut rest = std::pin::pin!(stream::iter((1..parts).map(take)).buffer_unordered(CONCURRENT_PARTS));
         let mut stored = 1;
-        while let Some(part) = parts_in_any_order.next().await {
+        while let Some(of_parts) = rest.next().await {
             // A node of an earlier release may have started a new list, with other parts.
-            let Some(part) = part.filter(|part| part.parts == parts) else { return false };
-            self.store_part(part);
+            if of_parts != Some(parts) {
+                return false;
+            }
             stored += 1;
             progress(stored, parts);
         }
         true
     }
 
-    async fn request_part(&self, member: &Member, copy: u64, part: u32) -> Option<Part> {
+    /// Requests a part and stores it. Returns the number of parts.
+    async fn take_part(&self, member: &Member, question: ReplicaQuestion) -> Option<u32> {
+        let whole = self.whole.as_ref()?;
         for _ in 0..MAX_TRIES {
-            match self.ask_member(member, ReplicaQuestion::Part { copy, part }).await {
-                Ok(ReplicaAnswer::Part(part)) => return Some(part),
-                Err(PeerError::DeadlineExceeded) => {}
+            let fence = self.copy_fence(whole)?;
+            match self.ask_member(member, question.clone()).await {
+                Ok(ReplicaAnswer::Part(part)) if self.store_part(whole, &part, fence) => {
+                    return Some(part.parts);
+                }
+                Ok(ReplicaAnswer::Part(_)) | Err(PeerError::DeadlineExceeded) => {}
                 other => {
                     tracing::debug!(group = %self.name, member = member.name, ?other, "could not copy the group");
                     return None;
@@ -193,32 +250,55 @@ impl Group {
         None
     }
 
-    /// Stores the entries of a part, except those for which this node knows a later change.
-    fn store_part(&self, part: Part) {
-        let Some(whole) = &self.whole else { return };
-        let mut stored = 0;
-        for (key, entry) in part.entries {
-            stored += u64::from(self.store_copied(whole, &key, &entry));
-        }
+    /// Stores the entries of a part, except those for which this node knows a later change. Returns false if it cannot
+    /// tell.
+    fn store_part(&self, whole: &WholeGroup, part: &Part, fence: CopyFence) -> bool {
         whole.changes.lock().note_highest(part.highest);
-        self.counters.add_many(Count::TakenOver, stored);
+        part.entries.iter().all(|(key, entry)| {
+            let stored = self.store_copied(whole, CacheKind::Main, key, entry, fence);
+            self.counters.add_many(Count::TakenOver, u64::from(stored == Some(true)));
+            stored.is_some()
+        })
     }
 
-    fn store_copied(&self, whole: &WholeGroup, key: &Key, entry: &Entry) -> bool {
-        let (hash, now) = (self.hasher.hash_one(key), self.grants.clock().now());
+    /// The fence for entries that are requested now. `None` at a node of an Owned group that is not whole: it may be
+    /// about to drop its entries.
+    pub(super) fn copy_fence(&self, whole: &WholeGroup) -> Option<CopyFence> {
+        let fence =
+            CopyFence { lapses: whole.lapses.load(Ordering::Acquire), asked: self.grants.clock().now() };
+        (whole.share.is_none() || whole.may_answer()).then_some(fence)
+    }
+
+    /// Stores an entry from another node, unless a later change of its key is known. Returns whether it is stored;
+    /// `None` if this node cannot tell, or may keep nothing.
+    pub(super) fn store_copied(
+        &self,
+        whole: &WholeGroup,
+        kind: CacheKind,
+        key: &Key,
+        entry: &Entry,
+        fence: CopyFence,
+    ) -> Option<bool> {
+        let (hash, now) = (self.change_hash(key.as_bytes()), self.grants.clock().now());
         let number = entry.source_version.unwrap_or_default();
-        let stored = self.update_in_order(whole, key, Some(entry), now, |changes, state, prepared| {
-            let main = &state.caches.main;
-            changes.accepts_copy(hash, main.version(key.as_bytes()), number)
-                && prepared.is_some_and(|prepared| main.insert(prepared, now))
-        });
-        stored.unwrap_or(false)
+        self.update_in_order(whole, kind, key, Some(entry), now, |changes, state, prepared| {
+            let is_fenced = whole.lapses.load(Ordering::Acquire) != fence.lapses
+                || !changes.remembers_since(fence.asked, state.settings.purge_timeout);
+            let cache = cache_of(&state.caches, kind).filter(|_| !is_fenced)?;
+            let is_newer = changes.accepts_copy(hash, cache.version(key.as_bytes()), number)
+                && state.caches.version(key.as_bytes()) <= Some(number);
+            let is_stored = is_newer && prepared.is_some_and(|prepared| cache.insert(prepared, now));
+            if is_stored {
+                state.caches.remove_before(key.as_bytes(), number);
+            }
+            Some(is_stored)
+        })?
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::sync::atomic::AtomicBool;
 
     use super::*;
     use crate::group::{Mode, Settings};
@@ -232,14 +312,15 @@ mod tests {
         let settings =
             |mib: u64| Settings { mode: Mode::Replicated, ..Settings::new("g", (32 + mib % 2) << 20) };
         let group = Group::alone(settings(0), Arc::new(NoLoader));
-        let over = AtomicBool::new(false);
+        let (whole, over) = (group.whole.as_ref().unwrap(), AtomicBool::new(false));
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 for number in 1..=ENTRIES {
                     let key = Key::new(number.to_le_bytes().to_vec(), 8).unwrap();
                     let (outcome, loaded) = (Outcome::Value("v".into()), Instant::now());
                     let entry = Entry { outcome, loaded, expires: None, source_version: Some(number) };
-                    group.store_part(Part { parts: 1, highest: number, entries: vec![(key, entry)] });
+                    let part = Part { parts: 1, highest: number, entries: vec![(key, entry)] };
+                    assert!(group.store_part(whole, &part, group.copy_fence(whole).unwrap()));
                 }
                 over.store(true, Ordering::Release);
             });

@@ -38,13 +38,20 @@ const MIN_WAIT: Duration = Duration::from_secs(2);
 /// The timeout for completing a change.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// What a change has done at this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Effect {
+    Stored,
+    StoredElsewhere,
+    Removed,
+}
+
 /// A change that was made at this node.
 #[derive(Clone, Debug)]
 struct AppliedChange {
     since: Instant,
     what: PurgeTarget,
-    /// True if the change removed entries, false if it stored one.
-    removes: bool,
+    effect: Effect,
 }
 
 #[derive(Debug, Default)]
@@ -57,17 +64,28 @@ pub(super) struct UnfinishedChanges {
 
 impl UnfinishedChanges {
     /// Records a change that was made at this node.
-    pub(super) fn note(&self, number: u64, what: &PurgeTarget, removes: bool, now: Instant) {
+    pub(super) fn note(&self, number: u64, what: &PurgeTarget, step: &Step, now: Instant) {
         // The keys are copied, so that they do not keep the received message in memory.
         let what = match what {
             PurgeTarget::Keys(keys) => PurgeTarget::Keys(keys.iter().map(Key::compact).collect()),
             PurgeTarget::Group => PurgeTarget::Group,
         };
         let mut applied = self.applied.lock();
-        applied.insert(number, AppliedChange { since: now, what, removes });
+        let effect = match step {
+            Step::Store(_) => Effect::Stored,
+            // A holder gets both steps, and completes the change with its value.
+            Step::Stored => applied.get(&number).map_or(Effect::StoredElsewhere, |earlier| earlier.effect),
+            Step::Remove | Step::Announce => Effect::Removed,
+        };
+        applied.insert(number, AppliedChange { since: now, what, effect });
         if applied.len() > MAX_CHANGES {
             applied.pop_first();
         }
+    }
+
+    /// True if a change was made here, and may not be at every node yet.
+    pub(super) fn contains(&self, number: u64) -> bool {
+        self.applied.lock().contains_key(&number)
     }
 
     /// Notes that a change of this coordinator is complete.
@@ -142,7 +160,8 @@ impl Group {
         let Some(whole) = &self.whole else { return };
         let deadline = after(Instant::now(), FINISH_TIMEOUT);
         let step = match &applied.what {
-            _ if applied.removes => Step::Remove,
+            _ if applied.effect == Effect::Removed => Step::Remove,
+            _ if applied.effect == Effect::StoredElsewhere => Step::Stored,
             PurgeTarget::Keys(keys) => {
                 let now = self.grants.clock().now();
                 let present =
@@ -165,6 +184,10 @@ impl Group {
             };
         match finished {
             Ok(()) => {}
+            // Only a holder can make it anew: with another number, this step would remove the value.
+            Err(ChangeError { is_refused: true, .. }) if step == Step::Stored => {
+                whole.unfinished.remove_all(&[number]);
+            }
             // An atomic change was announced without this one.
             Err(ChangeError { is_refused: true, .. }) => {
                 self.finish_anew(number, &what, step, deadline).await;
@@ -179,11 +202,8 @@ impl Group {
     async fn finish_anew(self: &Arc<Self>, number: u64, what: &PurgeTarget, step: Step, deadline: Instant) {
         let (Some(whole), PurgeTarget::Keys(keys)) = (&self.whole, what) else { return };
         for key in keys.iter() {
-            let Some((_, basis)) =
-                self.read_for_update(whole, key).filter(|(_, basis)| basis.change == number)
-            else {
-                continue;
-            };
+            let basis = self.read_here(whole, key).map(|reading| reading.basis);
+            let Some(basis) = basis.filter(|basis| basis.change == number) else { continue };
             let what = PurgeTarget::Keys(Arc::from([key.clone()]));
             let announced = self.announce_change(what, step.clone(), None, Some(basis), deadline).await;
             let Ok(change) = announced else { return };
@@ -218,7 +238,7 @@ mod tests {
         let message = Bytes::from(vec![7; 1000]);
         let what = PurgeTarget::Keys(Arc::from([Key::new(message.slice(..8), 8).unwrap()]));
         let unfinished = UnfinishedChanges::default();
-        unfinished.note(1, &what, true, Instant::now());
+        unfinished.note(1, &what, &Step::Remove, Instant::now());
         drop(what);
         assert!(message.is_unique());
     }

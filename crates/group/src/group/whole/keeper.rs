@@ -9,6 +9,8 @@
 //! * Another node holds the whole group. Then this node copies it, in place of its own entries.
 //! * No node holds the whole group, and a majority has lost its entries. Then the remaining entries count as the whole
 //!   group, and nothing can be promised for the others.
+//!
+//! In an Owned group no node holds all entries: `share::catch_up` has the other two cases.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -22,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::expiry::after;
 use crate::generation::Generations;
 use crate::group::whole::WholeGroup;
+use crate::group::whole::share::Share;
 use crate::group::{Group, Origin};
 use crate::peer::PeerError;
 use crate::replica::{ReplicaAnswer, ReplicaQuestion, Standing};
@@ -40,7 +43,7 @@ const LOOKS_PER_ANNOUNCEMENT: u32 = 5;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Added to the length of a gap: for clocks that run at different speeds, and for the time that answers take.
-const GAP_MARGIN: Duration = Duration::from_secs(1);
+pub(super) const GAP_MARGIN: Duration = Duration::from_secs(1);
 
 /// How long a node that may have missed changes waits for one that has not, before its own entries count.
 const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -62,6 +65,7 @@ pub(super) async fn keep(group: Weak<Group>) {
     loop {
         let Some(group) = group.upgrade() else { return };
         let Some(whole) = &group.whole else { return };
+        let version = group.view().map(|view| view.version()).unwrap_or_default();
         let now = group.grants.clock().now();
         let serves = group.state.load().may_serve_to(Origin::Peer, now);
         if whole.is_whole.load(Ordering::Acquire) {
@@ -70,7 +74,7 @@ pub(super) async fn keep(group: Weak<Group>) {
                 let mut memory = whole.memory.lock();
                 // Checked again, because the group may have lapsed before this lock was taken.
                 if whole.is_whole.load(Ordering::Acquire) {
-                    memory.complete_at = Some(now);
+                    (memory.complete_at, memory.version) = (Some(now), version);
                 }
             }
             if looks.is_multiple_of(LOOKS_PER_ANNOUNCEMENT) {
@@ -95,7 +99,17 @@ impl Group {
         member: &Member,
         what: ReplicaQuestion,
     ) -> Result<ReplicaAnswer, PeerError> {
-        let deadline = after(Instant::now(), ANSWER_TIMEOUT.min(self.window()));
+        self.ask_member_within(member, what, ANSWER_TIMEOUT.min(self.window())).await
+    }
+
+    /// The same with another time limit.
+    pub(super) async fn ask_member_within(
+        &self,
+        member: &Member,
+        what: ReplicaQuestion,
+        timeout: Duration,
+    ) -> Result<ReplicaAnswer, PeerError> {
+        let deadline = after(Instant::now(), timeout);
         let version = self.view().map(|view| view.version()).unwrap_or_default();
         let call = self.call_to_peer(version, deadline, what);
         let reply = timeout_at(deadline, self.peers.ask(member, call)).await;
@@ -126,6 +140,14 @@ impl Group {
             .into_iter()
             .filter_map(|(name, standing)| Some((name, standing?)))
             .collect();
+        if whole.share.is_some() {
+            if self.catch_up(whole, &view, &standings, waited_long).await {
+                return self.mark_whole(whole, lapses);
+            }
+            whole.memory.lock().waits_for =
+                "the other nodes, which know the changes that it has missed".to_owned();
+            return;
+        }
         let next = {
             let memory = whole.memory.lock();
             let now = self.grants.clock().now();
@@ -137,8 +159,7 @@ impl Group {
             NextStep::Wait(for_what) => whole.memory.lock().waits_for = for_what,
             NextStep::Copy(members) => {
                 // A random member, so that nodes which start together do not all copy from the same one.
-                let copy = random_state().hash_one(0u8);
-                let member = &members[copy as usize % members.len()];
+                let member = &members[random_state().hash_one(0u8) as usize % members.len()];
                 self.drop_all_entries(whole).await;
                 let report_progress = |taken, parts| {
                     whole.memory.lock().waits_for =
@@ -146,7 +167,7 @@ impl Group {
                 };
                 report_progress(0, 1);
                 let began = Instant::now();
-                if self.copy_from(member, copy, report_progress).await {
+                if self.copy_from(member, None, report_progress).await {
                     let (entries, seconds) = (self.sizes().main_entries, began.elapsed().as_secs_f64());
                     tracing::info!(group = %self.name, from = member.name, entries, seconds, "copied the whole group");
                     self.mark_whole(whole, lapses);
@@ -157,7 +178,7 @@ impl Group {
 
     /// Drops all entries, because some may be outdated, and forgets their changes. Then waits for a window: changes
     /// that have reached only this node are made again by then, or have reached the other node.
-    async fn drop_all_entries(&self, whole: &WholeGroup) {
+    pub(super) async fn drop_all_entries(&self, whole: &WholeGroup) {
         whole.forget();
         {
             let _guard = self.update_lock.lock();
@@ -165,7 +186,8 @@ impl Group {
             if changes.is_empty() {
                 return;
             }
-            if self.sizes().main_entries > 0 {
+            let sizes = self.sizes();
+            if sizes.main_entries + sizes.hot_entries > 0 {
                 self.drop_everything(Generations::raise_all);
                 self.counters.add(Count::Lapses);
             }
@@ -186,14 +208,32 @@ impl Group {
 
     /// Tells another node whether this one holds the whole group, and when it last barred that node.
     pub(super) fn standing(&self, whole: &WholeGroup, asker: &str) -> Standing {
-        let now = self.grants.clock().now();
+        let (now, highest) = (self.grants.clock().now(), whole.changes.lock().note_highest(0));
         Standing {
             whole: whole.may_answer() && self.state.load().may_serve_to(Origin::Peer, now),
             remembers: whole.memory.lock().remembers,
             uptime: self.grants.uptime(),
             barred: self.grants.last_barred(asker),
+            highest,
+            entries: self.sizes().main_entries,
+            complete_for: whole.share.as_ref().and_then(Share::complete_for),
         }
     }
+}
+
+/// True if a majority of the grantors of every binding membership fulfils the condition.
+pub(super) fn is_majority(view: &View, holds: impl Fn(&str) -> bool) -> bool {
+    let mut priors = view.unsettled().iter();
+    priors.all(|prior| prior.grantors.iter().filter(|name| holds(name)).count() > prior.grantors.len() / 2)
+}
+
+/// True if a change may have succeeded without this node during the `gap` in its grants (W5).
+pub(super) fn may_have_missed(view: &View, standings: &BTreeMap<String, Standing>, gap: Duration) -> bool {
+    let gap = gap + GAP_MARGIN;
+    let barred = standings.values().any(|standing| standing.barred.is_some_and(|ago| ago <= gap));
+    let knows =
+        |name: &str| name == view.me() || standings.get(name).is_some_and(|standing| standing.uptime > gap);
+    rules::must_copy_anew(barred || !is_majority(view, knows))
 }
 
 /// Decides what this node does next. `gap`: for how long it may have missed changes; `None`: forever. `waited_long`: no
@@ -205,22 +245,10 @@ fn decide_next_step(
     remembers: bool,
     waited_long: bool,
 ) -> NextStep {
-    // True if a majority of the grantors of every binding membership fulfils the condition.
-    let majority = |holds: &dyn Fn(&str) -> bool| {
-        view.unsettled()
-            .iter()
-            .all(|prior| prior.grantors.iter().filter(|name| holds(name)).count() > prior.grantors.len() / 2)
-    };
-    let is_me = |name: &str| name == view.me();
-    let has_missed = |gap: Duration| {
-        let barred = standings.values().any(|standing| standing.barred.is_some_and(|ago| ago <= gap));
-        let knows =
-            |name: &str| is_me(name) || standings.get(name).is_some_and(|standing| standing.uptime > gap);
-        rules::must_copy_anew(barred || !majority(&knows))
-    };
-    if gap.is_some_and(|gap| remembers && !has_missed(gap + GAP_MARGIN)) {
+    if gap.is_some_and(|gap| remembers && !may_have_missed(view, standings, gap)) {
         return NextStep::IsWhole;
     }
+    let is_me = |name: &str| name == view.me();
     let whole =
         standings.iter().filter(|(_, standing)| standing.whole).filter_map(|(name, _)| view.member(name));
     let whole: Vec<Member> = whole.cloned().collect();
@@ -233,7 +261,7 @@ fn decide_next_step(
         if is_me(name) { !remembers } else { standings.get(name).is_some_and(|standing| !standing.remembers) }
     };
     let all_answer = view.others().all(|member| standings.contains_key(&member.name));
-    let nothing_is_promised = majority(&forgets) || (all_answer && waited_long);
+    let nothing_is_promised = is_majority(view, forgets) || (all_answer && waited_long);
     if nothing_is_promised && (remembers || !others_remember) {
         return NextStep::IsWhole;
     }
@@ -247,9 +275,17 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
-    const WHOLE: Standing = Standing { whole: true, remembers: true, uptime: Duration::MAX, barred: None };
+    const WHOLE: Standing = Standing {
+        whole: true,
+        remembers: true,
+        uptime: Duration::MAX,
+        barred: None,
+        highest: 0,
+        entries: 0,
+        complete_for: None,
+    };
     const LAPSED: Standing = Standing { whole: false, ..WHOLE };
-    const NEW: Standing = Standing { whole: false, remembers: false, uptime: SECOND, barred: None };
+    const NEW: Standing = Standing { whole: false, remembers: false, uptime: SECOND, ..WHOLE };
 
     /// What the first of three nodes does, which are all grantors, given the answers of the others.
     fn decide(others: [Option<Standing>; 2], gap: Option<Duration>, remembers: bool) -> NextStep {

@@ -15,6 +15,8 @@ pub(in crate::group) struct Proposal {
     /// See [`Change::as_of`].
     pub(in crate::group) as_of: u64,
     pub(in crate::group) step: Step,
+    /// In an Owned group: true once the key's holders have the value.
+    pub(in crate::group) is_stored: bool,
     /// See [`Change::basis`].
     pub(in crate::group) basis: Option<Basis>,
     /// The highest number in the answers of members.
@@ -35,7 +37,11 @@ pub(in crate::group) enum Refusal {
 impl Proposal {
     /// The change as it is sent in a round: the first one only announces it.
     pub(in crate::group) fn for_round(&self, round: u32) -> Change {
-        let step = if round == 1 { Step::Announce } else { self.step.clone() };
+        let step = match round {
+            1 => Step::Announce,
+            _ if self.is_stored => Step::Stored,
+            _ => self.step.clone(),
+        };
         Change { number: self.number, as_of: self.as_of, step, basis: self.basis }
     }
 

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::{after, expiry_time};
-use crate::group::{Group, Origin};
+use crate::group::{GetError, Group, Origin};
 use crate::peer::PurgeTarget;
 use crate::replica::{Filling, ReplicaAnswer, Step, Turn};
 use crate::rules;
@@ -160,7 +160,15 @@ impl Group {
     pub(super) async fn turn_here(&self, key: &Key, origin: Origin, deadline: Instant) -> ReplicaAnswer {
         let Some(whole) = &self.whole else { return ReplicaAnswer::NotWhole };
         loop {
-            let Some(answer) = self.answer_from_whole(key, origin) else { return ReplicaAnswer::NotWhole };
+            let answer = match &whole.share {
+                None => self.answer_from_whole(key, origin),
+                Some(_) => match self.answer_from_shares(whole, key, Origin::Client, deadline).await.0 {
+                    Err(GetError::DeadlineExceeded) => return ReplicaAnswer::Lapsed,
+                    // A turn gets the number of a change.
+                    answer => answer.ok().filter(|_| self.may_change()),
+                },
+            };
+            let Some(answer) = answer else { return ReplicaAnswer::NotWhole };
             if answer.entry.outcome != Outcome::NotFound {
                 return ReplicaAnswer::Entry(answer.entry);
             }

@@ -12,14 +12,13 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::group::set::SetError;
-use crate::group::whole::WholeGroup;
 use crate::group::whole::filling::{HeldTurn, OwnerAnswer};
 use crate::group::whole::proposal::ChangeError;
 use crate::group::{Group, RemoveError};
 use crate::peer::PurgeTarget;
-use crate::replica::{Basis, ReplicaQuestion, Step};
+use crate::replica::{Reading, ReplicaQuestion, Step};
 use crate::stats::Count;
-use crate::value::{Entry, Key, Outcome};
+use crate::value::{Entry, Key};
 
 /// Callers at this node wait here for each other, by the hash of the key.
 const LOCKS: usize = 1024;
@@ -93,13 +92,20 @@ impl Group {
         let lock = &whole.update_locks.0[self.hasher.hash_one(&key) as usize % LOCKS];
         let _lock = timeout_at(deadline, lock.lock()).await.map_err(|_| timeout())?;
         let turn = timeout_at(deadline, self.wait_for_update_turn(&key)).await.map_err(|_| timeout())?;
+        let mut was_refused = false;
         loop {
             if !self.may_change() {
                 self.grants.wait_after_change(deadline).await;
             }
-            let Some((present, basis)) = self.read_for_update(whole, &key) else {
-                return Err(RemoveError::NotReady.into());
+            let reading = match &whole.share {
+                None => self.read_here(whole, &key),
+                Some(_) => {
+                    let reading = self.read_from_holders(whole, &key, was_refused);
+                    let late = |_| self.failed_here("the nodes that hold the key did not answer in time");
+                    timeout_at(deadline, reading).await.map_err(late)?
+                }
             };
+            let Reading { entry: present, mut basis, .. } = reading.ok_or(RemoveError::NotReady)?;
             let (update, result) = decide(present.as_ref());
             let step = match update {
                 Update::Keep => return Ok(result),
@@ -109,7 +115,7 @@ impl Group {
                     let ttl = if let Expiry::After(ttl) = expiry { ttl } else { None };
                     let mut entry = self.new_entry(&key, value, ttl, None);
                     if let (Expiry::Keep, Some(present)) = (expiry, present) {
-                        entry.expires = present.expires;
+                        (entry.expires, basis.keeps_expiry) = (present.expires, true);
                     }
                     Step::Store(entry)
                 }
@@ -123,23 +129,12 @@ impl Group {
                 }
                 // Nothing has changed yet.
                 Err(ChangeError { is_refused: true, .. }) if Instant::now() + PAUSE < deadline => {
+                    was_refused = true;
                     sleep(PAUSE).await;
                 }
                 Err(ChangeError { error, .. }) => return Err(error.into()),
             }
         }
-    }
-
-    /// The present entry of a key, and the basis of a change that is computed from it. `None` if this node may have
-    /// missed changes.
-    pub(super) fn read_for_update(&self, whole: &WholeGroup, key: &Key) -> Option<(Option<Entry>, Basis)> {
-        let now = self.grants.clock().now();
-        let changes = whole.changes.lock();
-        let state = self.state.load();
-        let basis = changes.basis(self.hasher.hash_one(key), state.caches.main.version(key.as_bytes()));
-        let present = state.caches.main.peek(key.as_bytes(), now);
-        let present = present.filter(|entry| matches!(entry.outcome, Outcome::Value(_)));
-        self.may_change().then_some((present, basis))
     }
 
     /// Waits until no other caller in the cluster updates the key. Without an answer of the key's owners it goes on.

@@ -1,0 +1,83 @@
+//! Between the rounds of a Set in an Owned group without a loader: the key's holders store the value (S1).
+//!
+//! Rejected: to send the value in the second round. If the coordinator died then, some nodes would have dropped the
+//! former value while no other one had the new.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::future::join_all;
+use groupcache_ring::Member;
+use tokio::time::{Instant, sleep_until};
+
+use crate::expiry::after;
+use crate::group::remove::failure::{NodeFailure, TOO_LATE};
+use crate::group::remove::removal::{AttemptError, Removal};
+use crate::peer::{PeerError, PurgeTarget};
+use crate::replica::Step;
+use crate::rules;
+
+/// The pause before the next attempt if no node can hold the value.
+const PAUSE: Duration = Duration::from_millis(50);
+
+impl Removal {
+    /// Stores the value of a Set at the first nodes of the key's ranking that can hold it. Does nothing for other
+    /// changes, and in other groups.
+    pub(super) async fn store_at_holders(
+        &mut self,
+        unreachable: &BTreeSet<String>,
+    ) -> Result<(), AttemptError> {
+        let (Some(copies), PurgeTarget::Keys(keys), Some(proposal)) =
+            (self.group.copies(), &self.what, &mut self.proposal)
+        else {
+            return Ok(());
+        };
+        let (Some(key), Step::Store(_)) = (keys.first(), &proposal.step) else { return Ok(()) };
+        (proposal.is_stored, proposal.as_of) = (false, self.group.latest_as_of(&self.what, proposal.number));
+        let view = self.view.clone();
+        let ranking = view.holders(key.as_bytes(), view.snapshot().members().len());
+        let mut candidates = ranking.filter(|member| !unreachable.contains(&member.name));
+        let (copies, mut stored) = (rules::copies_to_store(copies), 0);
+        while stored < copies {
+            let next: Vec<&Member> = candidates.by_ref().take(copies - stored).collect();
+            if next.is_empty() {
+                break;
+            }
+            let answers = join_all(next.iter().map(|member| self.store_at(member))).await;
+            for (member, answer) in next.into_iter().zip(answers) {
+                stored += usize::from(self.note_stored(member, answer)?);
+            }
+        }
+        if stored == 0 {
+            sleep_until(self.deadline.min(after(Instant::now(), PAUSE))).await;
+            let reason = "no node can hold the value at the moment; try again".to_owned();
+            return Err(AttemptError::Retry(vec![NodeFailure { node: self.me().to_owned(), reason }]));
+        }
+        self.proposal.iter_mut().for_each(|proposal| proposal.is_stored = true);
+        Ok(())
+    }
+
+    /// Sends the value to one node. Returns the highest number that it knows, and whether it holds the value.
+    async fn store_at(&self, member: &Member) -> Result<(u64, bool), PeerError> {
+        if let Some(proposal) = self.proposal.as_ref().filter(|_| member.name == self.me()) {
+            return Ok(self.group.receive_change(&self.what, &proposal.for_round(2)));
+        }
+        let deadline = self.deadline.min(after(Instant::now(), self.window));
+        let (_, ack) = self.send_purge(member.clone(), self.what.clone(), 2, deadline).await;
+        ack.map(|ack| (ack.answer.highest, ack.answer.holds))
+    }
+
+    /// Returns whether the node holds the value. A node that does not answer is barred by the next attempt.
+    fn note_stored(
+        &mut self,
+        member: &Member,
+        answer: Result<(u64, bool), PeerError>,
+    ) -> Result<bool, AttemptError> {
+        let failures = |reason: String| vec![NodeFailure { node: member.name.clone(), reason }];
+        let (highest, holds) = answer.map_err(|error| AttemptError::Retry(failures(error.to_string())))?;
+        if self.proposal.as_mut().is_some_and(|proposal| !proposal.note_answer(highest)) {
+            return Err(AttemptError::Failed(failures(TOO_LATE.to_owned())));
+        }
+        Ok(holds)
+    }
+}

@@ -1,0 +1,312 @@
+//! Owned groups without a loader: each entry is at its holders, moves with the ring, and never comes back once removed.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use groupcache_group::grants::DEFAULT_BOUND;
+use groupcache_group::group::{Expiry, GetError, Origin, Settings, Source, Update};
+use groupcache_group::loader::Loaded;
+use groupcache_group::value::{Entry, Key, Outcome};
+use groupcache_ring::State;
+use tokio::time::{Instant, sleep};
+
+use crate::network::{Cluster, Message, WINDOW, default_deadline, key, member, settings, view};
+use crate::whole::wait_until_whole;
+
+/// The alias that makes [`Cluster::start_process`] leave the loader out.
+pub(crate) const WITHOUT_LOADER: &str = "without a loader";
+
+pub(crate) fn owned(copies: usize) -> Settings {
+    Settings { copies, aliases: vec![WITHOUT_LOADER.to_owned()], ..settings() }
+}
+
+fn keys(count: usize) -> Vec<Key> {
+    (0..count).map(|n| key(&format!("key-{n}"))).collect()
+}
+
+impl Cluster {
+    /// Starts nodes that have an empty group without a loader, and waits until each may answer for its part.
+    pub(crate) async fn without_loader(count: usize, settings: Settings) -> Cluster {
+        let cluster = Cluster::with_settings(count, settings).await;
+        cluster.wait_for_shares().await;
+        // The nodes remember the changes of the last seconds only from now on.
+        sleep(WINDOW * 5).await;
+        cluster
+    }
+
+    /// Waits until no entries move any more.
+    async fn wait_for_shares(&self) {
+        self.wait_until_serving().await;
+        for at in (0..self.nodes.len()).filter(|at| self.nodes[*at].view().unwrap().may_keep()) {
+            wait_until_whole(self, at).await;
+        }
+        self.wait_until(|| {
+            self.nodes.iter().all(|node| !node.view().unwrap().may_keep() || !node.are_taking_over())
+        })
+        .await;
+    }
+
+    async fn wait_until(&self, condition: impl Fn() -> bool) {
+        let until = Instant::now() + Duration::from_secs(60);
+        while !condition() {
+            assert!(Instant::now() < until, "the nodes have {:?} entries", self.entries());
+            sleep(Duration::from_millis(20)).await;
+        }
+    }
+
+    fn entries(&self) -> Vec<u64> {
+        (0..self.nodes.len()).map(|at| self.group(at).sizes().main_entries).collect()
+    }
+
+    async fn wait_for_entries(&self, all: usize) {
+        self.wait_until(|| self.entries().iter().sum::<u64>() == all as u64).await;
+    }
+
+    async fn put_all(&self, keys: &[Key], value: &'static str) {
+        for (n, key) in keys.iter().enumerate() {
+            assert!(self.put(n % 3, key, value).await, "{key:?}");
+        }
+    }
+
+    async fn value(&self, at: usize, key: &Key) -> Option<Bytes> {
+        match self.get(at, key).await.unwrap().entry.outcome {
+            Outcome::Value(value) => Some(value),
+            Outcome::NotFound => None,
+        }
+    }
+
+    async fn assert_values(&self, nodes: &[usize], keys: &[Key], value: Option<&'static str>) {
+        for key in keys {
+            for at in nodes {
+                assert_eq!(self.value(*at, key).await, value.map(Bytes::from), "{key:?} at n{at}");
+            }
+        }
+    }
+
+    fn set_state(&mut self, sequence: u64, at: usize, state: State) {
+        let mut members = self.members.clone();
+        members[at] = member(at, state);
+        self.adopt(sequence, members);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_entry_is_at_as_many_nodes_as_the_group_has_copies() {
+    for copies in [1, 2] {
+        let (cluster, keys) = (Cluster::without_loader(3, owned(copies)).await, keys(60));
+        cluster.assert_values(&[0, 1, 2], &keys, None).await;
+        cluster.put_all(&keys, "one").await;
+        assert_eq!(cluster.entries().iter().sum::<u64>(), 60 * copies as u64);
+        assert_eq!(cluster.group(1).count_entries().await, 60);
+        cluster.assert_values(&[0, 1, 2], &keys, Some("one")).await;
+        cluster.remove(1, &keys[0]).await.unwrap();
+        cluster.assert_values(&[0, 1, 2], &keys[..1], None).await;
+        cluster.group(2).flush(default_deadline()).await.unwrap();
+        cluster.assert_values(&[0, 1, 2], &keys, None).await;
+        assert_eq!(cluster.entries(), [0, 0, 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_key_costs_one_call_to_its_owner() {
+    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let calls = |message| (0..3).map(|at| cluster.network.count(message, &format!("n{at}"))).sum::<usize>();
+    let questions = calls(Message::ReplicaRequest);
+    assert_eq!(cluster.value(0, &cluster.key_owned_by(&[1])).await, None);
+    assert_eq!((calls(Message::Fetch), calls(Message::ReplicaRequest)), (1, questions));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_popular_key_is_copied_and_every_change_reaches_the_copy() {
+    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let key = cluster.key_owned_by(&[1]);
+    for value in [Some("one"), Some("two"), None] {
+        match value {
+            Some(value) => assert!(cluster.put(2, &key, value).await),
+            None => cluster.remove(2, &key).await.unwrap(),
+        }
+        cluster.assert_values(&[0], std::slice::from_ref(&key), value).await;
+        sleep(WINDOW).await;
+        cluster.assert_values(&[0, 0], std::slice::from_ref(&key), value).await;
+        let answer = cluster.get(0, &key).await.unwrap();
+        assert_eq!((answer.source == Source::Hot, answer.entry.source_version), (value.is_some(), None));
+    }
+}
+
+/// Catches: a hot copy of the former value, which was on its way while the key changed.
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_arrives_after_a_change_is_not_kept() {
+    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let key = cluster.key_owned_by(&[1]);
+    assert!(cluster.put(1, &key, "old").await);
+    sleep(WINDOW).await;
+    cluster.value(0, &key).await;
+    cluster.network.hold(Message::FetchReply, "n1");
+    let change = async {
+        cluster.network.wait_for_messages(Message::FetchReply, "n1", 2).await;
+        cluster.remove(2, &key).await.unwrap();
+        cluster.network.release(Message::FetchReply, "n1");
+    };
+    assert_eq!(futures::join!(cluster.value(0, &key), change).0, Some("old".into()));
+    assert_eq!(cluster.value(0, &key).await, None);
+}
+
+/// Fails without rule S2 or S4.
+#[tokio::test(start_paused = true)]
+async fn entries_move_with_the_ring_and_are_found_all_the_time() {
+    for copies in [1, 2] {
+        let (mut cluster, keys) = (Cluster::without_loader(4, owned(copies)).await, keys(200));
+        cluster.put_all(&keys, "one").await;
+        cluster.network.delay_up_to(Message::ReplicaRequest, 300);
+        for (round, at) in (1..).zip([3, 2]) {
+            cluster.set_state(round * 10, at, State::Draining);
+            cluster.assert_values(&[0, 1], &keys, Some("one")).await;
+            cluster.wait_for_shares().await;
+            cluster.set_state(round * 10 + 1, at, State::Joining);
+            cluster.replace_process(at, round * 10 + 1, &owned(copies));
+            cluster.wait_for_entries(200 * copies).await;
+            cluster.set_state(round * 10 + 2, at, State::Active);
+            cluster.assert_values(&[0, 1, at], &keys, Some("one")).await;
+            cluster.wait_for_shares().await;
+            cluster.wait_for_entries(200 * copies).await;
+            assert!(cluster.entries()[at] > 25 * copies as u64, "{:?}", cluster.entries());
+        }
+        cluster.assert_values(&[0, 1, 2, 3], &keys, Some("one")).await;
+    }
+}
+
+/// Fails without rule S3.
+#[tokio::test(start_paused = true)]
+async fn a_holder_fetches_a_value_that_a_coordinator_with_another_ring_has_stored_elsewhere() {
+    let cluster = Cluster::without_loader(4, owned(1)).await;
+    let key = cluster.key_owned_by(&[3, 1]);
+    let mut members = cluster.members.clone();
+    members[3] = member(3, State::Draining);
+    // The owner does not learn of the new membership.
+    cluster.network.hold_heartbeats();
+    for at in 0..3 {
+        cluster.nodes[at].adopt(view(&format!("n{at}"), 2, &members));
+        cluster.network.release(Message::Heartbeat, &format!("n{at}"));
+    }
+    assert!(cluster.put(0, &key, "one").await);
+    assert_eq!(cluster.value(3, &key).await, Some("one".into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_two_copies_no_value_is_lost_with_one_node_after_the_other() {
+    let (mut cluster, keys) = (Cluster::without_loader(3, owned(2)).await, keys(60));
+    cluster.put_all(&keys, "one").await;
+    for lost in 0..3 {
+        let (name, others) = (format!("n{lost}"), [(lost + 1) % 3, (lost + 2) % 3]);
+        cluster.network.isolate(&name);
+        cluster.assert_values(&others, &keys[3..], Some("one")).await;
+        assert!(cluster.put(others[0], &keys[lost], "two").await);
+        assert!(others.iter().all(|at| cluster.group(*at).held(keys[lost].as_bytes()).is_some()));
+        cluster.replace_process(lost, 1, &owned(2));
+        cluster.network.rejoin(&name);
+        cluster.wait_for_shares().await;
+        cluster.wait_for_entries(120).await;
+        // A node is ready only when it gives grants, too.
+        sleep(DEFAULT_BOUND * 2).await;
+    }
+    cluster.assert_values(&[0, 1, 2], &keys[..3], Some("two")).await;
+    cluster.assert_values(&[0, 1, 2], &keys[3..], Some("one")).await;
+}
+
+/// Fails without rule S6.
+#[tokio::test(start_paused = true)]
+async fn a_node_that_was_cut_off_keeps_its_entries_except_those_that_have_changed() {
+    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let keys = cluster.keys_owned_by(&[2], 3);
+    cluster.put_all(&keys, "old").await;
+    cluster.network.isolate("n2");
+    cluster.assert_values(&[0], &keys, None).await;
+    cluster.remove(0, &keys[0]).await.unwrap();
+    assert!(cluster.put(1, &keys[1], "new").await);
+    assert_eq!(cluster.get(2, &keys[0]).await, Err(GetError::NotReady));
+    cluster.network.rejoin("n2");
+    cluster.wait_for_shares().await;
+    for (key, value) in keys.iter().zip([None, Some("new"), Some("old")]) {
+        cluster.assert_values(&[0, 1, 2], std::slice::from_ref(key), value).await;
+    }
+    cluster.wait_until(|| cluster.entries() == [0, 0, 2]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_cannot_tell_how_long_it_was_paused_drops_all_its_entries() {
+    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let keys = cluster.keys_owned_by(&[2], 2);
+    cluster.put_all(&keys, "old").await;
+    cluster.network.pause("n2");
+    cluster.remove(0, &keys[0]).await.unwrap();
+    cluster.network.resume("n2");
+    cluster.wait_until(|| cluster.entries() == [0, 0, 0]).await;
+    cluster.wait_for_shares().await;
+    cluster.assert_values(&[0, 1, 2], &keys, None).await;
+}
+
+/// Fails without rule S5.
+#[tokio::test(start_paused = true)]
+async fn an_update_does_not_begin_anew_because_the_owner_was_slow_to_answer() {
+    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let key = cluster.key_owned_by(&[2]);
+    assert!(cluster.put(0, &key, "first ").await);
+    cluster.network.block(Message::ReplicaRequest, "n2");
+    let recover = async {
+        sleep(WINDOW * 2).await;
+        cluster.network.release(Message::ReplicaRequest, "n2");
+    };
+    futures::join!(cluster.append(0, &key, "second"), recover).0.unwrap();
+    assert_eq!(cluster.value(1, &key).await, Some("first second ".into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_update_keeps_the_time_of_expiry() {
+    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let (key, group) = (cluster.key_owned_by(&[2]), cluster.group(0));
+    group.set(key.clone(), "0".into(), Some(WINDOW * 10), None, default_deadline()).await.unwrap();
+    sleep(WINDOW * 6).await;
+    let keep = |_: Option<&Entry>| (Update::Store("1".into(), Expiry::Keep), ());
+    group.update(key.clone(), keep, default_deadline()).await.unwrap();
+    assert_eq!(cluster.value(1, &key).await, Some("1".into()));
+    sleep(WINDOW * 5).await;
+    cluster.assert_values(&[0, 1, 2], &[key], None).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_caller_in_the_cluster_fills_a_missing_key_in() {
+    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let fill = async |at: usize| {
+        let load = async || {
+            sleep(WINDOW).await;
+            Ok(Loaded::value(format!("from {at}")))
+        };
+        cluster.group(at % 3).get_or_fill(key("k"), load, default_deadline()).await.unwrap().entry.outcome
+    };
+    let mut values = futures::future::join_all((0..30).map(fill)).await;
+    values.push(
+        cluster.group(1).get(key("k"), Origin::Client, default_deadline()).await.unwrap().entry.outcome,
+    );
+    values.dedup();
+    assert!(matches!(values[..], [Outcome::Value(_)]), "{values:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_list_has_each_key_of_the_cluster_once_at_whichever_node_it_goes_on() {
+    let (cluster, keys) = (Cluster::without_loader(3, owned(2)).await, keys(2500));
+    cluster.put_all(&keys, "v").await;
+    let (mut listed, mut from) = (Vec::new(), 0);
+    for at in (0..3).cycle() {
+        let is_wanted = |key: &[u8]| !key.ends_with(b"7");
+        let page = cluster.group(at).keys(from, 1100, vec!["key-".into()], is_wanted).await.unwrap();
+        from = page.last().map_or(0, |(hash, _)| hash + 1);
+        listed.extend(page.iter().map(|(_, key)| key.clone()));
+        if page.len() < 1100 {
+            break;
+        }
+    }
+    assert_eq!((listed.len(), listed.iter().collect::<BTreeSet<_>>().len()), (2250, 2250));
+    let few = cluster.group(0).keys(0, 100, vec!["key-249".into()], |_| true).await.unwrap();
+    assert_eq!(few.len(), 11);
+}
