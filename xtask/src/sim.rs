@@ -13,6 +13,9 @@ pub(crate) const WIRE: &str = "--wire";
 /// The simulation's flag to run with a group that has no loader.
 pub(crate) const REPLICATED: &str = "--replicated";
 
+/// The same for an Owned group.
+pub(crate) const OWNED: &str = "--owned";
+
 /// The options of `cargo xtask sim`, which the simulation accepts, too.
 #[derive(Args)]
 pub(crate) struct SimCommand {
@@ -40,6 +43,9 @@ pub(crate) struct SimCommand {
     /// Run with a group without a loader, of which every node holds all entries
     #[arg(long, conflicts_with = "wire")]
     replicated: bool,
+    /// Run with an Owned group without a loader, in which one or two nodes hold each entry
+    #[arg(long, conflicts_with_all = ["wire", "replicated"])]
+    owned: bool,
 }
 
 /// Runs the simulation.
@@ -64,6 +70,7 @@ pub(crate) fn run(command: &SimCommand) -> Result<()> {
         (command.mutations, "--mutations"),
         (command.wire, WIRE),
         (command.replicated, REPLICATED),
+        (command.owned, OWNED),
     ];
     for (is_set, flag) in flags {
         if is_set {

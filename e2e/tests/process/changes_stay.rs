@@ -19,15 +19,15 @@ use serde_json::json;
 
 const NODES: usize = 3;
 /// Callers of a round, half of them Redis clients. Each changes a key of its own.
-const CALLERS: usize = 24;
+const CALLERS: usize = 36;
 /// How long a caller waits before it makes a newer change at another node.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long callers work before a fault begins.
 const CALM: Duration = Duration::from_millis(500);
 /// How long a caller tries to make its last change: longer than grants last.
 const LIMIT: Duration = Duration::from_secs(60);
-/// One group has a loader, the other one exists only in the cache.
-const GROUPS: [&str; 2] = ["counters", "sessions"];
+/// One group has a loader, the others exist only in the cache.
+const GROUPS: [&str; 3] = ["counters", "sessions", "pages"];
 /// How many results of a key's changes an error shows.
 const SHOWN_RESULTS: usize = 5;
 /// Every fifth change deletes the key.
@@ -35,13 +35,13 @@ const DELETES: u32 = 5;
 
 /// What happens to one node, and for how long.
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+pub(crate) enum Fault {
     Pause(Duration),
     Kill,
     Cut(Duration),
 }
 
-const FAULTS: [Fault; 5] = [
+pub(crate) const FAULTS: [Fault; 5] = [
     Fault::Pause(Duration::from_millis(1500)),
     Fault::Kill,
     Fault::Pause(Duration::from_millis(4000)),
@@ -50,7 +50,7 @@ const FAULTS: [Fault; 5] = [
 ];
 
 impl Fault {
-    fn happen(self, lan: &Lan, nodes: &mut Nodes, at: usize) -> Result<()> {
+    pub(crate) fn happen(self, lan: &Lan, nodes: &mut Nodes, at: usize) -> Result<()> {
         match self {
             Fault::Pause(time) => {
                 nodes.nodes[at].process()?.signal("STOP")?;
@@ -166,10 +166,10 @@ fn run_round(lan: &Lan, nodes: &mut Nodes, round: usize) -> Result<Vec<Changed>>
     let (data, is_over) = (nodes.data(), AtomicBool::new(false));
     thread::scope(|scope| {
         let call = |caller: usize| {
-            let (group, by_redis) = (GROUPS[caller % 2], caller % 4 > 1);
+            let (group, by_redis) = (GROUPS[caller % 3], caller % 2 == 1);
             let key = Key { group, name: format!("{round}-{caller}"), by_redis };
             let (data, is_over) = (&data, &is_over);
-            scope.spawn(move || change_key(data, caller / 4 % NODES, key, is_over))
+            scope.spawn(move || change_key(data, caller / 6 % NODES, key, is_over))
         };
         let callers: Vec<_> = (0..CALLERS).map(call).collect();
         thread::sleep(CALM);
@@ -189,6 +189,7 @@ fn change_and_check() -> Result<String> {
         "groups": [
             {"name": GROUPS[0], "loaderName": "source", "maxBytes": "64Mi"},
             {"name": GROUPS[1], "mode": "Replicated", "maxBytes": "64Mi"},
+            {"name": GROUPS[2], "loader": "None", "copies": 2, "maxBytes": "64Mi"},
         ],
         "loaders": [{"name": "source", "http": {"url": source.url()}}],
         "invalidation": {"stalenessBoundSeconds": 2, "purgeTimeoutMilliseconds": 500},

@@ -18,6 +18,7 @@ mod memory;
 mod metrics;
 mod outages;
 mod own_loader;
+mod owned;
 mod postgres;
 mod redis_clients;
 mod removes_hold;

@@ -180,7 +180,7 @@ impl Call {
     }
 
     /// Checks an answer of a group without a loader: no later change may have replaced it.
-    fn check_replicated_answer(&self, get: &PendingGet, answer: &Answer) {
+    fn check_register(&self, get: &PendingGet, answer: &Answer) {
         let value = match &answer.outcome {
             Outcome::Value(bytes) => Some(bytes.as_ref().try_into().map_or(u64::MAX, u64::from_le_bytes)),
             Outcome::NotFound => None,
@@ -189,8 +189,13 @@ impl Call {
         self.shared.note("got", node, key as u64, value.unwrap_or(0));
         let mut judge = self.shared.judge.lock();
         judge.tally.answered += 1;
-        judge.tally.hits += u64::from(answer.source == Source::Main);
-        if let Some(violation) = judge.registers.violation(key, value, self.called_at) {
+        judge.tally.hits += u64::from(matches!(answer.source, Source::Main | Source::Hot));
+        judge.tally.hot_hits += u64::from(answer.source == Source::Hot);
+        let may_be_lost =
+            value.is_none() && self.shared.plan.copies == Some(1) && !judge.tally.faults.is_empty();
+        if let Some(violation) =
+            judge.registers.violation(key, value, self.called_at).filter(|_| !may_be_lost)
+        {
             let promise = if value.is_some() { "P1" } else { "lost" };
             judge.report_violation(
                 now,
@@ -201,8 +206,8 @@ impl Call {
     }
 
     fn check_answer(&self, get: &PendingGet, answer: &Answer) {
-        if self.shared.plan.replicated {
-            return self.check_replicated_answer(get, answer);
+        if self.shared.plan.has_no_loader {
+            return self.check_register(get, answer);
         }
         let (now, node) = (self.shared.now(), self.spec.node);
         let value = self.counter_of(get.key, &answer.outcome);

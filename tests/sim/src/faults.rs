@@ -112,6 +112,8 @@ pub struct Faults {
     next: u64,
     between: u64,
     max_faults: usize,
+    /// True if a partition separates only one node: two could be all that hold a key.
+    separates_one: bool,
     present: Vec<(Fault, u64)>,
 }
 
@@ -125,7 +127,14 @@ impl Faults {
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
         let (between, max_faults) = (plan.between_faults, plan.max_faults);
-        Faults { rng: SeededRng::new(plan.seed, 5), next: 0, between, max_faults, present: Vec::new() }
+        Faults {
+            rng: SeededRng::new(plan.seed, 5),
+            next: 0,
+            between,
+            max_faults,
+            separates_one: plan.copies.is_some(),
+            present: Vec::new(),
+        }
     }
 
     /// The present faults.
@@ -184,7 +193,7 @@ impl Faults {
         let other = nodes[rng.index(nodes.len())];
         let mask = rng.number(1, 1 << MAX_NODES) as u16;
         match rng.number(0, 100) {
-            0..12 => Fault::Partition(mask),
+            0..12 => Fault::Partition(if self.separates_one { 1 << node } else { mask }),
             12..18 => Fault::OneWayCut(node, other),
             18..28 => {
                 Fault::CutOff(node, rng.one_of(&[Link::Silent, Link::Silent, Link::Held, Link::Refusing]))

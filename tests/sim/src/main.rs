@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use groupcache_sim::mutations::{self, MutationResult, REPLICATED_RULES, RULES};
+use groupcache_sim::mutations::{self, MutationResult, OWNED_RULES, REPLICATED_RULES, RULES};
 use groupcache_sim::tally::Tally;
 use groupcache_sim::world::{Options, Outcome, RunSeed};
 use groupcache_sim::{messages, wire};
@@ -42,6 +42,9 @@ struct Arguments {
     /// Run with a group that has no loader: every node holds all of it
     #[arg(long, conflicts_with = "wire")]
     replicated: bool,
+    /// Run with an Owned group that has no loader: one or two nodes hold each entry
+    #[arg(long, conflicts_with_all = ["wire", "replicated"])]
+    owned: bool,
 }
 
 /// The command with which users call this program.
@@ -61,6 +64,7 @@ fn main() -> ExitCode {
     let run: RunSeed = match (arguments.wire, arguments.replicated) {
         (true, _) => wire::run,
         (false, true) => messages::run_replicated,
+        (false, false) if arguments.owned => messages::run_owned,
         (false, false) => messages::run,
     };
     let all_kept = if arguments.mutations {
@@ -154,6 +158,7 @@ fn print_violations(outcome: &Outcome, arguments: &Arguments) {
     let network = match (arguments.wire, arguments.replicated) {
         (true, _) => " --wire",
         (false, true) => " --replicated",
+        (false, false) if arguments.owned => " --owned",
         (false, false) => "",
     };
     println!("  replay it: {COMMAND}{network} --seed {} --seeds 1 --journal", outcome.seed);
@@ -172,7 +177,13 @@ fn progress(line: &str) {
 /// Switches off each rule in turn; true if every mutation was noticed.
 fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     let is_selected = |text: &str| arguments.only.as_ref().is_none_or(|word| text.contains(word.as_str()));
-    let rules = if arguments.replicated { REPLICATED_RULES } else { RULES };
+    let rules = if arguments.owned {
+        OWNED_RULES
+    } else if arguments.replicated {
+        REPLICATED_RULES
+    } else {
+        RULES
+    };
     let selected: Vec<_> = rules.iter().filter(|(_, text)| is_selected(text)).collect();
     let max_seeds = arguments.seeds.unwrap_or(MAX_MUTATION_SEEDS);
     let mut all_caught = true;

@@ -45,6 +45,12 @@ pub fn run_replicated(seed: u64, options: &Options) -> Outcome {
     world::run_planned::<MessageNetwork>(Plan::without_loader(seed), options)
 }
 
+/// Runs one seed on messages, with an Owned group without a loader.
+#[must_use]
+pub fn run_owned(seed: u64, options: &Options) -> Outcome {
+    world::run_planned::<MessageNetwork>(Plan::owned_without_loader(seed), options)
+}
+
 /// Runs one seed on messages.
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {

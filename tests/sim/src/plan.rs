@@ -61,8 +61,10 @@ pub struct Plan {
     pub deletes: u64,
     /// How long "no such key" is cached; `None` if it is not.
     pub negative_ttl: Option<u64>,
-    /// Whether the group has no loader, and every node holds it whole.
-    pub replicated: bool,
+    /// Whether the group has no loader.
+    pub has_no_loader: bool,
+    /// How many nodes hold an entry of such a group; `None`: all.
+    pub copies: Option<usize>,
 }
 
 impl Plan {
@@ -92,7 +94,8 @@ impl Plan {
             late_purges: rng.one_of(&[0, 0, 150, 400]),
             deletes: rng.one_of(&[0, 3, 5]),
             negative_ttl: rng.one_of(&[None, None, Some(2000)]),
-            replicated: false,
+            has_no_loader: false,
+            copies: None,
         }
     }
 
@@ -113,9 +116,18 @@ impl Plan {
             serve_stale: false,
             deletes: 0,
             negative_ttl: None,
-            replicated: true,
+            has_no_loader: true,
             ..plan
         }
+    }
+
+    /// The plan for an Owned group without a loader. Every fourth seed has one copy, which may be lost. Keys change
+    /// less often, so that many keep their values through a fault or a change of the ring.
+    #[must_use]
+    pub fn owned_without_loader(seed: u64) -> Self {
+        let plan = Plan::without_loader(seed);
+        let keys = plan.keys * if seed.is_multiple_of(2) { 12 } else { 2 };
+        Plan { copies: Some(if seed.is_multiple_of(4) { 1 } else { 2 }), keys, ..plan }
     }
 
     /// The staleness bound as a duration.
@@ -128,7 +140,8 @@ impl Plan {
     #[must_use]
     pub fn settings(&self) -> Settings {
         Settings {
-            mode: if self.replicated { Mode::Replicated } else { Mode::Owned },
+            mode: if self.has_no_loader && self.copies.is_none() { Mode::Replicated } else { Mode::Owned },
+            copies: self.copies.unwrap_or(1),
             hot_percent: 40,
             ttl: self.ttl.map(Duration::from_millis),
             negative_ttl: self.negative_ttl.map(Duration::from_millis),

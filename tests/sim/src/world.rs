@@ -272,13 +272,13 @@ impl<N: Network> World<N> {
 
     /// After the last call: checks that no flight and no task is left, and no entry once all keys are removed.
     fn check_leftovers(&mut self) {
-        if self.shared.plan.replicated && !self.crash_during_changes() {
+        if self.shared.plan.has_no_loader && !self.crash_during_changes() {
             return;
         }
-        let tasks = IDLE_TASKS + if self.shared.plan.replicated { REPLICATION_TASKS } else { 0 };
+        let tasks = IDLE_TASKS + if self.shared.plan.has_no_loader { REPLICATION_TASKS } else { 0 };
         let is_idle = |process: &ProcessState| process.sizes.flights == 0 && process.tasks <= tasks;
         if !self.wait_until_idle("after the last call", is_idle)
-            || (self.shared.plan.replicated && !self.wait_until_nodes_agree())
+            || (self.shared.plan.has_no_loader && !self.wait_until_nodes_agree())
         {
             return;
         }
@@ -326,14 +326,23 @@ impl<N: Network> World<N> {
         })
     }
 
-    /// Waits until all members hold the same values of a group without a loader; false, and a violation, if they do
-    /// not.
+    /// Waits until the members hold the same values of a group without a loader, each often enough; false, and a
+    /// violation, if they do not.
     fn wait_until_nodes_agree(&mut self) -> bool {
-        let mut values = Vec::new();
+        let mut values: Vec<(usize, Vec<Option<u64>>)> = Vec::new();
         for _ in 0..IDLE_LIMIT {
             let members = self.processes().into_iter().filter(|(_, process)| process.member);
             values = members.map(|(slot, _)| (slot, self.network.cached_values(slot))).collect();
-            if values.windows(2).all(|pair| pair[0].1 == pair[1].1) {
+            let agree = |key: usize| {
+                let mut held: Vec<Option<u64>> = values.iter().map(|(_, values)| values[key]).collect();
+                let Some(copies) = self.shared.plan.copies else {
+                    return held.windows(2).all(|it| it[0] == it[1]);
+                };
+                held.retain(Option::is_some);
+                // With one copy, a hot copy may outlive the value at its owner.
+                copies == 1 || (held.len() != 1 && held.windows(2).all(|pair| pair[0] == pair[1]))
+            };
+            if (0..self.shared.plan.keys).all(agree) {
                 return true;
             }
             self.step(false, false);

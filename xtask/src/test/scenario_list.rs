@@ -117,6 +117,11 @@ const PROCESS: &[Entry] = &[
     ),
     always("own_loader", Behaviour, "the commands of docs/your-own-loader.md work, without Kubernetes")
         .waits(),
+    with_all(
+        "owned",
+        Promise,
+        "P3: an Owned group without a loader keeps its entries through a rolling restart, and a number through failures",
+    ),
     always(
         "postgres",
         Behaviour,

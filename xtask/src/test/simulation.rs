@@ -38,7 +38,7 @@ fn optimised(world: &World<'_>) -> Result<()> {
     world.run(&mut sim::tests()?)?;
     world.run(&mut sim::build()?)?;
     run_seeds(world, sim::simulation, None)?;
-    for flag in [None, Some(sim::REPLICATED)] {
+    for flag in [None, Some(sim::REPLICATED), Some(sim::OWNED)] {
         world
             .run(sim::simulation()?.arg("--mutations").args(flag))
             .context("a rule was switched off, and the simulation did not notice")?;
@@ -55,10 +55,11 @@ fn run_seeds(
 ) -> Result<()> {
     let flag = |seeds: u64| format!("--seeds={seeds}");
     world.run(simulation()?.args(counts.map(|(seeds, _)| flag(seeds)))).context("a seed broke a promise")?;
-    let replicated = counts.map(|(seeds, _)| flag(seeds / 2));
-    world
-        .run(simulation()?.arg(sim::REPLICATED).args(replicated))
-        .context("a seed broke a promise to a group without a loader")?;
+    for kind in [sim::REPLICATED, sim::OWNED] {
+        world
+            .run(simulation()?.arg(kind).args(counts.map(|(seeds, _)| flag(seeds / 2))))
+            .context("a seed broke a promise to a group without a loader")?;
+    }
     let mut over_the_wire = simulation()?;
     over_the_wire.arg(sim::WIRE).args(counts.map(|(_, seeds)| flag(seeds)));
     world.run(&mut over_the_wire).context("a seed broke a promise over the real transport")

@@ -66,7 +66,7 @@ impl Node {
         let peers =
             MessagePeers::new(shared.clone(), delivery.clone(), me, clock.clone(), announcements.clone());
         let groups = Arc::new(Groups::new(Arc::new(peers), grants));
-        let loader: Arc<dyn Loader> = if shared.plan.replicated {
+        let loader: Arc<dyn Loader> = if shared.plan.has_no_loader {
             Arc::new(NoLoader)
         } else {
             Arc::new(SourceLoader::new(shared.clone(), me))

@@ -83,6 +83,8 @@ async fn fetch(
     send_pending: impl Fn(),
 ) -> Result<peer::Reply, PeerError> {
     let _get = PeerGet::begin(node, key);
+    // Without a loader a node searches other nodes instead, which answer at once.
+    let has_loader = !node.shared.plan.has_no_loader;
     let mut next_sign = Instant::now() + FIRST_SIGN;
     let mut idle = 0;
     let owner_before = foreign_owner(node, key);
@@ -90,7 +92,9 @@ async fn fetch(
         tokio::select! {
             biased;
             answer = &mut answer => {
-                if let Ok(peer::Reply { answer: Answer::Fetch(FetchOutcome::Found(found)), .. }) = &answer {
+                if let Ok(peer::Reply { answer: Answer::Fetch(FetchOutcome::Found(found)), .. }) = &answer
+                    && has_loader
+                {
                     check_source(node, key, found.source, owner_before);
                 }
                 return answer;
@@ -98,7 +102,7 @@ async fn fetch(
             () = sleep_until(next_sign) => {
                 send_pending();
                 next_sign = Instant::now() + NEXT_SIGN;
-                idle = check_progress(node, key, idle);
+                idle = if has_loader { check_progress(node, key, idle) } else { 0 };
             }
         }
     }
