@@ -271,6 +271,8 @@ async fn update_ring(
         replicas,
         // No pod ends during a pause, and without replicas no node can take over.
         staying: if cluster.spec.is_paused() || replicas == 0 { usize::MAX } else { replicas },
+        // The operator changes the ring without a majority of its members, so it need not hurry.
+        third_owner_early: false,
         configuration: spec.for_ledger(ledger).cloned(),
         signer: memory.credentials.as_ref().map(|credentials| credentials.signer().fingerprint()),
     };

@@ -33,6 +33,8 @@ pub struct StepInput<'a> {
     pub replicas: usize,
     /// Pods from this ordinal on are surplus: they drain, and hand over before they end.
     pub staying: usize,
+    /// Whether the third owner of a ring need not wait for a membership to settle; see [`chain::third_owner`].
+    pub third_owner_early: bool,
     /// The groups and loaders; `None` if the spec is invalid, and the configuration in force stays.
     pub configuration: Option<cluster::Configuration>,
     /// The fingerprint of the authority that signs memberships; `None` if they are not signed.
@@ -65,7 +67,13 @@ pub fn step(
         None if known.highest() > Version::PROVISIONAL => serving_members(endpoints, reports),
         None => Vec::new(),
     };
-    let known_joining = ledger.map_or_else(HashSet::new, |ledger| chain::known_joining(ledger, settled));
+    let mut known_joining = ledger.map_or_else(HashSet::new, |ledger| chain::known_joining(ledger, settled));
+    if let Some(ledger) = ledger.filter(|_| seen.third_owner_early) {
+        let has_adopted = |uid: &str, version| {
+            !alive.contains(uid) || reports.get(uid).is_some_and(|report| report.has(version))
+        };
+        known_joining.extend(chain::third_owner(ledger, settled, has_adopted));
+    }
     let input = RosterInput {
         now,
         before: &before,

@@ -234,14 +234,21 @@ impl Running {
     /// may be stopped. Other instances that were started together with it do so by then, too.
     ///
     /// # Errors
-    /// [`Error::NotReady`] if there is no such ring after 30 s, with what it waits for. The groups answer nevertheless,
-    /// and the instance goes on trying: call this again to wait longer.
+    /// [`Error::NotReady`] if there is no such ring after 30 s, or it has lost its majority, with what it waits for.
+    /// The groups answer nevertheless, and the instance goes on trying: call this again to wait longer.
     pub async fn ready(&self) -> Result<(), Error> {
         let Some(member) = &self.member else { return Ok(()) };
-        while timeout(MAX_JOINING, self.readiness.ready()).await.is_err() {
+        let is_ready = || async {
+            let mut changes = self.readiness.follow();
+            while !self.readiness.is_ready() || !self.readiness.remarks().is_empty() {
+                changes.next().await;
+            }
+        };
+        while timeout(MAX_JOINING, is_ready()).await.is_err() {
             // Copying groups may take any time.
             let missing = self.readiness.missing().into_iter().filter(|missing| missing.name != "groups");
-            let reasons: Vec<String> = missing.map(|missing| missing.reason).collect();
+            let remarks = self.readiness.remarks().into_iter().map(|(_, remark)| remark);
+            let reasons: Vec<String> = missing.map(|missing| missing.reason).chain(remarks).collect();
             if !reasons.is_empty() {
                 return Err(Error::NotReady(reasons.join("; ")));
             }

@@ -13,7 +13,7 @@ pub enum Error {
     /// A group was used before its cache was started.
     #[error("the group {0} is not running: call Cache::start first, and keep the value that it returns")]
     NotStarted(String),
-    /// This instance has no ring with the others yet.
+    /// This instance has no ring with the others yet, or its ring has lost the majority.
     #[error("this instance is not ready: {0}")]
     NotReady(String),
     /// The key is empty or too long.

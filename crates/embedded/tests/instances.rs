@@ -165,6 +165,24 @@ async fn an_instance_that_cannot_join_says_what_it_waits_for() {
     assert!(error.contains("processes answer at 1 of the 3 addresses to join from"), "{error}");
 }
 
+/// Fails if an instance that was ready once does not tell that its ring has stopped.
+#[tokio::test]
+async fn an_instance_whose_ring_has_lost_its_majority_names_the_missing_one() {
+    let addresses = [free_port(), free_port()];
+    let start = async |at: usize| {
+        let join = addresses.iter().map(ToString::to_string);
+        Cache::new(&format!("app-{at}")).listen(addresses[at]).join(join, KEY).start().await.unwrap()
+    };
+    let (grantor, other) = (start(0).await, start(1).await);
+    other.ready().await.unwrap();
+    drop(grantor);
+    // No message comes any more, so the time may pass at once.
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    let error = other.ready().await.unwrap_err().to_string();
+    assert!(error.contains("before more of these members respond: app-0"), "{error}");
+}
+
 /// Fails if an instance stays a member after the application has dropped it.
 #[tokio::test]
 async fn a_dropped_instance_closes_its_port_and_connections() {

@@ -23,7 +23,8 @@
 //! * G4: a grantor that has just started grants nothing for one bound, because it does not know which nodes it had
 //!   barred.
 //! * G5: a membership binds until the next one has settled (decided by the operator).
-//! * G6: a node that is joining keeps nothing, because some nodes that coordinate Removes may not know it yet.
+//! * G6: a node that is joining keeps nothing, because some nodes that coordinate Removes may not know it yet. It
+//!   becomes an owner once a membership that names it has settled, or all members have adopted one.
 //!
 //! **R, a Remove**
 //!

@@ -178,11 +178,13 @@ fn tower_service(
 
 async fn ready(State(admin): State<Admin>) -> Response {
     let missing = admin.readiness.missing();
+    let remarks = admin.readiness.remarks();
+    let remarks: String = remarks.iter().map(|(name, remark)| format!("{name}: {remark}\n")).collect();
     if missing.is_empty() {
-        return "ready\n".into_response();
+        return format!("ready\n{remarks}").into_response();
     }
     let reasons: String = missing.iter().map(|m| format!("{}: {}\n", m.name, m.reason)).collect();
-    (StatusCode::SERVICE_UNAVAILABLE, format!("not ready\n{reasons}")).into_response()
+    (StatusCode::SERVICE_UNAVAILABLE, format!("not ready\n{reasons}{remarks}")).into_response()
 }
 
 async fn metrics(State(admin): State<Admin>, headers: HeaderMap) -> Response {

@@ -4,7 +4,16 @@ use std::collections::BTreeMap;
 
 use tokio::sync::watch;
 
-type Conditions = BTreeMap<&'static str, Option<String>>;
+type Conditions = BTreeMap<&'static str, State>;
+
+/// The state of one condition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum State {
+    /// It holds, possibly with a remark about a trouble.
+    Met(Option<String>),
+    /// It does not hold, for this reason.
+    Unmet(String),
+}
 
 /// Whether the process is ready, and the reasons if it is not. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -57,10 +66,20 @@ impl Readiness {
         missing(&self.conditions.borrow())
     }
 
+    /// The troubles of conditions that hold nevertheless, by their names.
+    #[must_use]
+    pub fn remarks(&self) -> Vec<(&'static str, String)> {
+        let remark = |(name, state): (&&'static str, &State)| match state {
+            State::Met(remark) => Some((*name, remark.clone()?)),
+            State::Unmet(_) => None,
+        };
+        self.conditions.borrow().iter().filter_map(remark).collect()
+    }
+
     /// True if no condition is missing.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        self.conditions.borrow().values().all(Option::is_none)
+        self.missing().is_empty()
     }
 
     /// Follows the missing conditions, beginning with the present ones.
@@ -74,7 +93,7 @@ impl Readiness {
     /// Waits until no condition is missing.
     pub async fn ready(&self) {
         // `self` has the sender, so the channel cannot close during the wait.
-        let _ = self.conditions.subscribe().wait_for(|c| c.values().all(Option::is_none)).await;
+        let _ = self.conditions.subscribe().wait_for(|conditions| missing(conditions).is_empty()).await;
     }
 }
 
@@ -89,17 +108,22 @@ impl Changes {
 impl Condition {
     /// The condition holds now.
     pub fn met(&self) {
-        self.set(&None);
+        self.met_despite(None);
+    }
+
+    /// The condition holds now, although there may be a trouble that users should know of.
+    pub fn met_despite(&self, trouble: Option<String>) {
+        self.set(&State::Met(trouble));
     }
 
     /// The condition does not hold, because of `reason`.
     pub fn unmet(&self, reason: impl Into<String>) {
-        self.set(&Some(reason.into()));
+        self.set(&State::Unmet(reason.into()));
     }
 
-    fn set(&self, reason: &Option<String>) {
+    fn set(&self, state: &State) {
         self.conditions.send_if_modified(|conditions| {
-            conditions.insert(self.name, reason.clone()).is_none_or(|previous| previous != *reason)
+            conditions.insert(self.name, state.clone()).is_none_or(|previous| previous != *state)
         });
     }
 }
@@ -113,7 +137,10 @@ impl Drop for Condition {
 fn missing(conditions: &Conditions) -> Vec<Missing> {
     conditions
         .iter()
-        .filter_map(|(name, reason)| reason.clone().map(|reason| Missing { name, reason }))
+        .filter_map(|(name, state)| match state {
+            State::Met(_) => None,
+            State::Unmet(reason) => Some(Missing { name, reason: reason.clone() }),
+        })
         .collect()
 }
 

@@ -22,7 +22,7 @@ const CUT: Duration = Duration::from_secs(10);
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Waits until each of these nodes has a membership with so many owners.
-fn wait_for_owners(nodes: &Nodes, count: usize, at: &[usize]) -> Result<Duration> {
+pub(crate) fn wait_for_owners(nodes: &Nodes, count: usize, at: &[usize]) -> Result<Duration> {
     let began = Instant::now();
     wait::until(&format!("{count} owners"), LIMIT, || {
         let owners = |at: &usize| nodes.nodes[*at].metric("groupcache_members{state=\"active\"}");

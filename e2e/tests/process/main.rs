@@ -13,6 +13,7 @@ mod go_fleet;
 mod herd;
 mod joined;
 mod joined_replicated;
+mod joined_restarts;
 mod loader_fails;
 mod memory;
 mod metrics;

@@ -225,6 +225,7 @@ impl Ring {
             alive: &alive,
             replicas,
             staying: if replicas == 0 { usize::MAX } else { replicas },
+            third_owner_early: false,
             configuration: self.has_enough_memory().then(|| self.spec.configuration.clone()),
             signer: None,
         };

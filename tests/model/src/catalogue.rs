@@ -225,6 +225,23 @@ pub const JOIN_FOUR: Scenario = Scenario {
     ..Scenario::BASE
 };
 
+/// The third owner of a ring without an operator, which does not wait for a view to settle.
+pub const JOIN_EARLY: Scenario = Scenario {
+    name: "join-early",
+    text: "C joins, and becomes the owner as soon as all members know it",
+    early_owners: true,
+    ..JOIN
+};
+
+/// The same for a member whose earlier view still binds.
+pub const REJOIN_EARLY: Scenario = Scenario {
+    name: "rejoin-early",
+    text: "C, the owner, joins again in the next view, and is the owner as soon as all members know it",
+    views: &[View::of(0b111, [C, A]), View { joining: 0b100, ..AB }, View::of(0b111, [C, A])],
+    early_owners: true,
+    ..Scenario::BASE
+};
+
 /// A new cluster: all members join, then all are active.
 pub const FIRST: Scenario = Scenario {
     name: "first",
@@ -269,6 +286,8 @@ pub const ALL: &[Scenario] = &[
     JOIN,
     JOIN_ONE_GRANTOR,
     JOIN_FOUR,
+    JOIN_EARLY,
+    REJOIN_EARLY,
     LEAVE,
     LEAVE_RESTART,
     DRAIN,

@@ -139,11 +139,16 @@ impl Model {
         })
     }
 
-    /// Whether one of the last views up to `last`, in which the node is Joining without a break, has settled.
+    /// Whether one of the last views up to `last`, in which the node is Joining without a break, has settled; for
+    /// early owners it is enough that all members of the views that bind have adopted it.
     fn joined(&self, world: &World, last: u8, node: usize) -> bool {
+        let is_known_to_all = |view: u8| {
+            let members = (world.settled..=view).fold(0, |set, view| set | self.view(view).members());
+            each(members).all(|member| world.nodes[member].view >= view)
+        };
         (0..=last)
             .rev()
             .take_while(|&view| self.view(view).joining & bit(node) != 0)
-            .any(|view| view <= world.settled)
+            .any(|view| view <= world.settled || (self.scenario.early_owners && is_known_to_all(view)))
     }
 }

@@ -41,6 +41,8 @@ pub struct Scenario {
     pub peeks: bool,
     /// Whether a grant of a free node may arrive late.
     pub late_grants: bool,
+    /// Whether a Joining member may also become Active once all members know it, before a view has settled.
+    pub early_owners: bool,
 }
 
 impl Scenario {
@@ -70,5 +72,6 @@ impl Scenario {
         restarting: 0b1111,
         peeks: false,
         late_grants: false,
+        early_owners: false,
     };
 }

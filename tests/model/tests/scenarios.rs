@@ -1,8 +1,8 @@
 //! The complete protocol holds in every small scenario, and a Remove can succeed there.
 
 use groupcache_model::catalogue::{
-    BAR_EXPIRY, FIRST, GRANTORS_IN, JOIN, JOIN_ONE_GRANTOR, LEAVE, ONE_VIEW, ONE_VIEW_FLIGHTS, ONE_VIEW_WIDE,
-    PEEKS, PEEKS_EXPIRY, PEEKS_RESTART, TWO_NODES,
+    BAR_EXPIRY, FIRST, GRANTORS_IN, JOIN_EARLY, JOIN_ONE_GRANTOR, LEAVE, ONE_VIEW, ONE_VIEW_FLIGHTS,
+    ONE_VIEW_WIDE, PEEKS, PEEKS_EXPIRY, PEEKS_RESTART, TWO_NODES,
 };
 use groupcache_model::model::Model;
 use groupcache_model::rules::Rules;
@@ -33,7 +33,7 @@ fn a_changed_owner_that_peeks_holds() {
 
 #[test]
 fn joins_and_leaves_hold() {
-    check(&[JOIN, JOIN_ONE_GRANTOR, LEAVE]);
+    check(&[JOIN_EARLY, JOIN_ONE_GRANTOR, LEAVE]);
 }
 
 #[test]

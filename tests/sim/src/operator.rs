@@ -193,6 +193,7 @@ impl Operator {
             alive: &self.pods.values().cloned().collect(),
             replicas: endpoints.len(),
             staying: usize::MAX,
+            third_owner_early: false,
             configuration: Some(self.configuration.clone()),
             signer: None,
         };

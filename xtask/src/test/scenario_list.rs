@@ -93,6 +93,13 @@ const PROCESS: &[Entry] = &[
         Promise,
         "P1: the same nodes replicate a group without a loader, and no removed key comes back",
     ),
+    always(
+        "joined_restarts",
+        Promise,
+        "P3: three such nodes can lose one as soon as all are ready, and the last one keeps the values",
+    )
+    .waits(),
+    with_all("joined_restarts::five", Promise, "P3: five such nodes can lose two as soon as all are ready"),
     always("loader_fails", Promise, "P5: a failing loader affects only its own misses").waits(),
     always(
         "memory",

@@ -59,6 +59,28 @@ pub fn known_joining(ledger: &Ledger, settled: Version) -> HashSet<String> {
     later.iter().fold(joining(first), |uids, membership| &uids & &joining(membership))
 }
 
+/// The uid of the only Joining member of a ring with two owners, once every member of every binding membership has
+/// adopted the one in force. It may own keys then, although that membership has not settled (G6).
+///
+/// Every Remove that does not know this member has purged the others before it keeps anything. Only the third owner
+/// comes this early: it ends the time in which the ring depends on one grantor, and the other two are a majority while
+/// it still grants nothing (G4). `has_adopted` tells whether a pod has that version or a later one, or has ended.
+#[must_use]
+pub fn third_owner(
+    ledger: &Ledger,
+    settled: Version,
+    has_adopted: impl Fn(&str, Version) -> bool,
+) -> Option<String> {
+    let in_state = |state| ledger.snapshot.members().iter().filter(|m| m.state == state).collect::<Vec<_>>();
+    let ([third], [_, _]) = (&in_state(State::Joining)[..], &in_state(State::Active)[..]) else {
+        return None;
+    };
+    let binding = since(ledger, settled);
+    let version = binding.last()?.version;
+    let mut members = binding.iter().flat_map(|membership| &membership.members);
+    members.all(|member| has_adopted(&member.pod_uid, version)).then(|| third.pod_uid.clone())
+}
+
 /// True if `ledger` binds every node like these members, grantors and staleness bound would.
 ///
 /// A new pod with an old name is another member, because nodes that know its predecessor do not know it. Every node

@@ -115,12 +115,17 @@ impl SettlementTracker {
         settlement
     }
 
+    /// Notes that a pod has adopted a version.
+    pub fn note(&mut self, uid: &str, version: Version) {
+        let adopted = self.adopted.entry(uid.to_owned()).or_default();
+        *adopted = version.max(*adopted);
+    }
+
     /// Notes the versions that nodes have adopted, and removes nodes and memberships that no longer bind.
     fn note_adopted(&mut self, input: &SettleInput<'_>, chain: &[Prior]) {
         for (uid, report) in input.reports {
             if let Some(applied) = report.applied.filter(|applied| is_valid(applied.version)) {
-                let adopted = self.adopted.entry(uid.clone()).or_default();
-                *adopted = applied.version.max(*adopted);
+                self.note(uid, applied.version);
             }
         }
         let members: HashSet<&str> =

@@ -65,6 +65,17 @@ impl Fixture {
         Ok(waiter)
     }
 
+    /// Starts a flight that returns `result` once it is notified.
+    fn start_held(&self, result: u32) -> (Waiter<u32>, Arc<Notify>) {
+        let go = Arc::new(Notify::new());
+        let go_too = go.clone();
+        let run = |_| async move {
+            go_too.notified().await;
+            result
+        };
+        (self.join_or_start(run).unwrap(), go)
+    }
+
     /// Joins a flight that must be running.
     fn join(&self) -> Waiter<u32> {
         let joined = self.join_or_start(|_| async { unreachable!("it joins the running flight") }).unwrap();
@@ -99,14 +110,7 @@ async fn a_thousand_waiters_share_one_flight() {
 #[tokio::test(start_paused = true)]
 async fn a_flight_continues_when_its_first_waiter_leaves() {
     let fixture = Fixture::new(1);
-    let go = Arc::new(Notify::new());
-    let go_too = go.clone();
-    let first = fixture
-        .join_or_start(|_| async move {
-            go_too.notified().await;
-            7
-        })
-        .unwrap();
+    let (first, go) = fixture.start_held(7);
     let other = fixture.join();
     assert_eq!(first.wait(Instant::now()).await, Err(WaitError::Deadline));
     go.notify_one();
@@ -191,14 +195,7 @@ async fn a_panic_fails_all_waiters_and_frees_the_key() {
 #[tokio::test(start_paused = true)]
 async fn a_get_after_a_purge_starts_another_flight() {
     let fixture = Fixture::new(2);
-    let go = Arc::new(Notify::new());
-    let go_too = go.clone();
-    let before = fixture
-        .join_or_start(|_| async move {
-            go_too.notified().await;
-            1
-        })
-        .unwrap();
+    let (before, go) = fixture.start_held(1);
     // The table still has the first flight, so only the generation keeps them apart.
     fixture.generations.purge(HASH, Instant::now(), PurgeEffect::default(), || ());
     let after = fixture.join_or_start(|_| async { 2 }).unwrap();
@@ -212,14 +209,7 @@ async fn a_get_after_a_purge_starts_another_flight() {
 #[tokio::test(start_paused = true)]
 async fn a_forgotten_flight_is_not_joined_and_does_not_end_its_successor() {
     let fixture = Fixture::new(2);
-    let go = Arc::new(Notify::new());
-    let go_too = go.clone();
-    let before = fixture
-        .join_or_start(|_| async move {
-            go_too.notified().await;
-            1
-        })
-        .unwrap();
+    let (before, go) = fixture.start_held(1);
     fixture.flights.forget(&fixture.key, HASH);
     let after = fixture.join_or_start(|_| pending()).unwrap();
     assert!(!after.joined);
@@ -313,14 +303,7 @@ async fn a_load_that_was_dropped_in_the_queue_lets_no_other_overtake_the_running
 #[tokio::test(start_paused = true)]
 async fn a_running_load_can_be_joined_again_after_grants_were_lost() {
     let fixture = Fixture::new(3);
-    let go = Arc::new(Notify::new());
-    let go_too = go.clone();
-    let shared = fixture
-        .join_or_start(|_| async move {
-            go_too.notified().await;
-            7
-        })
-        .unwrap();
+    let (shared, go) = fixture.start_held(7);
     let (passing, sent, go_on) = start_without_grants(&fixture, true);
     assert!(!passing.joined);
     sent.notified().await;

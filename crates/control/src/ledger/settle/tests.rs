@@ -259,3 +259,20 @@ async fn an_impossible_version_does_not_count_as_adopted() {
     world.adopt("abc", u64::MAX).settled();
     assert_eq!(world.after(BOUND).settled(), 1);
 }
+
+/// Catches: a member that keeps copies while a node that coordinates Removes does not know it.
+#[tokio::test(start_paused = true)]
+async fn only_a_third_owner_comes_early_and_only_when_all_binding_members_know_it() {
+    let third = |chain: &[(u64, &str, &str)], adopters: &str| {
+        let has_adopted = |uid: &str, version| adopters.contains(uid) && version == v(2);
+        chain::third_owner(&World::new(1, chain).ledger, v(1), has_adopted)
+    };
+    let replaced = [(1, "abd", "abd"), (2, "ab|c", "a")];
+    assert_eq!(third(&replaced, "abcd").as_deref(), Some("c"));
+    for adopters in ["abc", "abd", "acd", "bcd"] {
+        assert_eq!(third(&replaced, adopters), None, "{adopters}");
+    }
+    for members in ["a|c", "ab|cd", "abd|c"] {
+        assert_eq!(third(&[(1, "a", "a"), (2, members, "a")], "abcd"), None, "{members}");
+    }
+}

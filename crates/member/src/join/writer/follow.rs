@@ -7,7 +7,7 @@ use groupcache_control::configuration::is_equivalent;
 use groupcache_control::writer;
 use groupcache_proto::cluster::{FollowRequest, FollowResponse, SignedSnapshot};
 use groupcache_proto::convert;
-use groupcache_ring::{Member, Snapshot};
+use groupcache_ring::{Member, Snapshot, Version};
 use tokio::time::Instant;
 
 use crate::join::writer::Writer;
@@ -28,11 +28,13 @@ pub(super) struct FollowedWriter {
     last_served: Instant,
     /// When this process was last asked to follow another one that should write.
     pub(super) last_asked: Instant,
+    /// The uid of the writer that sent the last snapshot, and its version. A writer sends only what it has adopted.
+    pub(super) last_sent: Option<(String, Version)>,
 }
 
 impl FollowedWriter {
     pub(super) fn none(now: Instant) -> Self {
-        FollowedWriter { epoch: 0, uid: String::new(), last_served: now, last_asked: now }
+        FollowedWriter { epoch: 0, uid: String::new(), last_served: now, last_asked: now, last_sent: None }
     }
 
     pub(super) fn note_serving(&mut self, serves: bool, now: Instant) {
@@ -61,6 +63,9 @@ impl Writer {
             Some(signed) => self.adopt(signed, offered.as_ref()),
             None => Vec::new(),
         };
+        if let Some(offered) = offered.filter(|_| follows && faults.is_empty()) {
+            self.following.lock().last_sent = Some((request.pod_uid, offered.version()));
+        }
         self.status(follows, faults)
     }
 
@@ -124,6 +129,10 @@ impl Writer {
         let following = self.following.lock().clone();
         let (ring, in_force, local_status) =
             (self.membership.ring(), self.membership.in_force(), (self.local_status)());
+        // Without a ring, the last version of this node tells a founder which members are up to date.
+        let earlier =
+            self.earlier.as_ref().filter(|_| ring.is_none()).map(|earlier| earlier.snapshot.version());
+        let version = self.membership.version().max(earlier.unwrap_or_default());
         FollowResponse {
             follows,
             epoch: following.epoch,
@@ -131,7 +140,7 @@ impl Writer {
             cluster_uid: ring
                 .as_ref()
                 .map_or_else(String::new, |ring| ring.view.snapshot().cluster_uid().to_owned()),
-            version: Some(convert::version_to_wire(self.membership.version())),
+            version: Some(convert::version_to_wire(version)),
             ring_hash: in_force.map_or(0, |now| now.view.ring_hash()),
             boot: self.membership.me().boot,
             taking_over: local_status.taking_over,

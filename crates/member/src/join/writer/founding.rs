@@ -1,5 +1,6 @@
 //! Founds a ring: writes the first membership, when no living process belongs to a ring with a writer.
 
+use std::collections::HashSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -7,10 +8,13 @@ use crate::join::gossip::process::Process;
 use crate::join::gossip::seeds::Seeds;
 use groupcache_control::ledger::ObservedVersions;
 use groupcache_control::writer::has_lost_majority;
+use groupcache_proto::cluster::FollowResponse;
+use groupcache_proto::convert;
 use groupcache_ring::{Snapshot, Version};
 use tokio::time::Instant;
 
 use crate::join::writer::liveness::has_ended;
+use crate::join::writer::observation::Statuses;
 use crate::join::writer::state::{Founding, WriterState};
 use crate::join::writer::{ACTIVE_PAUSE, Writer};
 
@@ -18,7 +22,7 @@ use crate::join::writer::{ACTIVE_PAUSE, Writer};
 /// second.
 const MIN_WAIT: Duration = Duration::from_secs(3);
 /// Waiting time if some processes belong to a ring: its writer should ask this process to follow, which it does every
-/// second.
+/// second. The same if some do not respond.
 const MIN_WAIT_FOR_WRITER: Duration = Duration::from_secs(10);
 
 /// After this time without a request to follow, no process at the addresses to join from considers itself the founder.
@@ -71,6 +75,22 @@ impl Writer {
         if seeds.count() > 0 && are_most_alive && !is_asked { with_me } else { seeds }
     }
 
+    /// The uids of the processes that begin as Joining in a ring after an earlier one, and so drop their entries. The
+    /// others own keys at once, and keep their groups without a loader.
+    ///
+    /// A process that lacks the last membership of the earlier ring was cut off, and would bring back old values. If
+    /// that is the founder, all begin as Joining: processes follow only the first owner.
+    pub(super) fn outdated(&self, statuses: &Statuses) -> HashSet<String> {
+        let version = |status: &FollowResponse| convert::version(status.version.as_ref());
+        let last = statuses.values().map(version).max().unwrap_or_default();
+        let has_entries = self.membership.in_force().is_some_and(|ring| ring.view.may_keep());
+        let is_founder_outdated = has_entries && self.membership.version() < last;
+        let is_outdated = |uid: &str, status: &FollowResponse| {
+            is_founder_outdated || (uid != self.me.uid() && status.ring_hash != 0 && version(status) < last)
+        };
+        statuses.iter().filter(|(uid, status)| is_outdated(uid, status)).map(|(uid, _)| uid.clone()).collect()
+    }
+
     /// Asks all processes to follow, and writes the first membership once most of the addresses to join from follow,
     /// and no ring with a writer has been heard of. Returns the pause until the next round.
     pub(super) async fn found_ring(&self, alive: &[Process], state: &mut WriterState) -> Duration {
@@ -89,7 +109,11 @@ impl Writer {
         };
         let founding = state.founding.get_or_insert_with(new_founding).clone();
         let is_ring_known = state.statuses.values().any(|status| !status.cluster_uid.is_empty());
-        if founding.since.elapsed() < if is_ring_known { MIN_WAIT_FOR_WRITER } else { MIN_WAIT } {
+        // A process that is not in the first membership drops its entries, which may be the only ones that are left.
+        let is_one_late = !alive.iter().all(|process| state.statuses.contains_key(&process.uid()));
+        if founding.since.elapsed()
+            < if is_ring_known || is_one_late { MIN_WAIT_FOR_WRITER } else { MIN_WAIT }
+        {
             return ACTIVE_PAUSE;
         }
         // Processes may still have versions of an earlier ring: the new one starts above them.

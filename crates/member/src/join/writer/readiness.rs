@@ -7,47 +7,65 @@ use std::time::Duration;
 use groupcache_control::writer::{missing_electors, tolerates_losses};
 use groupcache_process::readiness::Condition;
 use groupcache_ring::{Member, Snapshot, State};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::join::gossip::process::Process;
-use crate::join::writer::Writer;
 use crate::join::writer::founding::{EarlierRing, at_seeds};
 use crate::join::writer::liveness::{has_ended, is_alive};
+use crate::join::writer::{IDLE_PAUSE, Writer};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Joining a ring takes about 12 s. After this time, the log says what this process waits for.
+/// Joining a ring takes 12 s at most. After this time, the log says what this process waits for.
 const FIRST_WARNING: Duration = Duration::from_secs(20);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 impl Writer {
-    /// Meets the condition once the ring counts this process and can lose another one. It holds from then on: if a ring
-    /// is in trouble, callers need the members that are left.
+    /// Meets the condition once the ring counts this process and can lose another one. It holds for as long as the ring
+    /// counts the process: if a ring is in trouble, callers need the members that are left. The trouble is a remark.
     pub async fn update_readiness(&self, condition: Condition) {
-        let mut next_warning = Instant::now() + FIRST_WARNING;
-        while let Some(reason) = self.waits_for() {
-            if Instant::now() >= next_warning {
-                next_warning += WARN_EVERY;
-                tracing::warn!("not ready yet: {reason}");
+        let mut in_force = self.membership.subscribe();
+        loop {
+            let mut next_warning = Instant::now() + FIRST_WARNING;
+            while let Some(reason) = self.waits_for() {
+                if Instant::now() >= next_warning {
+                    next_warning += WARN_EVERY;
+                    tracing::warn!("not ready yet: {reason}");
+                }
+                condition.unmet(reason);
+                sleep(CHECK_INTERVAL).await;
             }
-            condition.unmet(reason);
-            sleep(CHECK_INTERVAL).await;
+            while !self.must_join_again() {
+                condition.met_despite(self.missing_majority());
+                let _ = timeout(IDLE_PAUSE, in_force.changed()).await;
+            }
         }
-        condition.met();
-        // A dropped condition counts as not met.
-        std::future::pending::<()>().await;
-        drop(condition);
+    }
+
+    /// True if the ring has gone on without this process, which was paused or cut off.
+    fn must_join_again(&self) -> bool {
+        self.membership.ring().is_some_and(|ring| {
+            !ring.view.may_keep() && ring.view.snapshot().members().iter().any(|m| m.state == State::Active)
+        })
+    }
+
+    /// Why there is no majority that could begin or change a ring; `None` if there is one.
+    fn missing_majority(&self) -> Option<String> {
+        let alive = self.alive.borrow().clone();
+        let Some(ring) = self.membership.ring() else { return Some(self.missing_ring(&alive)) };
+        let missing = missing_electors(ring.view.snapshot(), |member| is_alive(member, &alive));
+        let missing = missing.into_iter().collect::<Vec<_>>().join(", ");
+        (!missing.is_empty())
+            .then(|| format!("the ring cannot change before more of these members respond: {missing}"))
     }
 
     /// What this process waits for; `None` if it is ready.
     fn waits_for(&self) -> Option<String> {
         let alive = self.alive.borrow().clone();
         let Some(ring) = self.membership.ring() else { return Some(self.missing_ring(&alive)) };
-        let (snapshot, is_alive) = (ring.view.snapshot(), |member: &Member| is_alive(member, &alive));
-        let missing = missing_electors(snapshot, is_alive);
-        if !missing.is_empty() {
-            let missing = missing.into_iter().collect::<Vec<_>>().join(", ");
-            return Some(format!("the ring cannot change before more of these members respond: {missing}"));
+        if let Some(reason) = self.missing_majority() {
+            return Some(reason);
         }
+        let (snapshot, is_alive) = (ring.view.snapshot(), |member: &Member| is_alive(member, &alive));
         if ring.view.my_state() != Some(State::Active) {
             return Some("the ring does not count this node as an owner of keys yet".to_owned());
         }

@@ -44,7 +44,11 @@ impl Writer {
             state.later = Some(ledger.snapshot);
             return ACTIVE_PAUSE;
         }
-        // An earlier membership may have settled, but its only grantor has died before that could be written.
+        // An earlier membership may have settled, but its only grantor has died before that could be written. If
+        // that grantor was the writer, it has never reported its version, but it has sent it.
+        if let Some((uid, version)) = &self.following.lock().last_sent {
+            state.settling.note(uid, *version);
+        }
         let (reports, acting) = (
             observation::reports(current.cluster_uid(), &state.statuses),
             observation::acting(Some(&ledger), alive),
@@ -161,23 +165,33 @@ impl Writer {
         state: &mut WriterState,
     ) -> Duration {
         let now = Instant::now();
+        let third_owner_early =
+            ledger.as_ref().is_some_and(|ledger| state.are_first_windows_closed(ledger, now));
+        let mut endpoints = observation::endpoints(
+            &cluster_uid,
+            ledger.as_ref(),
+            (alive, &state.statuses),
+            &mut state.silent,
+            now,
+            &self.log_limiter,
+        );
+        if ledger.is_none() {
+            let outdated = self.outdated(&state.statuses);
+            endpoints
+                .iter_mut()
+                .for_each(|endpoint| endpoint.serving &= !outdated.contains(&endpoint.pod_uid));
+        }
         let seen = StepInput {
             now,
             ledger: ledger.as_ref(),
             known,
-            endpoints: &observation::endpoints(
-                &cluster_uid,
-                ledger.as_ref(),
-                (alive, &state.statuses),
-                &mut state.silent,
-                now,
-                &self.log_limiter,
-            ),
+            endpoints: &endpoints,
             reports: &observation::reports(&cluster_uid, &state.statuses),
             alive: &observation::acting(ledger.as_ref(), alive),
             // There is no desired number of members, so none is surplus.
             replicas: usize::MAX,
             staying: usize::MAX,
+            third_owner_early,
             configuration: observation::configuration(ledger.is_none(), &state.statuses),
             signer: Some(self.authority.fingerprint()),
             cluster_uid,

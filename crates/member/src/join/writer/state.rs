@@ -1,6 +1,7 @@
 //! The state of a writer between two rounds.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use groupcache_control::ledger::Ledger;
 use groupcache_control::ledger::settle::SettlementTracker;
@@ -37,6 +38,8 @@ pub(super) struct WriterState {
     pub(super) later: Option<Snapshot>,
     /// Since when too few members follow this writer.
     pub(super) blocked_since: Option<Instant>,
+    /// The first version of the present members, and since when this writer knows it.
+    pub(super) members_since: Option<(Version, Instant)>,
 }
 
 impl WriterState {
@@ -46,6 +49,14 @@ impl WriterState {
             later.cluster_uid() == in_force.cluster_uid() && later.version() > in_force.version()
         });
         later.unwrap_or(in_force)
+    }
+
+    /// True once the members have been the same for a purge timeout. Before that a new process may not peek at other
+    /// nodes' entries (K4), so as an owner it would load its keys again.
+    pub(super) fn are_first_windows_closed(&mut self, ledger: &Ledger, now: Instant) -> bool {
+        let known = self.members_since.filter(|(version, _)| *version == ledger.membership_since);
+        let (_, since) = *self.members_since.insert(known.unwrap_or((ledger.membership_since, now)));
+        now >= since + Duration::from_millis(ledger.configuration.purge_timeout_ms)
     }
 
     /// True if this process has written that version.

@@ -1,6 +1,7 @@
 //! Rings with real gossip, writers and memberships, in virtual time.
 
 mod network;
+mod second_loss;
 
 use std::time::Duration;
 
@@ -86,6 +87,8 @@ async fn the_processes_that_a_ring_waits_for_are_counted() {
     (1..3).for_each(|port| network.kill(port));
     sleep(SECOND * 30).await;
     assert_eq!(network.missing_processes(0), 2);
+    let readiness = &network.nodes[&0].readiness;
+    assert!(readiness.is_ready() && readiness.remarks()[0].1.ends_with("respond: n001, n002"));
 }
 
 /// Catches: a minority that writes a membership.
@@ -159,50 +162,6 @@ async fn two_rings_that_meet_become_one() {
     network.becomes_one_ring(0..4).await;
 }
 
-/// Catches: a process that is ready while its ring depends on a single other one, which a rolling restart stops next.
-#[tokio::test(start_paused = true)]
-async fn a_ring_that_is_ready_can_lose_any_member_after_any_restart() {
-    // Of five processes, two are lost one after the other.
-    for (count, losses, away) in [(3, 1, 1), (3, 1, 9), (5, 2, 1)] {
-        for (restarted, lost) in (0..count).flat_map(|one| (0..count).map(move |other| (one, other))) {
-            let mut network = Network::new(u64::from(restarted * count + lost), &[0, 1, 2]);
-            (0..count).for_each(|port| network.start(port));
-            network.is_ready().await;
-            network.kill(restarted);
-            sleep(SECOND * away).await;
-            network.start(restarted);
-            network.is_ready().await;
-            for loss in 0..losses {
-                network.kill((lost + loss) % count);
-                sleep(SECOND * 2 * u32::from(loss + 1 < losses)).await;
-            }
-            let left: Vec<u16> = network.nodes.keys().copied().collect();
-            let took = network.becomes_one_ring(left).await;
-            assert!(took <= SECOND * 10, "{restarted} restarted, {lost} was lost: {took:?}");
-        }
-    }
-}
-
-/// Catches: a ring that stops for good, because the only grantor of an earlier membership dies before the restarted
-/// process is ready.
-#[tokio::test(start_paused = true)]
-async fn a_ring_goes_on_if_another_member_dies_once_the_restarted_one_owns_keys() {
-    for lost in [1, 2] {
-        let mut network = Network::new(15, &[0, 1, 2]);
-        (0..3).for_each(|port| network.start(port));
-        network.is_ready().await;
-        network.kill(0);
-        sleep(SECOND * 9).await;
-        network.start(0);
-        network.becomes_one_ring(0..3).await;
-        sleep(SECOND * 2).await;
-        assert!(!network.ring(0).unwrap().priors().is_empty(), "the earlier membership still binds");
-        network.kill(lost);
-        let took = network.becomes_one_ring([0, 3 - lost]).await;
-        assert!(took <= SECOND * 15, "{lost} was lost: {took:?}");
-    }
-}
-
 /// Catches: a member that waits forever for others that have left in order.
 #[tokio::test(start_paused = true)]
 async fn the_last_member_goes_on_after_all_others_have_left() {
@@ -262,7 +221,7 @@ async fn a_silent_process_is_replaced_only_when_its_grants_have_run_out() {
 }
 
 /// Random crashes, restarts and network splits: no version ever has two contents, and in the end there is one ring. For
-/// more seeds: `SEEDS=1000 cargo test -p groupcache-node --lib rings_survive`.
+/// more seeds: `SEEDS=1000 cargo test -p groupcache-member --lib rings_survive`.
 #[tokio::test(start_paused = true)]
 async fn rings_survive_whatever_happens_to_a_minority() {
     // With the three last seeds, processes once waited for each other forever.

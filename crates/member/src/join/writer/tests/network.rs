@@ -42,6 +42,8 @@ struct SharedNetwork {
     writers: HashMap<SocketAddr, (String, Arc<Writer>)>,
     /// These processes and all others do not reach each other.
     cut_off: HashSet<SocketAddr>,
+    /// This process answers no calls.
+    stalled: Option<SocketAddr>,
     datagrams: u64,
     /// All memberships that were in force at any process, by ring and version. No version may have two contents.
     written: BTreeMap<(String, Version), Snapshot>,
@@ -62,7 +64,7 @@ pub(super) struct Node {
     pub(super) process: Process,
     membership: Arc<Membership>,
     gossip: Option<Gossip>,
-    readiness: Readiness,
+    pub(super) readiness: Readiness,
     draining: Arc<AtomicBool>,
     _writer: AbortOnDropHandle<()>,
 }
@@ -164,6 +166,11 @@ impl Network {
         let all = self.nodes.values().map(|node| node.readiness.ready());
         let all = timeout(Duration::from_secs(60), join_all(all)).await;
         assert!(all.is_ok(), "{}", self.describe());
+    }
+
+    /// Keeps a process from answering calls, or ends that. Its gossip goes on.
+    pub(super) fn stall(&mut self, port: Option<u16>) {
+        self.shared.lock().stalled = port.map(at);
     }
 
     /// How many processes a ring waits for, by the metric of a process.
@@ -308,6 +315,7 @@ impl SimulatedClient {
             let writer = shared.writers.get(&process.address).filter(|(name, _)| *name == process.name);
             writer
                 .filter(|_| shared.reaches(self.me.address, process.address))
+                .filter(|_| shared.stalled != Some(process.address))
                 .map(|(_, writer)| Arc::clone(writer))
         };
         if reached.is_none() {

@@ -1,0 +1,194 @@
+//! Nodes that find each other are restarted one after the other, and the next fault comes as soon as `/readyz` of all
+//! answers 200. Gets and Sets go on, and no acknowledged value is lost.
+
+mod five;
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use groupcache_e2e::http;
+use groupcache_e2e::lan::Lan;
+use groupcache_e2e::node::{Node, Nodes};
+use groupcache_e2e::scenario::{Scenario, format_time};
+use groupcache_e2e::wait;
+use serde_json::json;
+
+use crate::joined::wait_for_owners;
+
+/// How long a node that is ready may refuse Gets: the default staleness bound, and a second.
+const MAX_REFUSAL: Duration = Duration::from_secs(6);
+/// The pause between two calls of one caller.
+const PAUSE: Duration = Duration::from_millis(50);
+const LIMIT: Duration = Duration::from_secs(60);
+
+fn target(key: usize) -> String {
+    format!("/v1/groups/sessions/keys/key-{key}")
+}
+
+/// The nodes, and what their callers know.
+struct Ring<'a> {
+    nodes: Nodes,
+    /// For each node, whether it gets calls: from when it is ready until it is stopped.
+    in_service: &'a [AtomicBool],
+    /// The number of keys whose Sets were acknowledged.
+    keys: usize,
+    /// The longest time that Sets took after a fault.
+    standstill: Duration,
+}
+
+impl Ring<'_> {
+    fn serving(&self) -> impl Iterator<Item = (&Node, SocketAddr)> {
+        let nodes = self.nodes.nodes.iter().zip(self.in_service);
+        let serving = nodes.filter(|(_, in_service)| in_service.load(Ordering::Relaxed));
+        serving.map(|(node, _)| (node, node.addresses()[0]))
+    }
+
+    /// Sets a new key at each node in service.
+    fn set_everywhere(&mut self) -> Result<()> {
+        let (began, addresses) = (Instant::now(), self.serving().map(|(_, data)| data).collect::<Vec<_>>());
+        for data in addresses {
+            wait::until(&format!("a Set at {data}"), LIMIT, || {
+                let answer = http::send_body("PUT", data, &target(self.keys), "value")?;
+                ensure!(answer.status == 204, "{answer:?}");
+                Ok(())
+            })?;
+            self.keys += 1;
+        }
+        self.standstill = self.standstill.max(began.elapsed());
+        Ok(())
+    }
+
+    fn ensure_all_values(&self) -> Result<()> {
+        for ((node, data), key) in self.serving().flat_map(|node| (0..self.keys).map(move |key| (node, key)))
+        {
+            let answer = wait::until(&format!("a Get at {data}"), LIMIT, || {
+                let answer = http::send("GET", data, &target(key))?;
+                ensure!(answer.status != 503, "{answer:?}");
+                Ok(answer)
+            })?;
+            ensure!(answer.status == 200, "key {key} of {} at {}: {answer:?}", self.keys, node.name);
+        }
+        Ok(())
+    }
+
+    fn kill(&mut self, at: usize) -> Result<()> {
+        self.in_service[at].store(false, Ordering::Relaxed);
+        self.nodes.nodes[at].process()?.signal("KILL")
+    }
+
+    /// Starts these nodes, and waits until all are ready; returns how long that took.
+    fn start(&mut self, nodes: &[usize]) -> Result<Duration> {
+        let began = Instant::now();
+        nodes.iter().try_for_each(|at| self.nodes.launch(*at))?;
+        for at in nodes {
+            self.nodes.nodes[*at].wait_ready()?;
+            self.in_service[*at].store(true, Ordering::Relaxed);
+        }
+        self.serving().try_for_each(|(node, _)| node.wait_ready())?;
+        Ok(began.elapsed())
+    }
+
+    /// A rolling restart; then a node is killed and restarted, and `lost` are killed. Returns the longest start.
+    fn restart_and_lose(&mut self, lost: &[usize]) -> Result<Duration> {
+        let (mut longest, last) = (Duration::ZERO, self.in_service.len() - 1);
+        for at in 0..=last {
+            self.in_service[at].store(false, Ordering::Relaxed);
+            self.nodes.stop(at)?;
+            self.set_everywhere()?;
+            longest = longest.max(self.start(&[at])?);
+        }
+        self.kill(last)?;
+        self.set_everywhere()?;
+        longest = longest.max(self.start(&[last])?);
+        lost.iter().try_for_each(|at| self.kill(*at))?;
+        self.set_everywhere()?;
+        self.ensure_all_values()?;
+        Ok(longest)
+    }
+}
+
+/// Gets a key at a node until `is_over`; returns the longest time in service without its value.
+fn longest_refusal(data: SocketAddr, in_service: &AtomicBool, is_over: &AtomicBool) -> Duration {
+    let (mut longest, mut since) = (Duration::ZERO, None);
+    while !is_over.load(Ordering::Relaxed) {
+        let (sent, was_in_service) = (Instant::now(), in_service.load(Ordering::Relaxed));
+        let has_value =
+            http::get_within(data, &target(0), MAX_REFUSAL).is_ok_and(|answer| answer.status == 200);
+        let is_refused = was_in_service && !has_value && in_service.load(Ordering::Relaxed);
+        since = is_refused.then(|| since.unwrap_or(sent));
+        longest = longest.max(since.map_or(Duration::ZERO, |since| since.elapsed()));
+        thread::sleep(PAUSE);
+    }
+    longest
+}
+
+/// Runs the faults with so many nodes, and `afterwards` without limits for Gets. Returns the summary.
+fn run(
+    name: &str,
+    count: usize,
+    lost: &[usize],
+    afterwards: fn(&mut Ring<'_>) -> Result<String>,
+) -> Result<String> {
+    let lan = Lan::create(name, count)?;
+    lan.enter()?;
+    let configuration = json!({
+        "resources": {"limits": {"memory": "512Mi"}},
+        "groups": [{"name": "sessions", "mode": "Replicated", "maxBytes": "16Mi"}],
+    });
+    let nodes = Nodes::join_at(&lan.nodes, name, &configuration)?;
+    let (data, is_over) = (nodes.data(), AtomicBool::new(false));
+    let in_service: Vec<AtomicBool> = (0..count).map(|_| AtomicBool::new(true)).collect();
+    let mut ring = Ring { nodes, in_service: &in_service, keys: 0, standstill: Duration::ZERO };
+    ring.set_everywhere()?;
+    let (start, refusal) = thread::scope(|scope| {
+        let (in_service, is_over) = (&in_service, &is_over);
+        let read = |(data, in_service)| scope.spawn(move || longest_refusal(data, in_service, is_over));
+        let readers: Vec<_> = data.into_iter().zip(in_service).map(read).collect();
+        let start = ring.restart_and_lose(lost);
+        is_over.store(true, Ordering::Relaxed);
+        (start, readers.into_iter().map(|reader| reader.join().expect("a reader panicked")).max())
+    });
+    let (start, refusal) = (start?, refusal.unwrap_or_default());
+    ensure!(refusal <= MAX_REFUSAL, "a node that was ready refused Gets for {}", format_time(refusal));
+    let summary = format!(
+        "{count} nodes: a rolling restart, a kill and a restart, then {} killed as soon as all were ready; ready after {} at most; Gets refused for {}, Sets stood still for {}; 0 of {} values lost",
+        lost.len(),
+        format_time(start),
+        format_time(refusal),
+        format_time(ring.standstill),
+        ring.keys
+    );
+    Ok(summary + &afterwards(&mut ring)?)
+}
+
+/// Kills the only grantor of the two nodes that are left, and starts both that are missing.
+fn lose_the_majority(ring: &mut Ring<'_>) -> Result<String> {
+    wait_for_owners(&ring.nodes, 2, &[1, 2])?;
+    ring.kill(1)?;
+    wait::until("/readyz to name the missing node", LIMIT, || {
+        let answer = http::send("GET", ring.nodes.nodes[2].addresses()[2], "/readyz")?;
+        ensure!(answer.body.contains("before more of these members respond"), "{answer:?}");
+        Ok(())
+    })?;
+    ensure!(ring.nodes.nodes[2].metric("groupcache_missing_processes")? > Some(0.0), "no metric tells");
+    let took = ring.start(&[0, 1])?;
+    ring.ensure_all_values()?;
+    ring.set_everywhere()?;
+    Ok(format!(
+        "; then only one was left: a new ring had all its values {} after the others' start",
+        format_time(took)
+    ))
+}
+
+/// Catches: a node that is ready while the ring depends on one other node; a survivor whose values a new ring drops.
+#[test]
+fn three_nodes_that_are_ready_can_lose_one() {
+    let scenario = Scenario::begin("joined_restarts");
+    // The first node was the only grantor while the last one was away. On a thread of its own, because a thread cannot
+    // leave the namespace that it enters.
+    let line = thread::spawn(|| run("joined-restarts", 3, &[0], lose_the_majority));
+    scenario.end(&line.join().expect("the scenario's thread ends").unwrap());
+}
