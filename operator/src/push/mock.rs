@@ -1,18 +1,22 @@
 //! A mock of a node's cluster port, with the calls that the operator makes.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use groupcache_proto::cluster::cluster_service_server::{ClusterService, ClusterServiceServer};
 use groupcache_proto::{cluster, convert};
 use groupcache_ring::Version;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::body::Body;
+use tonic::server::Grpc;
+use tonic::{Request, Response, Status};
+use tonic_prost::ProstCodec;
+use tower::service_fn;
 
 /// The time limit of a wait. It is reached only if a wake is lost.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
@@ -49,19 +53,24 @@ impl Node {
         };
         tokio::time::timeout(PATIENCE, reached).await.expect("the callers wait");
     }
-}
 
-type NoStream<T> = futures::stream::Empty<Result<T, Status>>;
-
-#[tonic::async_trait]
-impl ClusterService for Node {
-    type FetchStream = NoStream<cluster::FetchResponse>;
-    type FetchManyStream = NoStream<cluster::FetchManyResponse>;
-    type KeysOfStream = NoStream<cluster::KeysOfResponse>;
-    type ExchangeStream = NoStream<cluster::ExchangeResponse>;
+    /// Answers a call. Unlike the generated server, this needs no method for the calls that the operator never makes.
+    async fn answer(self: Arc<Self>, call: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
+        Ok(match call.uri().path().rsplit('/').next() {
+            Some("Apply") => {
+                let apply = service_fn(move |request| Arc::clone(&self).apply(request));
+                Grpc::new(ProstCodec::default()).unary(apply, call).await
+            }
+            Some("FetchSnapshot") => {
+                let fetch = service_fn(move |request| Arc::clone(&self).fetch_snapshot(request));
+                Grpc::new(ProstCodec::default()).unary(fetch, call).await
+            }
+            _ => Status::unimplemented("the operator does not make this call").into_http(),
+        })
+    }
 
     async fn apply(
-        &self,
+        self: Arc<Self>,
         request: Request<cluster::ApplyRequest>,
     ) -> Result<Response<cluster::ApplyResponse>, Status> {
         let request = request.into_inner();
@@ -94,70 +103,14 @@ impl ClusterService for Node {
             boot: self.boot,
             outcome: outcome.into(),
             faults,
-            certificate: String::new(),
-            authorities: String::new(),
-            loaders: Vec::new(),
             state: *self.state.borrow(),
             taking_over: *self.state.borrow() == BUSY,
-            secrets: Vec::new(),
-            feeds: Vec::new(),
+            ..cluster::ApplyResponse::default()
         }))
     }
 
-    async fn fetch_many(
-        &self,
-        _: Request<cluster::FetchManyRequest>,
-    ) -> Result<Response<Self::FetchManyStream>, Status> {
-        Err(Status::unimplemented("not here"))
-    }
-
-    async fn fetch(&self, _: Request<cluster::FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn peek(
-        &self,
-        _: Request<cluster::PeekRequest>,
-    ) -> Result<Response<cluster::PeekResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn purge(
-        &self,
-        _: Request<cluster::PurgeRequest>,
-    ) -> Result<Response<cluster::PurgeResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn store(
-        &self,
-        _: Request<cluster::StoreRequest>,
-    ) -> Result<Response<cluster::StoreResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn beat(
-        &self,
-        _: Request<cluster::BeatRequest>,
-    ) -> Result<Response<cluster::BeatResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn bar(&self, _: Request<cluster::BarRequest>) -> Result<Response<cluster::BarResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn announce(
-        &self,
-        _: Request<cluster::AnnounceRequest>,
-    ) -> Result<Response<cluster::AnnounceResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn ask(&self, _: Request<cluster::AskRequest>) -> Result<Response<cluster::AskResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn follow(
-        &self,
-        _: Request<cluster::FollowRequest>,
-    ) -> Result<Response<cluster::FollowResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
     async fn fetch_snapshot(
-        &self,
+        self: Arc<Self>,
         _: Request<cluster::FetchSnapshotRequest>,
     ) -> Result<Response<cluster::FetchSnapshotResponse>, Status> {
         match &self.in_force {
@@ -166,30 +119,6 @@ impl ClusterService for Node {
             }
             None => std::future::pending().await,
         }
-    }
-    async fn describe(
-        &self,
-        _: Request<cluster::DescribeRequest>,
-    ) -> Result<Response<cluster::DescribeResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn keys_of(
-        &self,
-        _: Request<cluster::KeysOfRequest>,
-    ) -> Result<Response<Self::KeysOfStream>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn peek_many(
-        &self,
-        _: Request<cluster::PeekManyRequest>,
-    ) -> Result<Response<cluster::PeekManyResponse>, Status> {
-        Err(Status::unimplemented(""))
-    }
-    async fn exchange(
-        &self,
-        _: Request<Streaming<cluster::ExchangeRequest>>,
-    ) -> Result<Response<Self::ExchangeStream>, Status> {
-        Err(Status::unimplemented(""))
     }
 }
 
@@ -213,8 +142,9 @@ pub(crate) fn serve(node: Arc<Node>, at: SocketAddr) -> (SocketAddr, Server) {
     let address = listener.local_addr().expect("its address");
     runtime.spawn(async move {
         let listener = TcpListener::from_std(listener).expect("a socket");
-        let server = tonic::transport::Server::builder().add_service(ClusterServiceServer::from_arc(node));
-        server.serve_with_incoming(TcpListenerStream::new(listener)).await.expect("it serves");
+        let service = service_fn(move |call| Arc::clone(&node).answer(call));
+        let server = tonic::transport::Server::builder();
+        server.serve_with_incoming(service, TcpListenerStream::new(listener)).await.expect("it serves");
     });
     (address, Server(Some(runtime)))
 }

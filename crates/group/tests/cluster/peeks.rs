@@ -44,6 +44,20 @@ pub(crate) fn keys_that_move(count: usize) -> Vec<Key> {
     (0..).map(|n| key(&format!("key-{n}"))).filter(is_moved).take(count).collect()
 }
 
+/// Makes a fourth node the owner of `count` keys, and returns them. Their former owner holds the first `loaded` of
+/// them.
+pub(crate) async fn with_moved_keys(count: usize, loaded: usize) -> (Cluster, Vec<Key>) {
+    let mut cluster = three_active_and_one_joining(settings()).await;
+    let keys = keys_that_move(count);
+    prevent_take_over(&cluster);
+    for key in &keys[..loaded] {
+        cluster.get(0, key).await.unwrap();
+    }
+    cluster.adopt(4, four_active_members());
+    cluster.wait_until_serving().await;
+    (cluster, keys)
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_key_that_the_former_owner_holds_is_not_loaded_again() {
     let mut cluster =
@@ -66,12 +80,8 @@ async fn a_key_that_the_former_owner_holds_is_not_loaded_again() {
 
 #[tokio::test(start_paused = true)]
 async fn the_new_owner_answers_other_nodes_with_the_former_owners_entry() {
-    let mut cluster = three_active_and_one_joining(settings()).await;
-    let key = &keys_that_move(1)[0];
-    prevent_take_over(&cluster);
-    cluster.get(0, key).await.unwrap();
-    cluster.adopt(4, four_active_members());
-    cluster.wait_until_serving().await;
+    let (cluster, keys) = with_moved_keys(1, 1).await;
+    let key = &keys[0];
     let fetched = cluster.get(1, key).await.unwrap();
     assert_eq!((fetched.source, fetched.keep), (Source::Peer, true));
     assert_eq!(cluster.source.loads(), 1);
@@ -92,11 +102,7 @@ async fn a_key_without_an_entry_is_loaded_and_peeks_end_after_a_minute() {
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_former_owner_delays_one_get_and_is_not_asked_for_a_second() {
-    let mut cluster = three_active_and_one_joining(settings()).await;
-    let keys = keys_that_move(30);
-    prevent_take_over(&cluster);
-    cluster.adopt(4, four_active_members());
-    cluster.wait_until_serving().await;
+    let (cluster, keys) = with_moved_keys(30, 0).await;
     // The former owner accepts calls but never answers.
     cluster.network.hold(Message::Peek, "n0");
     let started = Instant::now();
@@ -114,14 +120,7 @@ async fn a_silent_former_owner_delays_one_get_and_is_not_asked_for_a_second() {
 /// Fails if a peer is not asked any more as soon as one peek had no answer in time.
 #[tokio::test(start_paused = true)]
 async fn a_former_owner_that_is_slow_only_once_is_asked_again() {
-    let mut cluster = three_active_and_one_joining(settings()).await;
-    let keys = keys_that_move(3);
-    prevent_take_over(&cluster);
-    for key in &keys {
-        cluster.get(0, key).await.unwrap();
-    }
-    cluster.adopt(4, four_active_members());
-    cluster.wait_until_serving().await;
+    let (cluster, keys) = with_moved_keys(3, 3).await;
     assert_eq!(cluster.get(3, &keys[0]).await.unwrap().source, Source::Peer);
     cluster.network.hold(Message::Peek, "n0");
     assert_eq!(cluster.get(3, &keys[1]).await.unwrap().source, Source::Loader);
@@ -131,12 +130,8 @@ async fn a_former_owner_that_is_slow_only_once_is_asked_again() {
 
 #[tokio::test(start_paused = true)]
 async fn k1_a_peek_that_a_purge_overtakes_is_not_kept() {
-    let mut cluster = three_active_and_one_joining(settings()).await;
-    let key = &keys_that_move(1)[0];
-    prevent_take_over(&cluster);
-    cluster.get(0, key).await.unwrap();
-    cluster.adopt(4, four_active_members());
-    cluster.wait_until_serving().await;
+    let (cluster, keys) = with_moved_keys(1, 1).await;
+    let key = &keys[0];
     cluster.network.hold(Message::PeekReply, "n0");
     let before = cluster.spawn_get(3, key);
     cluster.network.wait_for_messages(Message::PeekReply, "n0", 1).await;
@@ -157,12 +152,8 @@ async fn k1_a_peek_that_a_purge_overtakes_is_not_kept() {
 
 #[tokio::test(start_paused = true)]
 async fn k2_no_node_peeks_for_a_key_inside_its_window() {
-    let mut cluster = three_active_and_one_joining(settings()).await;
-    let key = &keys_that_move(1)[0];
-    prevent_take_over(&cluster);
-    cluster.get(0, key).await.unwrap();
-    cluster.adopt(4, four_active_members());
-    cluster.wait_until_serving().await;
+    let (cluster, keys) = with_moved_keys(1, 1).await;
+    let key = &keys[0];
     cluster.network.hold(Message::Purge, "n0");
     cluster.source.bump(key);
     let (group, removed) = (cluster.group(3), key.clone());
@@ -229,12 +220,8 @@ async fn k3_a_load_that_was_queued_without_grants_does_not_peek_when_they_arrive
 
 #[tokio::test(start_paused = true)]
 async fn k3_a_load_that_was_queued_with_grants_does_not_peek_once_they_are_lost() {
-    let mut cluster = three_active_and_one_joining(settings()).await;
-    let key = &keys_that_move(1)[0];
-    prevent_take_over(&cluster);
-    cluster.get(0, key).await.unwrap();
-    cluster.adopt(4, four_active_members());
-    cluster.wait_until_serving().await;
+    let (mut cluster, keys) = with_moved_keys(1, 1).await;
+    let key = &keys[0];
     let group = cluster.group(3);
     let mut get = Box::pin(group.get(key.clone(), Origin::Client, default_deadline()));
     assert!(futures::poll!(&mut get).is_pending(), "its load is queued and has not started");

@@ -9,28 +9,13 @@ use groupcache_group::group::{Origin, Source};
 use groupcache_group::groups::Groups;
 use groupcache_group::loader::{FnLoader, Loaded};
 use groupcache_group::peer::{Ask, Call, NoPeers, PeekManyRequest, PeerError};
-use groupcache_group::value::Key;
 use groupcache_group::view::View;
 use groupcache_ring::{Member, Snapshot, Version};
 use tokio::time::Instant;
 
-use crate::network::{Cluster, GROUP, Message, default_deadline, key, settings};
-use crate::peeks::{four_active_members, keys_that_move, prevent_take_over, three_active_and_one_joining};
+use crate::network::{GROUP, Message, default_deadline, key, settings};
+use crate::peeks::with_moved_keys;
 use crate::source::counter;
-
-/// Makes a fourth node the owner of `count` keys, and returns them. Their former owner holds the first `loaded` of
-/// them.
-async fn with_moved_keys(count: usize, loaded: usize) -> (Cluster, Vec<Key>) {
-    let mut cluster = three_active_and_one_joining(settings()).await;
-    let keys = keys_that_move(count);
-    prevent_take_over(&cluster);
-    for key in &keys[..loaded] {
-        cluster.get(0, key).await.unwrap();
-    }
-    cluster.adopt(4, four_active_members());
-    cluster.wait_until_serving().await;
-    (cluster, keys)
-}
 
 #[tokio::test(start_paused = true)]
 async fn a_get_many_peeks_for_all_keys_in_one_call_and_loads_only_the_rest() {
