@@ -68,6 +68,7 @@ struct Shared {
     violations: Mutex<Vec<String>>,
     /// Descriptions of the first failed Removes.
     failed_remove_examples: Mutex<Vec<String>>,
+    failed_read_examples: Mutex<Vec<String>>,
 }
 
 /// The result of a check.
@@ -89,6 +90,8 @@ pub struct Verdict {
     pub violations: Vec<String>,
     /// Descriptions of the first failed Removes.
     pub failed_remove_examples: Vec<String>,
+    /// Descriptions of the first reads without an answer.
+    pub failed_read_examples: Vec<String>,
     /// The duration of the check.
     pub took: Duration,
 }
@@ -162,6 +165,7 @@ impl Check {
             longest_remove: Duration::from_millis(read(&self.shared.longest_remove_ms)),
             violations: examples(&self.shared.violations),
             failed_remove_examples: examples(&self.shared.failed_remove_examples),
+            failed_read_examples: examples(&self.shared.failed_read_examples),
             took: self.began.elapsed(),
         }
     }
@@ -217,8 +221,9 @@ impl Shared {
             let answer = caller.call("GET", &format!("/v1/groups/{group}/keys/key-{key}"), GET_TIMEOUT);
             match answer {
                 Ok((200, body)) => self.check_value(node, key, floor, &body),
-                _ => {
+                other => {
                     self.failed_reads.fetch_add(1, Ordering::Relaxed);
+                    add_example(&self.failed_read_examples, || format!("at {}: {other:?}", node.now()));
                     thread::sleep(RETRY_PAUSE);
                 }
             }

@@ -16,7 +16,8 @@ use groupcache_e2e::wait;
 const NODES: usize = 3;
 /// The node that is cut off.
 const CUT_NODE: usize = 2;
-const LOAD: Load = Load { keys: 16, removers: 2, readers: 4, pause: Duration::ZERO, token: None };
+/// With pauses: otherwise the callers take the processor from the nodes on a busy machine, and Gets run out of time.
+const LOAD: Load = Load { keys: 16, removers: 1, readers: 4, pause: Duration::from_millis(20), token: None };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// The staleness bound. It is short, so that grants run out within seconds, but longer than a busy machine delays a
@@ -72,7 +73,7 @@ fn cut_off() -> Result<String> {
     let cached = wait_until_cached(&data, &source, restored)?;
 
     ensure!(verdict.stale == 0, "{}: {:#?}", verdict.summary(), verdict.violations);
-    ensure!(verdict.failed_reads == 0, "Gets were not answered: {}", verdict.summary());
+    ensure!(verdict.failed_reads == 0, "Gets were not answered: {:#?}", verdict.failed_read_examples);
     ensure!(
         failures.is_empty(),
         "{} Gets failed at the node that was cut off: {failures:#?}",

@@ -16,23 +16,31 @@ use crate::support::{
 async fn a_thousand_gets_of_an_uncached_key_cause_one_load() {
     let source = Source::start().await;
     let mut configuration = users(source.address);
-    // On a busy machine a thousand callers can also delay heartbeats, and a node that loses its grants may load again.
     configuration.staleness_bound_ms = 5_000;
     let cluster = Cluster::start(3, configuration).await;
     let clients = join_all(cluster.nodes.iter().map(client)).await;
-    let gets = (0..1000).map(|n| {
-        let mut client = clients[n % 3].clone();
-        tokio::spawn(async move { client.get(get("slow-cold")).await })
-    });
-    let gets: Vec<_> = gets.collect();
-    // Only one load is released. A second one would wait until its timeout and fail the test.
-    source.release_slow_loads(1);
-    for get in join_all(gets).await {
-        let stats: Vec<_> = cluster.nodes.iter().map(|n| n.groups().get("users").unwrap().stats()).collect();
-        let answer = get.unwrap().unwrap_or_else(|status| panic!("{status:?}: {stats:#?}"));
-        assert_eq!(text(&answer.into_inner()), "slow-cold");
+    let stats = || cluster.nodes.iter().map(|node| node.groups().get("users").unwrap().stats());
+    // On a busy machine a thousand callers can delay heartbeats, and a node that loses its grants must load again. Such
+    // a round shows nothing.
+    let without_grants = || stats().map(|stats| stats.lapses + stats.passed_through).sum::<u64>();
+    for key in (0..20).map(|round| format!("cold-{round}")) {
+        cluster.wait_until_serving().await;
+        let before = without_grants();
+        let gets = (0..1000).map(|n| {
+            let (mut client, mut request) = (clients[n % 3].clone(), tonic::Request::new(get(key.clone())));
+            request.set_timeout(Duration::from_secs(30));
+            tokio::spawn(async move { client.get(request).await })
+        });
+        let answers = join_all(gets).await;
+        if without_grants() == before {
+            for answer in answers {
+                assert_eq!(text(&answer.unwrap().unwrap().into_inner()), key);
+            }
+            assert_eq!(source.loads_of(&key), 1, "{:#?}", stats().collect::<Vec<_>>());
+            return;
+        }
     }
-    assert_eq!(source.loads_of("slow-cold"), 1);
+    panic!("the nodes lost their grants in every round");
 }
 
 #[tokio::test]

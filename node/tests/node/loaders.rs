@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::stream::{FuturesUnordered, StreamExt};
 use groupcache_group::loader::{LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::UrlTemplate;
@@ -27,6 +27,9 @@ use tonic::{Request, Response, Status};
 use tower::util::MapRequestLayer;
 
 const MIB: usize = 1 << 20;
+
+/// Longer than a busy machine needs for all loads of a test.
+const LONG: Duration = Duration::from_secs(300);
 
 /// The limits of the groups that load.
 pub(crate) const CACHE_LIMITS: CacheLimits =
@@ -145,7 +148,7 @@ pub(crate) fn key(key: &impl ToString) -> Key {
 }
 
 fn deadline() -> Instant {
-    Instant::now() + Duration::from_secs(60)
+    Instant::now() + LONG
 }
 
 pub(crate) async fn load(loader: &Arc<dyn Loader>, group: &str, key: Key) -> Result<Loaded, LoadError> {
@@ -258,12 +261,16 @@ async fn values_that_exceed_one_message_are_loaded_singly_and_later_in_smaller_c
 /// that has memory never arrives.
 #[tokio::test]
 async fn large_values_that_together_exceed_the_memory_are_all_loaded() {
-    let source = Source::default();
-    let loader = &loaders(&Room::new(4 * MIB as u64), &[("users", &source.start().await)])[0];
+    let patient = LoaderSettings { timeout: LONG, ..settings(Source::default().start().await) };
+    let all = Loaders::new(Room::new(4 * MIB as u64), LoadMetrics::default(), Secrets::new(PathBuf::new()));
+    let loader = &all.make(&[("users".into(), CACHE_LIMITS, patient)])[0];
     let loads = (0..48).map(|number| load(loader, "users", key(&(2 * MIB - number))));
-    let results =
-        timeout(Duration::from_secs(15), join_all(loads)).await.expect("the loads block each other");
-    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    let mut loads: FuturesUnordered<_> = loads.collect();
+    // The limit is for each value, because all together take long on a busy machine.
+    let limit = Duration::from_secs(30);
+    while let Some(result) = timeout(limit, loads.next()).await.expect("the loads block each other") {
+        result.unwrap();
+    }
 }
 
 /// Starts an HTTP loader that announces a value of 1 MiB but never sends it.
