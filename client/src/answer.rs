@@ -6,6 +6,7 @@ use bytes::Bytes;
 use groupcache_proto::cache;
 /// Where a node found an answer.
 pub use groupcache_proto::cache::Source;
+use groupcache_ring::etag::ETag;
 use tonic::Code;
 
 use crate::error::{Failure, GetError};
@@ -36,6 +37,15 @@ pub struct Value {
     pub age: Duration,
     /// The time for which it may still be used; `None` if it does not expire.
     pub ttl: Option<Duration>,
+}
+
+impl Value {
+    /// The tag by which [`Client::compare_and_set`](crate::client::Client::compare_and_set) names this value. HTTP
+    /// shows the same.
+    #[must_use]
+    pub fn etag(&self) -> ETag {
+        ETag::of(&self.bytes)
+    }
 }
 
 impl Answer {

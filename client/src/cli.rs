@@ -10,6 +10,7 @@ mod describe;
 mod fill;
 mod load;
 pub mod output;
+mod update;
 
 use std::io::{self, ErrorKind, Write, stderr};
 use std::process::ExitCode;
@@ -25,13 +26,20 @@ pub async fn run(shared: &SharedArgs, command: &Command) -> anyhow::Result<Outco
     match command {
         Command::Get { group, key } => call::get(shared, group, key).await,
         Command::GetMany { group, keys } => call::get_many(shared, group, keys).await,
-        Command::Fill { group, key, command } => fill::fill(shared, group, key, command).await,
-        Command::Remove { group, keys, source_version } => {
+        Command::Fill { group, key, ttl, command } => fill::fill(shared, group, key, *ttl, command).await,
+        Command::Remove { group, keys, if_match: Some(etag), .. } => {
+            update::remove_if(shared, group, keys, *etag).await
+        }
+        Command::Remove { group, keys, source_version, if_match: None } => {
             change::remove(shared, group, keys, *source_version).await
         }
-        Command::Set { group, key, value, ttl, source_version } => {
-            change::set(shared, group, key, value.as_deref(), *ttl, *source_version).await
+        Command::Set { of, value, ttl, condition: Some(condition), .. } => {
+            update::set_if(shared, of, value.as_deref(), *ttl, condition).await
         }
+        Command::Set { of, value, ttl, source_version, condition: None } => {
+            change::set(shared, &of.group, &of.key, value.as_deref(), *ttl, *source_version).await
+        }
+        Command::Update(command) => update::run(shared, command).await,
         Command::Flush { group, yes } => change::flush(shared, group, *yes).await,
         Command::Describe => describe::describe(shared).await,
         Command::Load(load) => load::load(shared, load).await,
@@ -45,6 +53,7 @@ pub fn exit_code(program: &str, shared: &SharedArgs, result: anyhow::Result<Outc
         Ok(Outcome::Done) => ExitCode::SUCCESS,
         Ok(Outcome::Failed) => ExitCode::FAILURE,
         Ok(Outcome::NoSuchKey) => ExitCode::from(output::NO_SUCH_KEY),
+        Ok(Outcome::ConditionFailed) => ExitCode::from(output::CONDITION_FAILED),
         Err(error) if is_reader_gone(&error) => ExitCode::from(output::READER_GONE),
         Err(error) => {
             let hint = shared.hint(&format!("{error:#}")).unwrap_or_default();

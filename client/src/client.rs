@@ -25,8 +25,11 @@ use crate::token::Token;
 
 mod filling;
 mod getting;
+mod updating;
 
-pub use filling::FillError;
+pub use filling::{Expiring, FillError};
+pub use groupcache_ring::etag::ETag;
+pub use updating::UpdateError;
 
 /// A server that notices the deadline before the client does sends CANCELLED. This close to the client's own deadline,
 /// CANCELLED counts as the deadline.
@@ -186,7 +189,7 @@ impl Client {
         storing: SetOptions,
     ) -> Result<(), RemoveError> {
         let SetOptions { ttl, source_version } = storing;
-        let ttl_ms = ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+        let ttl_ms = ttl.map(millis);
         let (key, value) = (key.into(), value.into());
         let _change = self.inner.near.as_ref().map(|near| near.start_change(std::slice::from_ref(&key)));
         let request = cache::SetRequest { group: group.to_owned(), key, value, ttl_ms, source_version };
@@ -238,14 +241,15 @@ impl Client {
         let attempt = |node: Arc<Connection>, deadline| {
             self.inner.send(node.channel.clone(), deadline, request.clone(), &send)
         };
-        self.try_nodes(time_limit, None, attempt).await
+        self.try_nodes(time_limit, None, Failure::is_unavailable, attempt).await
     }
 
-    /// Asks the owner of the `key`, or the next node in turn. If that node is unavailable, asks another one.
+    /// Asks the owner of the `key`, or the next node in turn. After a failure that `is_repeatable`, asks another one.
     async fn try_nodes<A, F, R>(
         &self,
         time_limit: Duration,
         key: Option<&[u8]>,
+        is_repeatable: fn(&Failure) -> bool,
         attempt: F,
     ) -> Result<A, Failure>
     where
@@ -275,7 +279,7 @@ impl Client {
                 Failure::LostWithOthers(_) => inner.throttle.allows_retry(),
                 _ => inner.throttle.record_failure(),
             };
-            if !failure.is_unavailable() || !may_retry || attempts == MAX_ATTEMPTS {
+            if !is_repeatable(&failure) || !may_retry || attempts == MAX_ATTEMPTS {
                 return Err(failure);
             }
             inner.retries.fetch_add(1, Ordering::Relaxed);
@@ -286,6 +290,10 @@ impl Client {
 }
 
 type Service = CacheServiceClient<Channel>;
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
 
 impl Inner {
     /// Makes a separate call to a node, outside the batches.

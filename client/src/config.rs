@@ -140,6 +140,8 @@ mod tests {
         let change = &config["methodConfig"][1];
         assert_eq!(change["retryPolicy"], method["retryPolicy"]);
         assert_eq!(change["timeout"], format!("{}s", Builder::default().change_deadline.as_secs()));
+        let update = &config["methodConfig"][2];
+        assert_eq!((&update["name"][0]["method"], update.get("retryPolicy")), (&"Update".into(), None));
         // An entry without a method applies to all methods without an entry of their own: a stream would end at the
         // deadline of a Get.
         for stream in ["Stream", "Batch"] {

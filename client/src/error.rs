@@ -176,7 +176,7 @@ pub(crate) fn is_loader_failure(status: &Status) -> bool {
 }
 
 /// The reason in the error details, if a node has set them.
-fn reason(status: &Status) -> Option<Reason> {
+pub(crate) fn reason(status: &Status) -> Option<Reason> {
     let info = status.get_details_error_info()?;
     if info.domain == DOMAIN { Reason::parse(&info.reason) } else { None }
 }

@@ -17,7 +17,8 @@
 //!
 //! Start reading at [`client::Client::get`].
 //!
-//! * [`client`]: the calls and the retry; [`client::Client::get_or_fill`] is for groups without a loader.
+//! * [`client`]: the calls and the retry; [`client::Client::get_or_fill`] and atomic operations such as
+//!   [`client::Client::add`] are for groups without a loader.
 //! * [`answer`]: the answer of a node. `near`: the cache in this process, which [`config::Builder::near_cache`] turns
 //!   on.
 //! * [`config`]: the settings and their defaults. `service-config.json` in this crate has the same settings for gRPC in

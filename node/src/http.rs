@@ -1,13 +1,13 @@
 //! The HTTP API, for people and curl.
 //!
-//! `GET|HEAD|PUT|DELETE /v1/groups/{group}/keys/{key}`, and `DELETE /v1/groups/{group}/keys` for all of a group.
+//! `GET|HEAD|PUT|DELETE|POST /v1/groups/{group}/keys/{key}`, and `DELETE /v1/groups/{group}/keys` for all of a group.
 
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use bytes::{BufMut, Bytes, BytesMut};
-use groupcache_group::group::{Answer, Expiry, Source, Update};
-use groupcache_group::value::{Entry, Outcome};
+use groupcache_group::group::{Answer, Source};
+use groupcache_group::value::Outcome;
 use groupcache_member::ports::connection::Connection;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::deadlines::is_grpc;
@@ -17,11 +17,12 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use tokio::time::Instant;
 
 use crate::calls::responses::truncate;
-use crate::calls::{CallError, CallerCalls, Calls};
-use crate::http::conditions::{Conditions, put_tag};
-use crate::http::problem::{error_response, new_response, problem};
-use crate::http::request::{ChangeOptions, KeyRequest, PutOptions, What, change_options, parse, put_options};
+use crate::calls::{CallError, Calls};
+use crate::http::conditions::put_tag;
+use crate::http::problem::{error_response, new_response, no_such_key, problem};
+use crate::http::request::{KeyRequest, What, parse};
 
+mod change;
 mod conditions;
 pub(crate) mod problem;
 pub mod request;
@@ -34,7 +35,7 @@ const MAX_SHOWN_BYTES: usize = 256;
 pub const ROUTE: &str = "/v1/groups/{*rest}";
 
 /// The methods for a key.
-const KEY_METHODS: &str = "GET, HEAD, PUT, DELETE";
+const KEY_METHODS: &str = "GET, HEAD, PUT, DELETE, POST";
 
 /// The methods for a whole group.
 const GROUP_METHODS: &str = "DELETE";
@@ -61,22 +62,20 @@ pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Re
                 Err(error) => error_response(&error),
             }
         }
-        (&Method::PUT, Ok(KeyRequest { group, what: What::Key(key), deadline })) => {
-            empty_response(put(&calls, &group, key, deadline, request).await)
-        }
-        (&Method::DELETE, Ok(KeyRequest { group, what: What::Key(key), deadline })) => {
-            empty_response(match change_options(request.headers()) {
-                Ok(ChangeOptions { conditions: Some(conditions), .. }) => {
-                    change_if(&caller_calls, &conditions, &group, key, &Update::Remove, deadline).await
-                }
-                Ok(options) => caller_calls.remove(&group, vec![key], options.source_version, deadline).await,
-                Err(error) => Err(error),
-            })
+        (
+            &Method::PUT | &Method::DELETE | &Method::POST,
+            Ok(KeyRequest { group, what: What::Key(key), deadline }),
+        ) => {
+            let changed = Box::pin(change::serve(&calls, &group, key, deadline, request)).await;
+            changed.unwrap_or_else(|error| error_response(&error))
         }
         (&Method::DELETE, Ok(KeyRequest { group, what: What::All, deadline })) => {
-            empty_response(caller_calls.flush(&group, deadline).await)
+            let flushed = caller_calls.flush(&group, deadline).await;
+            flushed.map_or_else(|error| error_response(&error), |()| change::no_content())
         }
-        (&Method::GET | &Method::HEAD | &Method::PUT | &Method::DELETE, Err(error)) => error_response(&error),
+        (&Method::GET | &Method::HEAD | &Method::PUT | &Method::DELETE | &Method::POST, Err(error)) => {
+            error_response(&error)
+        }
         (_, Ok(KeyRequest { what: What::All, .. })) => method_not_allowed(&method, GROUP_METHODS),
         _ => method_not_allowed(&method, KEY_METHODS),
     };
@@ -104,60 +103,6 @@ pub(crate) async fn refuse(request: Request<Body>, error: &CallError) -> Respons
     if head.method == Method::HEAD { head_response(response) } else { response }
 }
 
-/// Stores the body. The request is checked before its body is read, so that a client that sent `Expect: 100-continue`
-/// need not send the body in vain.
-async fn put(
-    calls: &Calls,
-    group: &str,
-    key: Bytes,
-    deadline: Instant,
-    request: Request<Body>,
-) -> Result<(), CallError> {
-    let (head, mut body) = request.into_parts();
-    let caller_calls = calls.of(head.extensions.get().copied());
-    let allowed = put_options(&head.headers)
-        .and_then(|options| Ok((options, caller_calls.max_value_bytes(group, &key)?)));
-    let (options, limit) = match allowed {
-        Ok(allowed) => allowed,
-        Err(error) => {
-            value::drain(&head, &mut body, deadline).await;
-            return Err(error);
-        }
-    };
-    // Kept until the response is sent: storing takes that long, and needs the value.
-    let mut room = calls.incoming().room();
-    let value = value::read(&head, body, limit, &mut room, deadline).await?;
-    let PutOptions { ttl, change } = options;
-    if let Some(conditions) = change.conditions {
-        let update = Update::Store(value, Expiry::After(ttl));
-        return change_if(&caller_calls, &conditions, group, key, &update, deadline).await;
-    }
-    caller_calls.set(group, key, value, ttl, change.source_version, deadline).await
-}
-
-/// Changes a key if its present value fits the conditions.
-async fn change_if(
-    calls: &CallerCalls<'_>,
-    conditions: &Conditions,
-    group: &str,
-    key: Bytes,
-    update: &Update,
-    deadline: Instant,
-) -> Result<(), CallError> {
-    let decide = |present: Option<&Entry>| match conditions.allow(present.and_then(Entry::value)) {
-        true => (update.clone(), Ok(())),
-        false => (Update::Keep, Err(CallError::Condition)),
-    };
-    calls.update(group, key, decide, deadline).await?
-}
-
-fn empty_response(result: Result<(), CallError>) -> Response {
-    match result {
-        Ok(()) => new_response(StatusCode::NO_CONTENT, Bytes::new(), []),
-        Err(error) => error_response(&error),
-    }
-}
-
 fn method_not_allowed(method: &Method, allowed: &'static str) -> Response {
     let detail = format!("{method} is not allowed here; use one of {allowed}");
     let mut response =
@@ -174,7 +119,7 @@ pub(crate) fn key_response<B: From<Bytes>>(
     permit: Option<SendPermit>,
 ) -> http::Response<B> {
     let Outcome::Value(value) = &answer.entry.outcome else {
-        return problem(StatusCode::NOT_FOUND, "no-such-key", "No such key", "there is no such key");
+        return no_such_key();
     };
     let age = now.saturating_duration_since(answer.entry.loaded).as_secs();
     // One allocation for all headers: a hit does little else than this.

@@ -55,6 +55,8 @@ reasons! {
     Outdated = "OUTDATED",
     /// The present value does not fit the condition of a change.
     Condition = "CONDITION",
+    /// The value is no number, or the sum would be none of 64 bits.
+    NotANumber = "NOT_A_NUMBER",
     /// The owner of the key can never store the value of a Set.
     CannotSet = "CANNOT_SET",
     /// There is no memory for the request now.

@@ -1,13 +1,16 @@
 //! The command line, and the environment variables that it reads.
 
+mod update;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
 use clap::{ArgGroup, Parser, Subcommand, ValueEnum};
 
+pub use crate::cli::args::update::{ConditionArgs, KeyArgs, UpdateCommand};
 use crate::cli::output::Output;
-use crate::client::Client;
+use crate::client::{Client, ETag};
 use crate::config::Builder;
 use crate::tls::Tls;
 use crate::token::Token;
@@ -17,8 +20,8 @@ use crate::token::Token;
 #[command(
     name = "groupcachectl",
     version,
-    after_help = "Exit codes: 0 success, 1 failure, 2 wrong usage, 3 no such key, 141 the reader of the output \
-        has gone.\n\n\
+    after_help = "Exit codes: 0 success, 1 failure, 2 wrong usage, 3 no such key, 4 the condition does not hold, \
+        141 the reader of the output has gone.\n\n\
         Examples:\n  \
         groupcachectl --address dns:///quickstart:8080 get unicode U+1F980\n  \
         groupcachectl remove unicode U+1F980 U+0041\n  \
@@ -42,7 +45,7 @@ pub struct SharedArgs {
     /// commas. All addresses of a name are used.
     #[arg(long, env = "GROUPCACHE_ADDRESS", default_value = "127.0.0.1:8080", global = true)]
     pub(crate) address: String,
-    /// Time limit of a call, retry included. The default is 5s, and 10s for set, remove and flush, which take longer
+    /// Time limit of a call, retry included. The default is 5s, and 10s for changes, which take longer
     /// while a node is away.
     #[arg(long, value_parser = humantime::parse_duration, global = true)]
     pub(crate) deadline: Option<Duration>,
@@ -128,6 +131,9 @@ pub enum Command {
         group: String,
         /// The key, as text.
         key: String,
+        /// How long the value may be used, such as 90s or 10m. It can only shorten the group's ttl.
+        #[arg(long, value_parser = humantime::parse_duration)]
+        ttl: Option<Duration>,
         /// The command, after --
         #[arg(required = true, last = true, value_name = "COMMAND")]
         command: Vec<String>,
@@ -142,23 +148,31 @@ pub enum Command {
         /// Source version, for a single key: values that are loaded with a lower version are not kept.
         #[arg(long)]
         source_version: Option<u64>,
+        /// Remove a single key only if its value has this ETag. Needs a group without a loader.
+        #[arg(long, value_name = "ETAG", conflicts_with = "source_version")]
+        if_match: Option<ETag>,
     },
     /// Store a value in the cache, and replace it at every node. Change the source first: the cache does not write to
     /// it.
     Set {
-        /// The group's name.
-        group: String,
-        /// The key, as text.
-        key: String,
+        /// The key.
+        #[command(flatten)]
+        of: KeyArgs,
         /// The value, as text. Without it, or with -, the value is read from standard input.
         value: Option<String>,
         /// How long the value may be used, such as 90s or 10m. It can only shorten the group's ttl.
         #[arg(long, value_parser = humantime::parse_duration)]
         ttl: Option<Duration>,
         /// Source version of the value.
-        #[arg(long)]
+        #[arg(long, conflicts_with = "condition")]
         source_version: Option<u64>,
+        /// The condition, if there is one.
+        #[command(flatten)]
+        condition: Option<ConditionArgs>,
     },
+    /// The atomic operations.
+    #[command(flatten)]
+    Update(UpdateCommand),
     /// Remove every key of a group from every node. Asks for confirmation in a terminal.
     Flush {
         /// The group's name.

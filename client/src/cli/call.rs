@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::args::SharedArgs;
 use crate::cli::output::{Outcome, Output, bytes_field, source_name};
-use crate::client::{Answer, Client};
+use crate::client::{Answer, Client, ETag};
 use crate::error::GetError;
 
 /// Connects with the shared arguments.
@@ -67,6 +67,7 @@ fn as_json(group: &str, key: &str, answer: &Answer) -> Map<String, Value> {
         ("source".to_owned(), json!(source_name(answer.source))),
         ("age_ms".to_owned(), json!(answer.age.as_millis())),
         ("ttl_ms".to_owned(), json!(answer.ttl.map(|ttl| ttl.as_millis()))),
+        ("etag".to_owned(), json!(answer.bytes.as_ref().map(|bytes| ETag::of(bytes).to_string()))),
         ("source_version".to_owned(), json!(answer.source_version)),
     ]);
     map.extend(answer.bytes.as_ref().map(|bytes| bytes_field("value", bytes)));

@@ -44,10 +44,7 @@ pub(crate) async fn set(
     ttl: Option<Duration>,
     source_version: Option<u64>,
 ) -> anyhow::Result<Outcome> {
-    let value = match value {
-        Some(value) if value != "-" => Bytes::from(value.to_owned()),
-        _ => read_standard_input()?,
-    };
+    let value = read_value(value)?;
     let client = connect(shared).await?;
     let bytes = value.len();
     let result = client.set(group, key.to_owned(), value, SetOptions { ttl, source_version }).await;
@@ -102,7 +99,11 @@ fn print_result(
     Ok(if result.is_ok() { Outcome::Done } else { Outcome::Failed })
 }
 
-fn read_standard_input() -> anyhow::Result<Bytes> {
+/// The value of the command line, or else that of the standard input.
+pub(crate) fn read_value(argument: Option<&str>) -> anyhow::Result<Bytes> {
+    if let Some(value) = argument.filter(|value| *value != "-") {
+        return Ok(Bytes::from(value.to_owned()));
+    }
     let mut value = Vec::new();
     // Reads one byte more than allowed, to detect a value that is too long.
     std::io::stdin().lock().take(MAX_VALUE_BYTES + 1).read_to_end(&mut value).context("standard input")?;

@@ -2,6 +2,7 @@
 
 use std::io::{Write, stderr, stdout};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
@@ -9,20 +10,24 @@ use bytes::Bytes;
 use crate::cli::args::SharedArgs;
 use crate::cli::call::{connect, print_bytes};
 use crate::cli::output::{Outcome, Output, bytes_field, source_name};
+use crate::client::Expiring;
 
 pub(crate) async fn fill(
     shared: &SharedArgs,
     group: &str,
     key: &str,
+    ttl: Option<Duration>,
     command: &[String],
 ) -> anyhow::Result<Outcome> {
     let client = connect(shared).await?;
     let command = command.to_vec();
     let compute = || async move {
         // On a thread of its own, so that the client can serve its connections meanwhile.
-        tokio::task::spawn_blocking(move || run_command(&command)).await?.map(Some)
+        tokio::task::spawn_blocking(move || run_command(&command))
+            .await?
+            .map(|value| Some(Expiring { value, ttl }))
     };
-    let value = client.get_or_fill(group, key.to_owned(), compute).await;
+    let value = client.get_or_fill_expiring(group, key.to_owned(), compute).await;
     let value = value.with_context(|| format!("key {key:?} of group {group}"))?;
     match (shared.output, &value) {
         (Output::Json, value) => {

@@ -8,6 +8,9 @@ use crate::client::Source;
 /// The exit code for "no such key"; 0 is success, 1 failure, 2 wrong usage.
 pub(crate) const NO_SUCH_KEY: u8 = 3;
 
+/// The exit code if the condition of a change does not hold.
+pub(crate) const CONDITION_FAILED: u8 = 4;
+
 /// The exit code when the program that reads the output has ended, as of a program that SIGPIPE stops. The signal stays
 /// ignored, because it would also stop this program when a node closes its connection.
 pub(crate) const READER_GONE: u8 = 141;
@@ -21,6 +24,8 @@ pub enum Outcome {
     Failed,
     /// The key has no value.
     NoSuchKey,
+    /// The condition of a change does not hold.
+    ConditionFailed,
 }
 
 /// The output format.

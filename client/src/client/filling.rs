@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::answer::{Answer, Source, Value};
-use crate::client::{Client, Service};
+use crate::client::{Client, Service, millis};
 use crate::error::{Failure, GetError};
 use crate::nodes::Connection;
 
@@ -35,6 +35,15 @@ pub enum FillError<E> {
     /// The closure failed, with this error. Another caller may try at once.
     #[error("the missing value could not be computed: {0}")]
     Source(E),
+}
+
+/// A computed value with its own ttl.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expiring {
+    /// The value.
+    pub value: Bytes,
+    /// How long it may be used, if that is shorter than the group's ttl; `None`: the group's ttl.
+    pub ttl: Option<Duration>,
 }
 
 /// The missing values that callers of this client compute or wait for. For each, one caller asks the nodes and the
@@ -123,6 +132,23 @@ impl Client {
     where
         R: Future<Output = Result<Option<Bytes>, E>>,
     {
+        let fill = || async { Ok(fill().await?.map(|value| Expiring { value, ttl: None })) };
+        self.get_or_fill_expiring(group, key, fill).await
+    }
+
+    /// The same, but `fill` also says how long its value may be used.
+    ///
+    /// # Errors
+    /// See [`FillError`].
+    pub async fn get_or_fill_expiring<R, E>(
+        &self,
+        group: &str,
+        key: impl Into<Bytes>,
+        fill: impl FnOnce() -> R,
+    ) -> Result<Option<Value>, FillError<E>>
+    where
+        R: Future<Output = Result<Option<Expiring>, E>>,
+    {
         let (key, deadline) = (key.into(), Instant::now() + self.inner.change_deadline);
         let asking = loop {
             let mut other = match self.inner.missing.begin(group, &key) {
@@ -155,7 +181,7 @@ impl Client {
         fill: impl FnOnce() -> R,
     ) -> Result<Option<Value>, FillError<E>>
     where
-        R: Future<Output = Result<Option<Bytes>, E>>,
+        R: Future<Output = Result<Option<Expiring>, E>>,
     {
         let group = group.to_owned();
         let request = cache::GetRequest { group: group.clone(), key: key.clone(), fill_token_wanted: true };
@@ -163,7 +189,7 @@ impl Client {
         let attempt = |node: Arc<Connection>, deadline| {
             self.inner.send(node.waiting.clone(), deadline, request.clone(), call)
         };
-        let answer = self.try_nodes(self.inner.change_deadline, None, attempt).await;
+        let answer = self.try_nodes(self.inner.change_deadline, None, Failure::is_unavailable, attempt).await;
         let answer = answer.map_err(GetError::from)?;
         let Some(get_response::Outcome::FillToken(turn)) = answer.outcome else {
             return Ok(Answer::from_wire(answer)?.into_value());
@@ -177,13 +203,19 @@ impl Client {
             never = self.keep_turn(extension, pause) => match never {},
         };
         request.outcome = result.as_ref().ok().map(|value| match value {
-            Some(value) => fill_request::Outcome::Value(value.clone()),
+            Some(filled) => fill_request::Outcome::Value(filled.value.clone()),
             None => fill_request::Outcome::NotFound(cache::NotFound {}),
         });
+        request.ttl_ms = result.as_ref().ok().and_then(|filled| filled.as_ref()?.ttl).map(millis);
         // A request without an outcome gives the turn up, so that the next caller need not wait until it lapses.
         // Errors are ignored: the value is returned whether or not it could be stored.
         self.send_fill(request).await.ok();
-        let value = |bytes| Value { bytes, source: Source::Loader, age: started.elapsed(), ttl: None };
+        let value = |Expiring { value, ttl }| Value {
+            bytes: value,
+            source: Source::Loader,
+            age: started.elapsed(),
+            ttl,
+        };
         Ok(result.map_err(FillError::Source)?.map(value))
     }
 

@@ -105,7 +105,7 @@ impl Client {
                 }
             }
         };
-        self.try_nodes(self.inner.deadline, Some(&*key), attempt).await
+        self.try_nodes(self.inner.deadline, Some(&*key), Failure::is_unavailable, attempt).await
     }
 
     /// Asks each owner for all of its keys in one call.
@@ -167,7 +167,9 @@ impl Client {
                 common_failure(&results).map_or(Ok(results), Err)
             }
         };
-        let results = self.try_nodes(self.inner.deadline, keys.first().map(|key| &***key), attempt).await?;
+        let results = self
+            .try_nodes(self.inner.deadline, keys.first().map(|key| &***key), Failure::is_unavailable, attempt)
+            .await?;
         if results.len() != keys.len() {
             return Err(invalid_answer(&format!(
                 "{} keys were requested, {} answered",

@@ -3,6 +3,8 @@
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 
+use groupcache_proto::cache::update_request::Action;
+use groupcache_proto::cache::{Condition, NoArguments};
 use serde_json::Value;
 use tonic::Code;
 
@@ -39,6 +41,56 @@ fn exit_codes_distinguish_values_failures_and_no_such_key() {
     assert_eq!(run(&stub, &["--help"]).status.code(), Some(0));
 }
 
+#[test]
+fn atomic_operations_send_their_arguments_and_tell_their_result() {
+    let stub = Stub::start(Reply::Value);
+    let (former, nothing, set) = (stub.address().to_string(), NoArguments {}, Action::Set("v".into()));
+    let etag = json(&run(&stub, &["get", "g", "k", "--output", "json"]))["etag"].as_str().unwrap().to_owned();
+    let (always, changed) = (Condition::Unspecified, "changed in group g: \"k\"\n");
+    for (command, action, condition, ttl_ms, code, printed) in [
+        ("set g k v --if-missing --ttl 2s", set.clone(), Condition::Missing, Some(2000), 4, ""),
+        ("set g k v --if-present", set.clone(), Condition::Present, None, 0, changed),
+        (&format!("set g k v --if-match {etag}"), set.clone(), Condition::Etag, None, 0, changed),
+        (
+            &format!("remove g k --if-match {etag}"),
+            Action::Remove(nothing),
+            Condition::Etag,
+            None,
+            0,
+            changed,
+        ),
+        ("swap g k v", set, always, None, 0, &former),
+        ("take g k", Action::Remove(nothing), always, None, 0, &former),
+        ("add g k -5 --ttl 1s", Action::Add(-5), always, Some(1000), 0, "42\n"),
+        ("expire g k 1m", Action::Expire(nothing), always, Some(60_000), 0, changed),
+    ] {
+        let output = run(&stub, &command.split(' ').collect::<Vec<_>>());
+        assert_eq!((output.status.code(), &output.stdout[..]), (Some(code), printed.as_bytes()), "{command}");
+        let sent = stub.updated();
+        assert_eq!(
+            (sent.condition(), sent.action, sent.ttl_ms),
+            (condition, Some(action), ttl_ms),
+            "{command}"
+        );
+        assert_eq!(sent.etag == etag, condition == Condition::Etag);
+    }
+    stub.set_reply(Reply::NotFound);
+    for (command, code) in [
+        ("take g k", 3),
+        ("expire g k", 3),
+        ("swap g k v", 0),
+        ("set g k v --if-missing --if-present", 2),
+        ("set g k v --if-missing --source-version 1", 2),
+        ("set g k v --if-match nonsense", 2),
+    ] {
+        assert_eq!(
+            run(&stub, &command.split(' ').collect::<Vec<_>>()).status.code(),
+            Some(code),
+            "{command}"
+        );
+    }
+}
+
 /// Fails if a command panics when the program that reads its output has ended, as in `groupcachectl ... | head`.
 #[test]
 fn every_command_ends_quietly_when_its_reader_has_gone() {
@@ -54,6 +106,7 @@ fn every_command_ends_quietly_when_its_reader_has_gone() {
         &["fill", "pages", "/", "--", "false"],
         &["set", "pages", "/", "text"],
         &["remove", "pages", "/"],
+        &["add", "pages", "/"],
         &["flush", "pages", "--yes"],
         &["describe"],
         &["load", "--group", "pages", "--gets", "1", "--quiet"],

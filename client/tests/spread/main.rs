@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use groupcache_client::client::{Client, Source};
+use groupcache_client::client::{Client, Source, UpdateError};
 use groupcache_client::config::Builder;
 use groupcache_client::error::{ConnectError, GetError, RemoveError};
 use groupcache_client::resolve::{Resolve, ResolveError};
@@ -303,4 +303,40 @@ async fn the_error_names_an_address_that_refuses_connections() {
         other => panic!("{other}"),
     }
     assert!(matches!(Client::connect("redis://a:1").await, Err(ConnectError::Address(_))));
+}
+
+/// Catches: an addition that is made twice.
+#[tokio::test]
+async fn an_operation_is_repeated_only_if_no_node_has_begun_it() {
+    // The reply of both nodes, the calls that they get, and whether the caller must doubt.
+    for (reply, calls, is_unclear) in [
+        (Reply::Failed(Code::Unavailable, "NOT_READY"), 2, false),
+        (Reply::Error(Code::Unimplemented), 2, false),
+        (Reply::Failed(Code::PermissionDenied, "NOT_ALLOWED"), 1, false),
+        (Reply::Failed(Code::Unknown, "PARTIAL"), 1, true),
+        (Reply::Failed(Code::DeadlineExceeded, "DEADLINE"), 1, true),
+        (Reply::Error(Code::Unavailable), 1, true),
+    ] {
+        let stubs = [reply; 2].map(Stub::start);
+        let error =
+            connected(&Name::of(&[&stubs[0], &stubs[1]])).await.add("g", "k", 1, None).await.unwrap_err();
+        let found = (stubs[0].calls() + stubs[1].calls(), matches!(error, UpdateError::Unclear(_)));
+        assert_eq!(found, (calls, is_unclear), "{reply:?}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn an_operation_whose_node_dies_is_not_sent_to_another_one() {
+    let mut stubs = [Reply::Nothing; 2].map(Stub::start);
+    let client = connected(&Name::of(&[&stubs[0], &stubs[1]])).await;
+    let added = tokio::spawn(async move { client.add("g", "k", 1, None).await });
+    until(|| stubs.iter().any(|stub| stub.calls() == 1)).await;
+    for stub in &mut stubs {
+        if stub.calls() == 0 {
+            stub.set_reply(Reply::Value);
+        }
+    }
+    stubs.iter_mut().filter(|stub| stub.calls() == 1).take(1).for_each(Stub::kill);
+    assert!(matches!(added.await.unwrap(), Err(UpdateError::Unclear(_))));
+    assert_eq!(stubs[0].calls() + stubs[1].calls(), 1);
 }

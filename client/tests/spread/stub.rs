@@ -34,6 +34,7 @@ struct Node {
     calls: Arc<AtomicU64>,
     stored: Arc<Mutex<Option<SetRequest>>>,
     removed: Arc<Mutex<Option<RemoveRequest>>>,
+    updated: Arc<Mutex<Option<UpdateRequest>>>,
     authorization: Arc<Mutex<Option<String>>>,
 }
 
@@ -55,6 +56,7 @@ impl Stub {
             calls: Arc::default(),
             stored: Arc::default(),
             removed: Arc::default(),
+            updated: Arc::default(),
             authorization: Arc::default(),
         };
         let service = CacheServiceServer::new(node.clone());
@@ -81,6 +83,11 @@ impl Stub {
     /// The last Remove.
     pub(crate) fn removed(&self) -> RemoveRequest {
         self.node.removed.lock().clone().unwrap()
+    }
+
+    /// The last Update.
+    pub(crate) fn updated(&self) -> UpdateRequest {
+        self.node.updated.lock().clone().unwrap()
     }
 
     /// The token of the last Get.
@@ -185,6 +192,24 @@ impl CacheService for Node {
 
     async fn fill(&self, _: Request<FillRequest>) -> Result<Response<FillResponse>, Status> {
         Err(Status::unimplemented("the client does not call it"))
+    }
+
+    /// Answers as if the key had the value of a Get.
+    async fn update(&self, request: Request<UpdateRequest>) -> Result<Response<UpdateResponse>, Status> {
+        let former_value = match self.answer().await?.outcome {
+            Some(get_response::Outcome::Value(value)) => Some(value),
+            _ => None,
+        };
+        let request = request.into_inner();
+        let unwanted = if former_value.is_some() { Condition::Missing } else { Condition::Present };
+        let response = UpdateResponse {
+            condition_holds: request.condition() != unwanted,
+            former_etag: former_value.as_ref().map(|_| String::new()),
+            former_value,
+            sum: Some(42),
+        };
+        *self.updated.lock() = Some(request);
+        Ok(Response::new(response))
     }
 
     type StreamStream = Pin<Box<dyn futures::Stream<Item = Result<StreamResponse, Status>> + Send>>;

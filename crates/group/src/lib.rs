@@ -42,6 +42,7 @@
 //!   `freshness`: early refreshes and stale entries.
 //! * [`group`]: one group. [`groups`]: all groups of a node, by name. [`stats`]: their statistics. [`grants`]: the
 //!   right to serve copies.
+//! * [`operation`]: conditions, additions and the other atomic operations.
 //! * [`purges`]: tells listeners of purges, for clients that keep copies.
 //! * [`replica`]: messages about a group without a loader, which every node holds.
 //! * `sync`: locks and tasks, which a model checker can replace. [`simulation`]: switches for the simulation.
@@ -64,6 +65,7 @@ pub mod groups;
 mod hot;
 pub mod loader;
 pub mod named;
+pub mod operation;
 pub mod peer;
 pub mod purges;
 pub mod replica;

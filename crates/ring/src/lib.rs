@@ -4,11 +4,12 @@
 //! the same owners everywhere, whatever the order of the list.
 //!
 //! [`rendezvous`] is the ring of a cluster that has only nodes. [`continuum`] has the rings of the Go libraries, for a
-//! [`fleet`] in which nodes and Go processes own keys together.
+//! [`fleet`] in which nodes and Go processes own keys together. [`etag`] is the hash by which values are compared.
 //!
 //! It has no sockets, clocks, Kubernetes or cache.
 
 pub mod continuum;
+pub mod etag;
 pub mod fleet;
 pub mod hash;
 pub mod member;

@@ -1,6 +1,7 @@
 //! Why calls fail.
 
 use groupcache_group::group::{FillError, GetError, NodeFailure, RemoveError, SetError};
+use groupcache_group::operation::AddError;
 use groupcache_group::value::KeyError;
 use groupcache_member::ports::deadlines::Refusal;
 use groupcache_member::ports::outgoing::PermitTimeout;
@@ -48,6 +49,9 @@ pub enum CallError {
     /// The present value does not fit the conditions of a change.
     #[error("the present value does not fit the condition; nothing was changed")]
     Condition,
+    /// Nothing can be added to the present value.
+    #[error(transparent)]
+    Add(#[from] AddError),
     /// The owner of the key can never store the value of a Set.
     #[error(transparent)]
     NeverStored(SetError),

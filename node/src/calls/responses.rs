@@ -77,6 +77,7 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
         CallError::Condition => {
             (Code::FailedPrecondition, 412, Reason::Condition, "The condition does not hold")
         }
+        CallError::Add(_) => (Code::FailedPrecondition, 409, Reason::NotANumber, "Nothing can be added"),
         CallError::NoRoom(_) => {
             (Code::ResourceExhausted, 503, Reason::NoRoom, "No room for this request now")
         }

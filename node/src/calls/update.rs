@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use groupcache_group::group::{GetError, RemoveError, SetError, Update, UpdateError};
+use groupcache_group::operation::{Effect, Operation};
 use groupcache_group::value::{Entry, Key};
 use tokio::time::{Instant, timeout_at};
 
@@ -9,6 +10,20 @@ use crate::access::rules::Verb;
 use crate::calls::{CallError, CallerCalls, call_result, with_naming_time};
 
 impl CallerCalls<'_> {
+    /// Makes an atomic operation.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub(crate) async fn apply(
+        &self,
+        group: &str,
+        key: Bytes,
+        operation: &Operation,
+        deadline: Instant,
+    ) -> Result<Effect, CallError> {
+        Ok(self.update(group, key, |present| operation.decide(present), deadline).await??)
+    }
+
     /// Reads a key and replaces it, without another change in between. See
     /// [`Group::update`](groupcache_group::group::Group::update).
     ///

@@ -36,19 +36,22 @@ use crate::grpc::unary_body::{self, SizeLimits};
 use crate::http;
 use crate::http::problem::error_response;
 
-/// Largest request of an application, except Set and Fill: the highest number of keys, each of twice the default
+/// Largest request of an application, except those with a value: the highest number of keys, each of twice the default
 /// length. An incomplete request takes memory before its caller can be answered or refused.
 const MAX_REQUEST_BYTES: usize = 2 << 20;
 
-/// Largest Set or Fill: the largest value, its key, and the fields around them.
+/// Largest Set, Fill or Update: the largest value, its key, and the fields around them.
 const MAX_SET_BYTES: usize = MAX_VALUE_BYTES as usize + MAX_KEY_BYTES as usize + (4 << 10);
 
 /// Largest request to health, reflection and Describe, which contains only names. The first two need no token.
 const MAX_QUERY_BYTES: usize = 16 << 10;
 
 /// The paths of the calls that bring a value. They have a limit of their own.
-const SET: &str = "/groupcache.v1.CacheService/Set";
-const FILL: &str = "/groupcache.v1.CacheService/Fill";
+const CALLS_WITH_VALUE: [&str; 3] = [
+    "/groupcache.v1.CacheService/Set",
+    "/groupcache.v1.CacheService/Fill",
+    "/groupcache.v1.CacheService/Update",
+];
 
 /// The paths of the streaming calls.
 const STREAM: &str = "/groupcache.v1.CacheService/Stream";
@@ -95,9 +98,8 @@ pub fn data(
         .add_service(GalaxyCacheServer::new(go_peers.clone()).max_decoding_message_size(MAX_REQUEST_BYTES))
         .into_axum_router()
         .layer(unary(other_calls));
-    let set_service = || cache(MAX_SET_BYTES);
-    let set =
-        Router::new().route_service(SET, set_service()).route_service(FILL, set_service()).layer(unary(set));
+    let with_value = |router: Router, path| router.route_service(path, cache(MAX_SET_BYTES));
+    let set = CALLS_WITH_VALUE.into_iter().fold(Router::new(), with_value).layer(unary(set));
     let streaming = |limit| from_fn_with_state((incoming.clone(), limit), stream_body::reserve_memory);
     // A stream may never end, so memory is reserved for each of its messages.
     let streams =

@@ -18,6 +18,7 @@ use crate::calls::responses::{get_response, key_result, status};
 use crate::calls::{CallError, Calls};
 use crate::grpc::batch::Batch;
 use crate::grpc::stream::{self, StreamContext};
+use crate::grpc::update;
 
 /// Serves `groupcache.v1`.
 #[derive(Clone, Debug)]
@@ -115,6 +116,15 @@ impl CacheService for DataServer {
         let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
         let filled = calls.fill(request.into_inner(), deadline).await;
         into_response(filled.map(|()| (wire::FillResponse {}, None)))
+    }
+
+    async fn update(
+        &self,
+        request: Request<wire::UpdateRequest>,
+    ) -> Result<Response<wire::UpdateResponse>, Status> {
+        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let unsent = Connection::of(request.extensions()).unsent;
+        into_response(update::answer(calls, request.into_inner(), deadline, &unsent).await)
     }
 
     async fn stream(

@@ -29,6 +29,11 @@ pub(crate) fn error_response(error: &CallError) -> Response {
     response
 }
 
+/// The response if a key has no value.
+pub(super) fn no_such_key<B: From<Bytes>>() -> http::Response<B> {
+    problem(StatusCode::NOT_FOUND, "no-such-key", "No such key", "there is no such key")
+}
+
 /// A problem document.
 pub(super) fn problem<B: From<Bytes>>(
     status: StatusCode,

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_group::operation::Condition;
 use groupcache_member::ports::deadlines;
 use http::header::{CONTENT_ENCODING, CONTENT_RANGE, IF_MATCH};
 use http::{HeaderMap, HeaderName, Request, Uri};
@@ -13,7 +14,7 @@ use percent_encoding::percent_decode_str;
 use tokio::time::Instant;
 
 use crate::calls::CallError;
-use crate::http::conditions::Conditions;
+use crate::http::conditions;
 
 /// The header with the caller's timeout in milliseconds. Without it the server's longest timeout applies.
 pub const TIMEOUT_HEADER: &str = "groupcache-timeout-ms";
@@ -47,10 +48,10 @@ pub enum What {
 /// The headers of a PUT or DELETE.
 pub(super) struct ChangeOptions {
     pub(super) source_version: Option<u64>,
-    pub(super) conditions: Option<Conditions>,
+    pub(super) conditions: Vec<Condition>,
 }
 
-/// The headers of a PUT that say how to store its value.
+/// The headers of a PUT or POST that say how to store its value.
 pub(super) struct PutOptions {
     pub(super) ttl: Option<Duration>,
     pub(super) change: ChangeOptions,
@@ -124,15 +125,15 @@ pub(crate) fn requested_timeout(headers: &HeaderMap) -> Result<Option<Duration>,
 pub(super) fn change_options(headers: &HeaderMap) -> Result<ChangeOptions, CallError> {
     let name = HeaderName::from_static(SOURCE_VERSION_HEADER);
     let source_version = number(headers, &name, "a whole number of at most 64 bits")?;
-    let conditions = Conditions::of(headers)?;
-    if conditions.is_some() && source_version.is_some() {
+    let conditions = conditions::of(headers)?;
+    if !conditions.is_empty() && source_version.is_some() {
         // Conditions need a group without a loader, and versions one with a loader.
         return Err(CallError::Invalid(format!("use either {name} or conditions such as {IF_MATCH}")));
     }
     Ok(ChangeOptions { source_version, conditions })
 }
 
-/// Parses the headers of a PUT. Unsupported headers are refused, not ignored.
+/// Parses the headers of a PUT or POST. Unsupported headers are refused, not ignored.
 pub(super) fn put_options(headers: &HeaderMap) -> Result<PutOptions, CallError> {
     if let Some(encoding) = headers.get(CONTENT_ENCODING)
         && !encoding.as_bytes().eq_ignore_ascii_case(b"identity")

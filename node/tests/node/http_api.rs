@@ -28,7 +28,7 @@ async fn each_invalid_request_gets_its_problem_type() {
         ("PUT", "/v1/groups/users/keys/", 400, "bad-key"),
         ("GET", "/v1/groups/users/keys", 405, "method"),
         ("PUT", "/v1/groups/users/keys", 405, "method"),
-        ("POST", "/v1/groups/users/keys/k", 405, "method"),
+        ("PATCH", "/v1/groups/users/keys/k", 405, "method"),
         ("GET", "/elsewhere", 404, "path"),
     ] {
         let answer = http(address, method, path, "").await;
@@ -39,8 +39,8 @@ async fn each_invalid_request_gets_its_problem_type() {
             "{method} {path}: {answer}"
         );
     }
-    let answer = http(address, "POST", "/v1/groups/users/keys/k", "content-length: 0\r\n").await;
-    assert!(answer.contains("allow: GET, HEAD, PUT, DELETE\r\n"), "{answer}");
+    let answer = http(address, "PATCH", "/v1/groups/users/keys/k", "content-length: 0\r\n").await;
+    assert!(answer.contains("allow: GET, HEAD, PUT, DELETE, POST\r\n"), "{answer}");
     let answer = http(address, "HEAD", "/v1/groups/users/keys", "").await;
     assert!(answer.contains("allow: DELETE\r\n"), "{answer}");
     for invalid in ["soon", "-1", "+5", "1.5", "", "99999999999999999999999"] {

@@ -46,3 +46,4 @@ mod streams;
 mod support;
 mod tokens;
 mod unread;
+mod updates;

@@ -210,7 +210,73 @@ pub mod fill_request {
 /// FillResponse means that every node has the value, if there was one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FillResponse {}
-/// PartialDetail is in the status details of a Set, Remove, RemoveMany or Flush that failed with UNAVAILABLE (PARTIAL).
+/// UpdateRequest is an atomic operation on one key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateRequest {
+    /// The name of the group, or one of its aliases.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The key, as in GetRequest.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// The action is taken only if this holds.
+    #[prost(enumeration = "Condition", tag = "3")]
+    pub condition: i32,
+    /// For CONDITION_ETAG: the ETag from HTTP or from an UpdateResponse, with or without quotes. It is the value's XXH64
+    /// with seed 0, in 16 hexadecimal digits.
+    #[prost(string, tag = "4")]
+    pub etag: ::prost::alloc::string::String,
+    /// Milliseconds until the value expires: for `set`, `expire`, and an `add` that creates the key. Absent, or longer
+    /// than the group's ttl: the group's ttl.
+    #[prost(uint64, optional, tag = "10")]
+    pub ttl_ms: ::core::option::Option<u64>,
+    /// True if the response is to have the former value.
+    #[prost(bool, tag = "11")]
+    pub former_value_wanted: bool,
+    #[prost(oneof = "update_request::Action", tags = "5, 6, 7, 8, 9")]
+    pub action: ::core::option::Option<update_request::Action>,
+}
+/// Nested message and enum types in `UpdateRequest`.
+pub mod update_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Action {
+        /// Store this value.
+        #[prost(bytes, tag = "5")]
+        Set(::prost::bytes::Bytes),
+        /// Add this amount to the value, a whole number in decimal digits. A missing key counts as 0.
+        #[prost(sint64, tag = "6")]
+        Add(i64),
+        /// Give the value the new ttl, if there is a value. A ttl of 0 removes the key.
+        #[prost(message, tag = "7")]
+        Expire(super::NoArguments),
+        /// Remove the key.
+        #[prost(message, tag = "8")]
+        Remove(super::NoArguments),
+        /// Change nothing. This returns the value together with its ETag.
+        #[prost(message, tag = "9")]
+        Read(super::NoArguments),
+    }
+}
+/// NoArguments chooses an action that needs nothing else.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NoArguments {}
+/// UpdateResponse means that no node returns the former value any more, if the key was changed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateResponse {
+    /// False if the condition does not hold. Then nothing was changed.
+    #[prost(bool, tag = "1")]
+    pub condition_holds: bool,
+    /// The ETag of the value before the call. Absent: the key was missing.
+    #[prost(string, optional, tag = "2")]
+    pub former_etag: ::core::option::Option<::prost::alloc::string::String>,
+    /// The value before the call, if there was one and former_value_wanted was set.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub former_value: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The number that `add` has stored.
+    #[prost(sint64, optional, tag = "4")]
+    pub sum: ::core::option::Option<i64>,
+}
+/// PartialDetail is in the status details of a change that failed with the reason PARTIAL.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartialDetail {
     /// The nodes that may still return the former value. Some may be missing if they are very many.
@@ -468,6 +534,43 @@ impl Source {
             "SOURCE_PEER" => Some(Self::Peer),
             "SOURCE_LOADER" => Some(Self::Loader),
             "SOURCE_STALE" => Some(Self::Stale),
+            _ => None,
+        }
+    }
+}
+/// Condition says what the present value of a key must be like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Condition {
+    /// No condition.
+    Unspecified = 0,
+    /// The key has no value.
+    Missing = 1,
+    /// The key has a value.
+    Present = 2,
+    /// The key has a value with the ETag of the request.
+    Etag = 3,
+}
+impl Condition {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CONDITION_UNSPECIFIED",
+            Self::Missing => "CONDITION_MISSING",
+            Self::Present => "CONDITION_PRESENT",
+            Self::Etag => "CONDITION_ETAG",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CONDITION_UNSPECIFIED" => Some(Self::Unspecified),
+            "CONDITION_MISSING" => Some(Self::Missing),
+            "CONDITION_PRESENT" => Some(Self::Present),
+            "CONDITION_ETAG" => Some(Self::Etag),
             _ => None,
         }
     }
@@ -741,6 +844,32 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("groupcache.v1.CacheService", "Fill"));
             self.inner.unary(req, path, codec).await
         }
+        /// Update reads one key and changes it, and no other change comes in between: set if missing, compare and set, add to
+        /// a number, and others. It needs a group without a loader (else BAD_REQUEST), and a token that allows Get and Set. It
+        /// fails with FAILED_PRECONDITION (NOT_A_NUMBER) if nothing can be added to the value, with INVALID_ARGUMENT
+        /// (VALUE_TOO_LARGE), and with UNKNOWN (PARTIAL) if a node has not acknowledged. After that, DEADLINE_EXCEEDED or a
+        /// broken connection it may have been made, so clients must not retry it by themselves.
+        pub async fn update(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UpdateRequest>,
+        ) -> std::result::Result<tonic::Response<super::UpdateResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/groupcache.v1.CacheService/Update",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("groupcache.v1.CacheService", "Update"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Stream carries many calls on one stream. Responses arrive when they are ready, not in the order of the requests.
         pub async fn stream(
             &mut self,
@@ -850,6 +979,15 @@ pub mod cache_service_server {
             &self,
             request: tonic::Request<super::FillRequest>,
         ) -> std::result::Result<tonic::Response<super::FillResponse>, tonic::Status>;
+        /// Update reads one key and changes it, and no other change comes in between: set if missing, compare and set, add to
+        /// a number, and others. It needs a group without a loader (else BAD_REQUEST), and a token that allows Get and Set. It
+        /// fails with FAILED_PRECONDITION (NOT_A_NUMBER) if nothing can be added to the value, with INVALID_ARGUMENT
+        /// (VALUE_TOO_LARGE), and with UNKNOWN (PARTIAL) if a node has not acknowledged. After that, DEADLINE_EXCEEDED or a
+        /// broken connection it may have been made, so clients must not retry it by themselves.
+        async fn update(
+            &self,
+            request: tonic::Request<super::UpdateRequest>,
+        ) -> std::result::Result<tonic::Response<super::UpdateResponse>, tonic::Status>;
         /// Server streaming response type for the Stream method.
         type StreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::StreamResponse, tonic::Status>,
@@ -1254,6 +1392,51 @@ pub mod cache_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FillSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/groupcache.v1.CacheService/Update" => {
+                    #[allow(non_camel_case_types)]
+                    struct UpdateSvc<T: CacheService>(pub Arc<T>);
+                    impl<
+                        T: CacheService,
+                    > tonic::server::UnaryService<super::UpdateRequest>
+                    for UpdateSvc<T> {
+                        type Response = super::UpdateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UpdateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CacheService>::update(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UpdateSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

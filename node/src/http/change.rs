@@ -1,0 +1,140 @@
+//! Changes of one key over HTTP: PUT, DELETE, and the atomic operations that a POST names in a header.
+//!
+//! These are POSTs because proxies repeat PUT and DELETE, and nodes of an earlier release would ignore the header
+//! there. A web page cannot make a browser send the header to another site.
+
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use groupcache_group::group::Expiry;
+use groupcache_group::operation::{Action, Effect, parse_number};
+use groupcache_member::ports::connection::Connection;
+use groupcache_member::ports::outgoing::AttachedPermits;
+use http::header::CONTENT_TYPE;
+use http::request::Parts;
+use http::{HeaderValue, Method, Request, StatusCode};
+use tokio::time::Instant;
+
+use crate::calls::{CallError, Calls};
+use crate::http::problem::{new_response, no_such_key};
+use crate::http::request::{ChangeOptions, PutOptions, SOURCE_VERSION_HEADER, change_options, put_options};
+use crate::http::value;
+
+/// The header with the operation of a POST.
+const OPERATION_HEADER: &str = "groupcache-operation";
+
+/// What a request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    Put,
+    Delete,
+    Swap,
+    Add,
+    Expire,
+    Take,
+}
+
+/// Answers a PUT, DELETE or POST of a key.
+pub(super) async fn serve(
+    calls: &Calls,
+    group: &str,
+    key: Bytes,
+    deadline: Instant,
+    request: Request<Body>,
+) -> Result<Response, CallError> {
+    let (head, mut body) = request.into_parts();
+    let caller_calls = calls.of(head.extensions.get().copied());
+    // Kept until the response is sent: storing takes that long, and needs the value.
+    let mut room = calls.incoming().room();
+    let (kind, PutOptions { ttl, change }, value) = if head.method == Method::DELETE {
+        let (kind, options) = parse(&head)?;
+        (kind, options, Bytes::new())
+    } else {
+        // Checked before the body is read, so that a client that sent `Expect: 100-continue` need not send it in vain.
+        match parse(&head).and_then(|parsed| Ok((parsed, caller_calls.max_value_bytes(group, &key)?))) {
+            Ok(((kind, options), limit)) => {
+                (kind, options, value::read(&head, body, limit, &mut room, deadline).await?)
+            }
+            Err(error) => {
+                value::drain(&head, &mut body, deadline).await;
+                return Err(error);
+            }
+        }
+    };
+    let ChangeOptions { source_version, conditions } = change;
+    let action = match kind {
+        Kind::Put if conditions.is_empty() => {
+            return caller_calls
+                .set(group, key, value, ttl, source_version, deadline)
+                .await
+                .map(|()| no_content());
+        }
+        Kind::Delete if conditions.is_empty() => {
+            return caller_calls
+                .remove(group, vec![key], source_version, deadline)
+                .await
+                .map(|()| no_content());
+        }
+        Kind::Put | Kind::Swap => Action::Store(value, Expiry::After(ttl)),
+        Kind::Add => Action::Add { amount: amount(&value)?, ttl },
+        _ if !value.is_empty() => return Err(CallError::Invalid("expire and take have no body".to_owned())),
+        Kind::Expire => Action::Expire(ttl),
+        Kind::Delete | Kind::Take => Action::Remove,
+    };
+    let effect = caller_calls.apply(group, key, &action.only_if(conditions), deadline).await?;
+    respond(kind, effect, &head, deadline).await
+}
+
+/// Parses the headers.
+fn parse(head: &Parts) -> Result<(Kind, PutOptions), CallError> {
+    let kind = match head.headers.get(OPERATION_HEADER).map(HeaderValue::as_bytes) {
+        None if head.method == Method::PUT => return Ok((Kind::Put, put_options(&head.headers)?)),
+        None if head.method == Method::DELETE => {
+            return Ok((Kind::Delete, PutOptions { ttl: None, change: change_options(&head.headers)? }));
+        }
+        _ if head.method != Method::POST => {
+            return Err(CallError::Invalid(format!("the header {OPERATION_HEADER} needs the method POST")));
+        }
+        Some(b"swap") => Kind::Swap,
+        Some(b"add") => Kind::Add,
+        Some(b"expire") => Kind::Expire,
+        Some(b"take") => Kind::Take,
+        _ => {
+            return Err(CallError::Invalid(format!(
+                "a POST needs the header {OPERATION_HEADER} with swap, add, expire or take; PUT stores a value"
+            )));
+        }
+    };
+    let options = put_options(&head.headers)?;
+    if options.change.source_version.is_some() {
+        return Err(CallError::Invalid(format!("use either {SOURCE_VERSION_HEADER} or {OPERATION_HEADER}")));
+    }
+    Ok((kind, options))
+}
+
+fn amount(body: &[u8]) -> Result<i64, CallError> {
+    let invalid = || CallError::Invalid("the body of add must be a whole number, such as 1 or -5".to_owned());
+    parse_number(body.trim_ascii()).ok_or_else(invalid)
+}
+
+async fn respond(kind: Kind, effect: Effect, head: &Parts, deadline: Instant) -> Result<Response, CallError> {
+    if !effect.conditions_hold {
+        return Err(CallError::Condition);
+    }
+    let (body, content_type) = match (kind, effect.former, effect.sum) {
+        (.., Some(sum)) => (sum.to_string().into(), "text/plain"),
+        (Kind::Swap | Kind::Take, Some(former), _) => (former, "application/octet-stream"),
+        (Kind::Expire | Kind::Take, None, _) => return Ok(no_such_key()),
+        _ => return Ok(no_content()),
+    };
+    let permit = Connection::of(&head.extensions).unsent.reserve(body.len(), deadline).await?;
+    let content_type = Some(HeaderValue::from_static(content_type));
+    let mut response = new_response(StatusCode::OK, body, [(CONTENT_TYPE, content_type)]);
+    AttachedPermits::attach(response.extensions_mut(), permit);
+    Ok(response)
+}
+
+/// The response to a change that has no result.
+pub(super) fn no_content() -> Response {
+    new_response(StatusCode::NO_CONTENT, Bytes::new(), [])
+}
