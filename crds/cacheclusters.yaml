@@ -1125,6 +1125,33 @@ spec:
                   port is closed. Opening or closing it rolls the pods.
                 nullable: true
                 properties:
+                  databases:
+                    description: |-
+                      The databases beside 0 that clients may choose, with `SELECT 1` or an address such as `redis://cache:6379/1`.
+                      `group` must be set, too: it is database 0. A change applies to running nodes.
+                    items:
+                      description: A database of Redis, and the group that has its keys.
+                      properties:
+                        group:
+                          description: The group of all its keys, also of those that begin with the name of another group.
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                        number:
+                          description: The number that clients select.
+                          format: int32
+                          maximum: 255.0
+                          minimum: 1.0
+                          type: integer
+                      required:
+                      - group
+                      - number
+                      type: object
+                    maxItems: 15
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - number
+                    x-kubernetes-list-type: map
                   group:
                     description: |-
                       The group of keys without the name of a group. Unset: the only group; if there are several, each key must begin
@@ -2101,6 +2128,9 @@ spec:
             - fieldPath: .redis
               message: redis.group must name an entry of groups
               rule: '!has(self.redis) || !has(self.redis.group) || self.groups.exists(g, g.name == self.redis.group)'
+            - fieldPath: .redis
+              message: 'redis.databases[].group must name an entry of groups, and redis.group must be set: it is database 0'
+              rule: '!has(self.redis) || !has(self.redis.databases) || self.redis.databases.all(d, has(self.redis.group) && self.groups.exists(g, g.name == d.group))'
             - fieldPath: .changeFeeds
               message: changeFeeds[].database must name an entry of databases
               rule: '!has(self.changeFeeds) || self.changeFeeds.all(f, has(self.databases) && self.databases.exists(d, d.name == f.database))'

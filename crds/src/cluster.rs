@@ -135,6 +135,9 @@ const BUDGETS_TOO_LARGE: &str = "'groups[].maxBytes together must not be greater
     validation = Rule::new("!has(self.redis) || !has(self.redis.group) || self.groups.exists(g, g.name == self.redis.group)")
         .message("redis.group must name an entry of groups")
         .field_path(".redis"),
+    validation = Rule::new("!has(self.redis) || !has(self.redis.databases) || self.redis.databases.all(d, has(self.redis.group) && self.groups.exists(g, g.name == d.group))")
+        .message("redis.databases[].group must name an entry of groups, and redis.group must be set: it is database 0")
+        .field_path(".redis"),
     validation = Rule::new("!has(self.changeFeeds) || self.changeFeeds.all(f, has(self.databases) && self.databases.exists(d, d.name == f.database))")
         .message("changeFeeds[].database must name an entry of databases")
         .field_path(".changeFeeds"),

@@ -90,7 +90,7 @@ impl Program for NodeProgram {
         // Before the groups, so that no group ever answers a caller that may not use it.
         self.access.set_rules(configuration.access);
         self.go.update(configuration.go_peers, view);
-        self.redis_group.set(configuration.redis_group);
+        self.redis_group.set(configuration.redis);
         self.feeds.configure(configuration.change_feeds, view);
         if let Some(own_groups) = &self.own_groups {
             return own_groups.0.to_vec();

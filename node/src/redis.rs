@@ -9,8 +9,8 @@
 //! * `call`: a command with keys that is being run. `client`: the state of one client.
 //! * `database`: the groups that clients mean if they name none.
 //! * `suspensions`: notices clients that have given up while this process was suspended.
-//! * `transaction`: the commands between MULTI and EXEC. `pattern`: patterns for keys.
-//! * `quoted`: words in quotes, as people type them.
+//! * `transaction`: the commands between MULTI and EXEC. `watch`: the key on which they depend.
+//! * `pattern`: patterns for keys. `quoted`: words in quotes, as people type them.
 //! * `tracking`: tells clients that keep copies when a key was removed.
 
 mod call;
@@ -28,6 +28,7 @@ mod session;
 mod suspensions;
 mod tracking;
 mod transaction;
+mod watch;
 
 use std::sync::Arc;
 
@@ -57,7 +58,7 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    /// Serves clients by these calls. `chosen` is the group of keys that name none. The keys of which clients keep
+    /// Serves clients by these calls. `chosen` has the groups of keys that name none. The keys of which clients keep
     /// copies take a part of `memory_limit`.
     #[must_use]
     pub fn new(calls: Calls, chosen: ChosenGroup, outgoing: Outgoing, memory_limit: u64) -> Self {

@@ -15,6 +15,7 @@ use groupcache_settings::credentials::Credentials;
 use groupcache_settings::go_peers::GoPeers;
 pub use groupcache_settings::group::{MAX_KEY_BYTES, MAX_VALUE_BYTES, is_group_name};
 use groupcache_settings::invalidation::MAX_PURGE_TIMEOUT_MILLISECONDS;
+use groupcache_settings::redis_port::RedisPort;
 pub use groupcache_settings::url::UrlTemplate;
 use groupcache_settings::{address, database, loader};
 use groupcache_tls::expected::ServerRequirements;
@@ -43,8 +44,8 @@ pub struct ValidConfiguration {
     pub go_peers: Option<GoPeers>,
     /// The ring that this cluster shares with Go processes.
     pub fleet: Option<SharedRing>,
-    /// The group of keys without the name of a group, for clients of Redis.
-    pub redis_group: Option<String>,
+    /// The groups that clients of Redis mean if they name none.
+    pub redis: RedisPort,
 }
 
 /// The access rules of a configuration.
@@ -201,7 +202,7 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
         change_feeds: settings.change_feeds.iter().filter_map(with_database).collect(),
         go_peers: settings.go_peers,
         fleet,
-        redis_group: settings.redis.and_then(|redis| redis.group),
+        redis: settings.redis.unwrap_or_default(),
     })
 }
 

@@ -336,6 +336,17 @@ fn the_group_of_redis_clients_must_exist() {
         &format!("{groups}\nredis: {{ group: carts }}"),
         &["redis.group is carts, which is not in groups"],
     );
+    let database = "{ number: 1, group: users }";
+    assert_faults(&format!("{groups}\nredis: {{ group: users, databases: [{database}] }}"), &[]);
+    assert_faults(
+        &format!("{groups}\nredis: {{ databases: [{database}, {database}, {{ number: 0, group: carts }}] }}"),
+        &[
+            "redis.group must be set beside redis.databases: it is database 0",
+            "redis.databases: 1 is listed twice",
+            "redis.databases[0].number is 0; it must be 1 to 255",
+            "redis.databases[0].group is carts, which is not in groups",
+        ],
+    );
 }
 
 #[test]

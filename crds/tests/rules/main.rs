@@ -285,3 +285,19 @@ fn the_object_in_the_charts_notes_is_valid() {
     assert!(result.is_ok(), "{result:?}");
     serde_json::from_value::<groupcache_crds::CacheCluster>(object).expect("every field is known");
 }
+
+#[test]
+fn databases_of_redis_name_groups() {
+    let redis = |group: Option<&str>, of_database: &str| {
+        let mut redis = json!({"databases": [{"number": 1, "group": of_database}]});
+        if let Some(group) = group {
+            redis["group"] = json!(group);
+        }
+        [("/spec/redis", redis)]
+    };
+    assert_accepted(&[&redis(Some("users"), "users")]);
+    assert_refused(&[
+        (&redis(Some("users"), "carts"), "redis.databases[].group must name an entry of groups"),
+        (&redis(None, "users"), "redis.group must be set"),
+    ]);
+}

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
 use groupcache_group::group::{Answer, GetError, Group, Update};
+use groupcache_group::operation::{Effect, Operation};
 use groupcache_group::value::Entry;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::buffered::BufferRoom;
@@ -20,6 +21,7 @@ use crate::redis::RedisServer;
 use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::reply::{Reply, excerpt};
 use crate::redis::request::Words;
+use crate::redis::watch::{Draft, GroupKey, Watch};
 
 /// What all commands of a connection use.
 pub(super) struct Connection {
@@ -37,6 +39,10 @@ pub(super) struct Call {
     /// True if other commands of the client run at the same time. Their replies may come first, so this command holds
     /// no permit that one of them may need.
     pub(super) is_concurrent: bool,
+    /// What the client watches, if anything.
+    pub(super) watch: Option<Watch>,
+    /// In a transaction after WATCH: the command's only key, which it uses in place of the cache.
+    pub(super) draft: Option<Arc<Draft>>,
     /// The name of the command and its arguments.
     pub(super) words: Words,
 }
@@ -90,6 +96,7 @@ impl From<Failure> for Reply {
 
 /// The result of a command, or the rest of its work.
 pub(super) type Running = Either<CallResult, BoxFuture<'static, CallResult>>;
+pub(super) type RunWithKeys = fn(&Call) -> Running;
 pub(super) type CallResult = Result<CommandResult, Failure>;
 
 /// A result that takes a while.
@@ -110,8 +117,23 @@ impl Call {
         &self,
         decide: impl FnMut(Option<&Entry>) -> (Update, T),
     ) -> Result<T, CallError> {
+        if let Some(draft) = &self.draft {
+            return draft.update(decide);
+        }
         let (group, key) = self.split_key(&self.words[1])?;
         self.calls().update(&group, key, decide, deadlines::deadline(None)).await
+    }
+
+    /// Makes an atomic operation on the command's key.
+    pub(super) async fn apply(&self, operation: impl Into<Operation>) -> Result<Effect, CallError> {
+        let operation = operation.into();
+        Ok(self.update(|present| operation.decide(present)).await??)
+    }
+
+    /// The group and the key of a name, the same for all names of a key.
+    pub(super) fn group_key(&self, name: &Bytes) -> Result<GroupKey, CallError> {
+        let (group, key) = self.split_key(name)?;
+        Ok((self.connection.server.calls.canonical_name(&group).unwrap_or_else(|| group.into()), key))
     }
 
     /// The size of its words.
@@ -123,9 +145,7 @@ impl Call {
     pub(super) fn key_hashes(&self, keys: Keys) -> Vec<u64> {
         let hash = |key| {
             let mut hasher = DefaultHasher::new();
-            if let Ok((group, key)) = self.split_key(key) {
-                (self.connection.server.calls.canonical_name(&group), key).hash(&mut hasher);
-            }
+            self.group_key(key).ok().hash(&mut hasher);
             hasher.finish()
         };
         match keys {
@@ -140,6 +160,11 @@ impl Call {
         &self,
         keys: &[Bytes],
     ) -> Result<(Vec<Answer>, usize, Vec<BufferRoom>), CallError> {
+        if let Some(draft) = &self.draft {
+            let answer = draft.answer();
+            let bytes = answer.entry.value_bytes() * keys.len();
+            return Ok((vec![answer; keys.len()], bytes, Vec::new()));
+        }
         let (calls, deadline) = (self.calls(), deadlines::deadline(None));
         let mut answers: Vec<Option<Answer>> = keys.iter().map(|_| None).collect();
         let (mut all, mut buffers) = (0, Vec::new());
@@ -152,7 +177,13 @@ impl Call {
                 answers[at] = Some(result?);
             }
         }
-        Ok((answers.into_iter().flatten().collect(), all, buffers))
+        let answers: Vec<_> = answers.into_iter().flatten().collect();
+        if let Some(watch) = &self.watch {
+            for (name, answer) in keys.iter().zip(&answers) {
+                watch.note_read(&self.group_key(name)?, &answer.entry);
+            }
+        }
+        Ok((answers, all, buffers))
     }
 
     /// The keys whose values the client may keep, and until when; none if it does not track keys.
@@ -172,7 +203,7 @@ impl Call {
     pub(super) fn by_group<'k>(&self, keys: &'k [Bytes]) -> Result<Vec<GroupKeys<'k>>, CallError> {
         let (mut groups, all) = (Vec::<GroupKeys<'k>>::new(), OnceCell::new());
         for (at, key) in keys.iter().enumerate() {
-            if let Some((group, rest)) = split_at_colon(key)
+            if let Some((group, rest)) = self.split_prefix(key)
                 && let Some((_, positions, keys)) = groups.iter_mut().find(|(name, ..)| name == group)
             {
                 positions.push(at);
@@ -204,7 +235,7 @@ impl Call {
         key: &'k Bytes,
     ) -> Result<(Cow<'k, str>, Bytes), CallError> {
         let groups = self.connection.server.calls.groups();
-        let named = split_at_colon(key);
+        let named = self.split_prefix(key);
         if let Some((group, rest)) = named
             && groups.get(group).is_some()
         {
@@ -212,6 +243,9 @@ impl Call {
         }
         match (&all.get_or_init(|| self.connection.server.database.groups())[..], named) {
             ([only], _) => Ok((only.settings().name.to_string().into(), key.clone())),
+            ([], _) if groups.view().is_some() && !self.connection.server.database.has_prefixes() => Err(
+                CallError::Invalid("redis.databases does not name the selected database any more".to_owned()),
+            ),
             ([], _) => Err(GetError::NotReady.into()),
             // The call then refuses the unknown group, unless the caller may not know which groups there are.
             (_, Some((group, rest))) => Ok((group.into(), key.slice_ref(rest))),
@@ -220,10 +254,13 @@ impl Call {
             }
         }
     }
-}
 
-/// The text before the first colon, and the rest after it.
-fn split_at_colon(key: &[u8]) -> Option<(&str, &[u8])> {
-    let colon = key.iter().position(|byte| *byte == b':')?;
-    Some((std::str::from_utf8(&key[..colon]).ok()?, &key[colon + 1..]))
+    /// The text before the first colon, if it may be the name of a group, and the rest after it.
+    fn split_prefix<'k>(&self, key: &'k [u8]) -> Option<(&'k str, &'k [u8])> {
+        if !self.connection.server.database.has_prefixes() {
+            return None;
+        }
+        let colon = key.iter().position(|byte| *byte == b':')?;
+        Some((std::str::from_utf8(&key[..colon]).ok()?, &key[colon + 1..]))
+    }
 }

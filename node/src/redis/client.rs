@@ -16,6 +16,8 @@ pub(super) struct Client {
     pub(super) name: Bytes,
     /// The version of the protocol: 2 or 3.
     pub(super) version: u8,
+    /// The number of the selected database.
+    pub(super) database: i32,
     /// The caller, once the client has sent its token.
     pub(super) caller: Option<Caller>,
     pub(super) tracking: Option<Tracking>,
@@ -31,6 +33,7 @@ impl Client {
             id,
             name: Bytes::new(),
             version: 2,
+            database: 0,
             caller: None,
             tracking: None,
             transactions: Transactions::default(),

@@ -5,6 +5,8 @@ mod connection;
 mod expiry;
 mod keys;
 mod keyspace;
+mod scripts;
+mod transactions;
 mod updates;
 mod values;
 
@@ -13,19 +15,21 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 use crate::redis::RedisServer;
-use crate::redis::call::{Call, Running};
+use crate::redis::call::{Call, RunWithKeys, Running};
 use crate::redis::client::Client;
 use crate::redis::keys::Keys;
 use crate::redis::reply::{Reply, SHOWN_BYTES, excerpt};
 
 /// All commands, the most frequent ones first.
-const TABLE: [&[Command]; 6] = [
+const TABLE: [&[Command]; 8] = [
     values::COMMANDS,
     keys::COMMANDS,
     updates::COMMANDS,
     expiry::COMMANDS,
     keyspace::COMMANDS,
+    transactions::COMMANDS,
     connection::COMMANDS,
+    scripts::COMMANDS,
 ];
 
 /// No limit for the number of words, beyond that of `request`.
@@ -48,13 +52,15 @@ pub(super) enum Action {
     Read(RunWithKeys),
     /// Changes keys. Commands of the client that came earlier have ended, and later ones wait.
     Write(RunWithKeys),
+    /// Uses the client's transaction and its key. Runs alone, as a change.
+    Transaction(RunTransaction),
     /// Uses no keys.
     Connection(RunForClient),
     /// The same, also for a client that must send its token and has not done so.
     WithoutToken(RunForClient),
 }
 
-pub(super) type RunWithKeys = fn(&Call) -> Running;
+pub(super) type RunTransaction = fn(&mut Client, &Call) -> Running;
 type RunForClient = fn(&mut Client, &RedisServer, &[Bytes]) -> Reply;
 
 impl Command {
@@ -71,6 +77,15 @@ impl Command {
         Command { name, words, keys, action: Action::Write(run) }
     }
 
+    const fn transaction(
+        name: &'static str,
+        words: RangeInclusive<usize>,
+        keys: Keys,
+        run: RunTransaction,
+    ) -> Command {
+        Command { name, words, keys, action: Action::Transaction(run) }
+    }
+
     const fn connection(name: &'static str, words: RangeInclusive<usize>, run: RunForClient) -> Command {
         Command { name, words, keys: Keys::None, action: Action::Connection(run) }
     }
@@ -82,13 +97,20 @@ impl Command {
     /// The command that these words begin with.
     ///
     /// # Errors
-    /// If there is none, or it may not have this number of words.
+    /// If there is none, it may not have this number of words, or it is an unknown script.
     pub(super) fn find(words: &[Bytes]) -> Result<&'static Command, Reply> {
         let command = Command::named(&words[0]).ok_or_else(|| unknown(words))?;
-        if command.words.contains(&words.len()) {
-            return Ok(command);
+        if !command.words.contains(&words.len()) {
+            return Err(Reply::error(format!(
+                "ERR wrong number of arguments for '{}' command",
+                command.name
+            )));
         }
-        Err(Reply::error(format!("ERR wrong number of arguments for '{}' command", command.name)))
+        // Refused as early as an unknown command, so that no part of its transaction runs.
+        if command.keys == Keys::Fourth {
+            scripts::Script::of(words)?;
+        }
+        Ok(command)
     }
 
     fn named(name: &[u8]) -> Option<&'static Command> {

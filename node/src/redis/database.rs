@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
-use arc_swap::ArcSwapOption;
+use arc_swap::ArcSwap;
 use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
+use groupcache_settings::redis_port::RedisPort;
 
-/// The group that `redis.group` names, if it is set. Clones share it.
+/// The groups that `redis.group` and `redis.databases` name. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct ChosenGroup(Arc<ArcSwapOption<String>>);
+pub struct ChosenGroup(Arc<ArcSwap<RedisPort>>);
 
 impl ChosenGroup {
-    pub(crate) fn set(&self, name: Option<String>) {
-        self.0.store(name.map(Arc::new));
+    pub(crate) fn set(&self, settings: RedisPort) {
+        self.0.store(Arc::new(settings));
     }
 }
 
@@ -21,18 +22,39 @@ impl ChosenGroup {
 pub(super) struct Database {
     groups: Arc<Groups>,
     chosen: ChosenGroup,
+    pub(super) number: i32,
 }
 
 impl Database {
+    /// Database 0, with which each client begins.
     pub(super) fn new(groups: Arc<Groups>, chosen: ChosenGroup) -> Self {
-        Database { groups, chosen }
+        Database { groups, chosen, number: 0 }
     }
 
-    /// The chosen group, or else all groups. If it is one, its keys need no prefix.
+    /// The database with this number. It has no group if the settings name none.
+    pub(super) fn select(&self, number: i32) -> Self {
+        Database { number, ..self.clone() }
+    }
+
+    /// The chosen group; in database 0 without one, all groups. If it is one, its keys need no prefix.
     pub(super) fn groups(&self) -> Vec<Arc<Group>> {
-        match &*self.chosen.0.load() {
-            Some(name) => self.groups.get(name.as_str()).into_iter().collect(),
-            None => self.groups.all(),
+        match self.chosen.0.load().group_of(self.number) {
+            Some(name) => self.groups.get(name).into_iter().collect(),
+            None if self.has_prefixes() => self.groups.all(),
+            None => Vec::new(),
         }
+    }
+
+    /// True if a key may begin with the name of its group. Other databases are kept apart from each other, as in Redis.
+    pub(super) fn has_prefixes(&self) -> bool {
+        self.number == 0
+    }
+
+    /// The groups whose keys need no prefix in one of the databases.
+    pub(super) fn groups_without_prefix(&self) -> Vec<Arc<Group>> {
+        let chosen = self.chosen.0.load();
+        let others = chosen.databases.iter().filter_map(|database| self.groups.get(database.group.as_str()));
+        let first = Some(self.select(0).groups()).filter(|groups| groups.len() == 1);
+        first.into_iter().flatten().chain(others).collect()
     }
 }

@@ -11,6 +11,8 @@ pub(super) enum Keys {
     None,
     /// The word after the name.
     First,
+    /// The word after a script and the number of its keys.
+    Fourth,
     /// All words after the name.
     All,
     /// The same, without the value after each.
@@ -24,6 +26,7 @@ impl Keys {
         let (words, step) = match self {
             Keys::None | Keys::Everything => (&[][..], 1),
             Keys::First => (&words[1..2], 1),
+            Keys::Fourth => (&words[3..4], 1),
             Keys::All => (&words[1..], 1),
             Keys::EverySecond => (&words[1..], 2),
         };
@@ -35,6 +38,7 @@ impl Keys {
         match self {
             Keys::None | Keys::Everything => [0, 0, 0],
             Keys::First => [1, 1, 1],
+            Keys::Fourth => [3, 3, 1],
             Keys::All => [1, -1, 1],
             Keys::EverySecond => [1, -1, 2],
         }

@@ -13,8 +13,7 @@ use groupcache_member::ports::outgoing::SMALL_BYTES;
 
 use crate::calls::CallError;
 use crate::calls::incoming::NoRoom;
-use crate::redis::call::{Call, CallResult, Failure};
-use crate::redis::commands::RunWithKeys;
+use crate::redis::call::{Call, CallResult, Failure, RunWithKeys};
 use crate::redis::keys::EVERYTHING;
 
 /// Most commands that one client may have in progress: as many as callers may share a connection.
@@ -52,9 +51,9 @@ struct InProgress {
 
 /// A command that could not be answered at once.
 pub(super) struct Started {
-    pub(super) run: RunWithKeys,
+    /// How a read is repeated; `None` for a change, which never is.
+    pub(super) read: Option<RunWithKeys>,
     pub(super) call: Call,
-    pub(super) is_change: bool,
     /// Hashes of its keys.
     pub(super) keys: Vec<u64>,
 }
@@ -117,9 +116,9 @@ impl Queue {
     pub(super) fn push_running(&mut self, command: Started, result: BoxFuture<'static, CallResult>) {
         for key in &command.keys {
             let uses = self.keys.entry(*key).or_default();
-            *(if command.is_change { &mut uses.changes } else { &mut uses.reads }) += 1;
+            *(if command.read.is_none() { &mut uses.changes } else { &mut uses.reads }) += 1;
         }
-        self.changes += usize::from(command.is_change);
+        self.changes += usize::from(command.read.is_none());
         self.running_bytes += command.call.bytes();
         self.running.push(Numbered { number: self.next_number(), result });
         self.commands.push_back(InProgress { result: None, run: Some(command) });
@@ -133,9 +132,9 @@ impl Queue {
         command.result = Some(result);
         let Some(started) = &command.run else { return };
         self.running_bytes -= started.call.bytes();
-        self.changes -= usize::from(started.is_change);
+        self.changes -= usize::from(started.read.is_none());
         // A read may be repeated, so its keys must not change until its result is taken.
-        if started.is_change
+        if started.read.is_none()
             && let Some(started) = command.run.take()
         {
             self.release_keys(&started);
@@ -168,7 +167,7 @@ impl Queue {
     fn release_keys(&mut self, command: &Started) {
         for key in &command.keys {
             if let Some(uses) = self.keys.get_mut(key) {
-                *(if command.is_change { &mut uses.changes } else { &mut uses.reads }) -= 1;
+                *(if command.read.is_none() { &mut uses.changes } else { &mut uses.reads }) -= 1;
                 if uses.reads + uses.changes == 0 {
                     self.keys.remove(key);
                 }

@@ -2,6 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use groupcache_group::group::GetError;
+use groupcache_group::operation::AddError;
 
 use crate::access::Denied;
 use crate::calls::CallError;
@@ -22,6 +23,8 @@ pub(super) enum Reply {
     Bulk(Bytes),
     /// No value.
     Nil,
+    /// No replies: the watched key of a transaction was changed.
+    NilArray,
     /// Several replies.
     Array(Vec<Reply>),
     /// The beginning of an array. Its items are the next replies.
@@ -49,6 +52,12 @@ impl Reply {
             CallError::Denied(Denied::Missing) => return Reply::error("NOAUTH Authentication required."),
             CallError::Denied(_) => "NOPERM",
             CallError::Get(GetError::NotReady) => "LOADING",
+            CallError::Add(AddError::NotANumber) => {
+                return Reply::error("ERR value is not an integer or out of range");
+            }
+            CallError::Add(AddError::Overflow) => {
+                return Reply::error("ERR increment or decrement would overflow");
+            }
             _ => "ERR",
         };
         Reply::Error(format!("{kind} {error}"))
@@ -95,8 +104,9 @@ impl Reply {
                 to.put_slice(bytes);
                 to.put_slice(b"\r\n");
             }
-            Reply::Nil if version == 3 => to.put_slice(b"_\r\n"),
+            Reply::Nil | Reply::NilArray if version == 3 => to.put_slice(b"_\r\n"),
             Reply::Nil => to.put_slice(b"$-1\r\n"),
+            Reply::NilArray => head(b'*', -1),
             Reply::Array(items) => {
                 head(b'*', length(items.len()));
                 items.iter().for_each(|item| item.write(version, to));

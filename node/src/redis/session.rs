@@ -17,9 +17,9 @@ use tokio_util::sync::CancellationToken;
 use crate::redis::RedisServer;
 use crate::redis::call::{Call, CallResult, CommandResult, Connection};
 use crate::redis::client::Client;
-use crate::redis::commands::{Action, Command};
+use crate::redis::commands::{Action, Command, RunTransaction};
 use crate::redis::input::{COMMAND_TIMEOUT, Input};
-use crate::redis::keys::Keys;
+use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::queue::{Queue, Started, lacked_memory};
 use crate::redis::reply::Reply;
 use crate::redis::request::Words;
@@ -168,25 +168,22 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Action::Read(run) => (run, false),
             Action::Write(run) => (run, true),
             // What it changes must not affect earlier commands and their replies.
-            Action::Connection(_) | Action::WithoutToken(_) if !queue.is_empty() => {
+            _ if !queue.is_empty() => {
                 self.postponed = Some(words);
                 return Ok(());
             }
             Action::Connection(run) | Action::WithoutToken(run) => {
                 let reply = run(&mut self.client, &self.connection.server, &words);
+                self.follow_database();
                 return self.finish(Ok(reply.into())).await;
             }
+            Action::Transaction(run) => return self.start_transaction(run, words).await,
         };
-        let call = Call {
-            connection: Arc::clone(&self.connection),
-            caller: self.client.caller,
-            tracks: self.client.tracking.is_some(),
-            is_concurrent: !queue.is_empty(),
-            words,
-        };
-        if (queue.uses_keys() || command.keys == Keys::Everything)
-            && queue.blocks(&call.key_hashes(command.keys), is_change)
-        {
+        let call = self.call(words);
+        // Most commands are answered at once while no other one runs, and need no hashes.
+        let keys =
+            (queue.uses_keys() || command.keys == Keys::Everything).then(|| call.key_hashes(command.keys));
+        if keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_change)) {
             self.postponed = Some(call.words);
             return Ok(());
         }
@@ -196,10 +193,46 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         match run(&call) {
             Either::Left(result) => self.finish(result).await,
             Either::Right(result) => {
-                let keys = call.key_hashes(command.keys);
-                self.work.queue.push_running(Started { run, call, is_change, keys }, result);
+                let keys = keys.unwrap_or_else(|| call.key_hashes(command.keys));
+                self.work
+                    .queue
+                    .push_running(Started { read: (!is_change).then_some(run), call, keys }, result);
                 Ok(())
             }
+        }
+    }
+
+    /// Starts a WATCH or EXEC. Later commands with keys wait for it.
+    async fn start_transaction(&mut self, run: RunTransaction, words: Words) -> io::Result<()> {
+        let call = self.call(words);
+        match run(&mut self.client, &call) {
+            Either::Left(result) => self.finish(result).await,
+            Either::Right(result) => {
+                self.work.queue.push_running(Started { read: None, call, keys: vec![EVERYTHING] }, result);
+                Ok(())
+            }
+        }
+    }
+
+    fn call(&self, words: Words) -> Call {
+        Call {
+            connection: Arc::clone(&self.connection),
+            caller: self.client.caller,
+            tracks: self.client.tracking.is_some(),
+            is_concurrent: !self.work.queue.is_empty(),
+            watch: self.client.transactions.watch.clone(),
+            draft: None,
+            words,
+        }
+    }
+
+    /// Lets later commands use the database that the client has selected.
+    fn follow_database(&mut self) {
+        let Connection { server, unsent } = &*self.connection;
+        if server.database.number != self.client.database {
+            let server =
+                RedisServer { database: server.database.select(self.client.database), ..server.clone() };
+            self.connection = Arc::new(Connection { server, unsent: unsent.clone() });
         }
     }
 
@@ -225,7 +258,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
     /// Replies to the first commands, as far as they have ended.
     async fn reply_in_order(&mut self) -> io::Result<()> {
         while let Some((mut result, command)) = self.work.queue.pop() {
-            if let Some(Started { run, call, .. }) = command
+            if let Some(Started { read: Some(run), call, .. }) = command
                 && lacked_memory(&result)
             {
                 // Later answers may have taken the memory. They are dropped, and read again, too.

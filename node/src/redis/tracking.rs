@@ -104,8 +104,8 @@ impl Tracker {
     }
 
     fn handle_purge(&self, purge: &Purge) {
-        let groups = self.database.groups();
-        let needs_no_prefix = matches!(&groups[..], [only] if purge.names.contains(&only.settings().name));
+        let groups = self.database.groups_without_prefix();
+        let needs_no_prefix = groups.iter().any(|group| purge.names.contains(&group.settings().name));
         let mut state = self.state.lock();
         if state.clients.is_empty() {
             return;

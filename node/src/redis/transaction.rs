@@ -1,4 +1,5 @@
-//! Commands between MULTI and EXEC. EXEC runs them in their order; other clients may change keys in between.
+//! Commands between MULTI and EXEC. EXEC runs them in their order. Without WATCH, other clients may change keys in
+//! between.
 
 use std::collections::VecDeque;
 
@@ -6,6 +7,7 @@ use bytes::Bytes;
 
 use crate::redis::reply::Reply;
 use crate::redis::request::Words;
+use crate::redis::watch::{Watch, Watched};
 
 /// The transactions of a client.
 #[derive(Debug, Default)]
@@ -16,6 +18,16 @@ pub(super) struct Transactions {
     executing: VecDeque<Words>,
     /// The size of all these commands.
     pub(super) bytes: usize,
+    /// Set from WATCH until the next transaction ends.
+    pub(super) watch: Option<Watch>,
+}
+
+/// What EXEC has to do.
+pub(super) enum Execution {
+    /// Send this reply. If it announces an array, the commands follow one by one.
+    Reply(Reply),
+    /// Run these commands as one, if the key was not changed.
+    Watched(Watched, VecDeque<Words>),
 }
 
 /// The commands that a client has sent since MULTI.
@@ -66,24 +78,37 @@ impl Transactions {
         Reply::OK
     }
 
-    pub(super) fn discard(&mut self) -> Reply {
-        self.bytes = 0;
-        self.open.take().map_or_else(|| Reply::error("ERR DISCARD without MULTI"), |_| Reply::OK)
+    /// Begins to watch, or goes on with it.
+    pub(super) fn watch(&mut self) -> Result<Watch, Reply> {
+        if self.open.is_some() {
+            return Err(Reply::error("ERR WATCH inside MULTI is not allowed"));
+        }
+        Ok(self.watch.get_or_insert_default().clone())
     }
 
-    /// Starts to run the commands of a transaction. Their replies follow the reply of EXEC, which announces them.
-    pub(super) fn execute(&mut self) -> Reply {
-        match self.open.take() {
-            None => Reply::error("ERR EXEC without MULTI"),
-            Some(Transaction { is_invalid: true, .. }) => {
-                self.bytes = 0;
-                Reply::error("EXECABORT Transaction discarded because of previous errors.")
-            }
-            Some(Transaction { commands, .. }) => {
-                self.executing = commands;
+    pub(super) fn discard(&mut self) -> Reply {
+        if self.open.is_none() {
+            return Reply::error("ERR DISCARD without MULTI");
+        }
+        *self = Transactions::default();
+        Reply::OK
+    }
+
+    /// Ends a transaction, and the watch before it.
+    pub(super) fn execute(&mut self) -> Execution {
+        let Some(Transaction { commands, is_invalid }) = self.open.take() else {
+            return Execution::Reply(Reply::error("ERR EXEC without MULTI"));
+        };
+        let Transactions { watch, bytes, .. } = std::mem::take(self);
+        Execution::Reply(match watch.and_then(|watch| watch.take()) {
+            _ if is_invalid => Reply::error("EXECABORT Transaction discarded because of previous errors."),
+            Some(Ok(watched)) => return Execution::Watched(watched, commands),
+            Some(Err(refused)) => refused,
+            None => {
+                (self.executing, self.bytes) = (commands, bytes);
                 Reply::ArrayOf(self.executing.len())
             }
-        }
+        })
     }
 }
 

@@ -39,6 +39,7 @@ mod proxy;
 mod redis;
 mod redis_commands;
 mod redis_shared;
+mod redis_watch;
 mod same_name;
 mod silence;
 mod stale;

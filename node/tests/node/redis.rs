@@ -22,7 +22,7 @@ impl Client {
     }
 
     /// Connects a client that keeps copies.
-    async fn connect_tracking(cluster: &Cluster, node: usize) -> Self {
+    pub(crate) async fn connect_tracking(cluster: &Cluster, node: usize) -> Self {
         let mut client = Client::connect(cluster, node).await;
         client.call("HELLO 3", "%7\r\n").await;
         while !client.read_line().await.starts_with("*0") {}
@@ -123,7 +123,7 @@ async fn errors_are_worded_as_in_redis_and_do_not_affect_other_clients() {
         ("SET a b EX x", "-ERR value is not an integer or out of range\r\n"),
         ("SET a b PX 0", "-ERR invalid expire time in 'set' command\r\n"),
         ("SET a b NX XX", "-ERR syntax error\r\n"),
-        ("SELECT 1", "-ERR DB index is out of range\r\n"),
+        ("SELECT 1", "-ERR DB index is out of range: redis.databases names no group for it\r\n"),
         ("HELLO 4", "-NOPROTO unsupported protocol version\r\n"),
         (
             "CLIENT TRACKING ON",

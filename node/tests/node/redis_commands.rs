@@ -200,3 +200,53 @@ async fn keys_without_a_prefix_belong_to_the_chosen_group() {
         client.call(command, &format!("{reply}\r\n")).await;
     }
 }
+
+/// Catches: databases that share keys, or whose keys change their group with a prefix.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_selected_database_has_only_the_keys_of_its_group() {
+    let settings = r#"{"groups":[{"name":"app","mode":"Replicated","maxBytes":"16Mi"},
+        {"name":"pages","mode":"Replicated","maxBytes":"16Mi"}],
+        "redis":{"group":"app","databases":[{"number":3,"group":"pages"}]}}"#;
+    let cluster = start_with(1, settings).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    for (command, reply) in [
+        ("SELECT 1", "-ERR DB index is out of range: redis.databases names no group for it"),
+        ("SELECT x", "-ERR value is not an integer or out of range"),
+        ("SET a 0\r\nSELECT 3\r\nGET a\r\nSET a 3", "+OK\r\n+OK\r\n$-1\r\n+OK"),
+        ("MGET a app:a pages:a", "*3\r\n$1\r\n3\r\n$-1\r\n$-1"),
+        ("KEYS pages:*", "*0"),
+        ("SET app:a 4\r\nDBSIZE", "+OK\r\n:2"),
+        ("RESET\r\nMGET a pages:a pages:app:a", "+RESET\r\n*3\r\n$1\r\n0\r\n$1\r\n3\r\n$1\r\n4"),
+        ("SELECT 3\r\nFLUSHDB\r\nDBSIZE\r\nSELECT 0\r\nDBSIZE", "+OK\r\n+OK\r\n:0\r\n+OK\r\n:1"),
+    ] {
+        client.call(command, &format!("{reply}\r\n")).await;
+    }
+    let mut tracking = Client::connect_tracking(&cluster, 0).await;
+    tracking.call("SELECT 3\r\nGET b", "+OK\r\n_\r\n").await;
+    client.call("SET pages:b 1", "+OK\r\n").await;
+    tracking.expect(">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nb\r\n").await;
+}
+
+#[tokio::test]
+async fn a_lock_is_released_by_its_owner_and_other_scripts_are_refused() {
+    let cluster = start_without_loader(1).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    let unlock =
+        "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end";
+    client.call("SET lock mine NX", "+OK\r\n").await;
+    let refused = "-ERR this cache runs no scripts; use SET with NX, INCR, or WATCH\r\n";
+    for (words, reply) in [
+        (&["EVAL", &unlock.replace("==", "~="), "1", "lock", "yours"][..], refused),
+        (&["EVAL", unlock, "1"], refused),
+        (&["EVAL", unlock, "1", "lock", "yours"], ":0\r\n"),
+        (&["EVAL", unlock, "1", "lock", "mine"], ":1\r\n"),
+    ] {
+        client.send(words).await;
+        client.expect(reply).await;
+    }
+    client
+        .call("MULTI\r\nSET lock 1\r\nEVAL x 0\r\nEXEC", &format!("+OK\r\n+QUEUED\r\n{refused}-EXECABORT"))
+        .await;
+    client.read_line().await;
+    client.call("EXISTS lock", ":0\r\n").await;
+}

@@ -1,9 +1,11 @@
 //! Commands about the connection itself, such as HELLO and AUTH. None of them uses the cache.
 
 use bytes::Bytes;
+use groupcache_group::group::GetError;
 
 use crate::redis::RedisServer;
 use crate::redis::client::Client;
+use crate::redis::commands::expiry::parse_integer;
 use crate::redis::commands::{Action, Command, MANY};
 use crate::redis::reply::{Reply, excerpt};
 use crate::redis::tracking::Tracking;
@@ -16,19 +18,9 @@ pub(super) const COMMANDS: &[Command] = &[
         words.get(1).map_or(Reply::Simple("PONG"), |message| Reply::Bulk(message.clone()))
     }),
     Command::connection("echo", 2..=2, |_, _, words| Reply::Bulk(words[1].clone())),
-    Command::connection("select", 2..=2, |_, _, words| match &*words[1] {
-        b"0" => Reply::OK,
-        _ => Reply::error("ERR DB index is out of range"),
+    Command::connection("select", 2..=2, |client, server, words| {
+        select(client, server, &words[1]).unwrap_or_else(|refused| refused)
     }),
-    Command::connection("multi", 1..=1, |client, _, _| client.transactions.begin()),
-    Command::connection("exec", 1..=1, |client, _, _| client.transactions.execute()),
-    Command::connection("discard", 1..=1, |client, _, _| client.transactions.discard()),
-    Command::connection("watch", 2..=MANY, |_, _, _| {
-        Reply::error(
-            "ERR WATCH is not served: others may change keys during a transaction here; use SET with NX, or INCR",
-        )
-    }),
-    Command::connection("unwatch", 1..=1, |_, _, _| Reply::OK),
     Command::connection("client", 2..=MANY, client),
     Command::connection("command", 1..=MANY, |_, _, words| describe_commands(&words[1..])),
     Command::connection("info", 1..=MANY, |_, server, _| info(server)),
@@ -45,6 +37,18 @@ pub(super) const COMMANDS: &[Command] = &[
         Reply::OK
     }),
 ];
+
+fn select(client: &mut Client, server: &RedisServer, number: &Bytes) -> Result<Reply, Reply> {
+    let number = i32::try_from(parse_integer(number)?).unwrap_or(-1);
+    if number != 0 && server.database.select(number).groups().is_empty() {
+        return Err(match server.calls.groups().view() {
+            None => Reply::failure(&GetError::NotReady.into()),
+            Some(_) => Reply::error("ERR DB index is out of range: redis.databases names no group for it"),
+        });
+    }
+    client.database = number;
+    Ok(Reply::OK)
+}
 
 fn info(server: &RedisServer) -> Reply {
     Reply::text(format!(
@@ -116,7 +120,10 @@ fn client(client: &mut Client, server: &RedisServer, words: &[Bytes]) -> Reply {
         (b"setinfo", [_, _]) | (b"no-evict" | b"no-touch" | b"caching", [_]) => Reply::OK,
         (b"info", []) => {
             let name = excerpt(&client.name);
-            Reply::text(format!("id={} name={name} db=0 resp={}\n", client.id, client.version))
+            Reply::text(format!(
+                "id={} name={name} db={} resp={}\n",
+                client.id, client.database, client.version
+            ))
         }
         (b"tracking", [state, options @ ..]) => track(client, server, state, options),
         _ => Reply::error(format!(
@@ -167,7 +174,7 @@ fn describe(command: &Command) -> Reply {
     let flag = match command.action {
         Action::Read(_) => "readonly",
         Action::Write(_) => "write",
-        Action::Connection(_) | Action::WithoutToken(_) => "fast",
+        Action::Transaction(_) | Action::Connection(_) | Action::WithoutToken(_) => "fast",
     };
     let least = *command.words.start() as i64;
     let arity = if least == *command.words.end() as i64 { least } else { -least };

@@ -3,8 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use groupcache_group::group::{Expiry, Update};
-use groupcache_group::value::{Entry, Outcome};
+use groupcache_group::group::Update;
+use groupcache_group::operation::{Action, AddError, Operation, parse_number};
+use groupcache_group::value::Entry;
 
 use crate::redis::call::{Call, CallResult, later};
 use crate::redis::commands::Command;
@@ -71,9 +72,7 @@ impl Time {
 
 /// The number of a word, which must be written as Redis writes it: without a plus sign or zeros before it.
 pub(super) fn parse_integer(word: &Bytes) -> Result<i64, Reply> {
-    let number = std::str::from_utf8(word).ok().and_then(|text| text.parse::<i64>().ok());
-    let number = number.filter(|number| number.to_string().as_bytes() == word);
-    number.ok_or_else(|| Reply::error("ERR value is not an integer or out of range"))
+    parse_number(word).ok_or_else(|| Reply::failure(&AddError::NotANumber.into()))
 }
 
 /// EXPIRE and its kin. Replies with 1 if the time was set.
@@ -90,35 +89,22 @@ async fn expire(call: Call, time: Time) -> CallResult {
                 _ => return Err(Reply::error("ERR Unsupported option").into()),
             },
         };
-    let now = call.connection.server.calls.now();
-    let change = move |value: &Bytes, entry: &Entry| {
-        if !is_allowed(entry.remaining(now), ttl) {
-            return (Update::Keep, 0);
-        }
-        (
-            if ttl.is_zero() {
-                Update::Remove
-            } else {
-                Update::Store(value.clone(), Expiry::After(Some(ttl)))
-            },
-            1,
-        )
-    };
-    change_present(&call, change).await
+    change_ttl(&call, Some(ttl), |present| is_allowed(present, ttl)).await
 }
 
 async fn persist(call: Call) -> CallResult {
-    let change = |value: &Bytes, entry: &Entry| match entry.expires {
-        Some(_) => (Update::Store(value.clone(), Expiry::After(None)), 1),
-        None => (Update::Keep, 0),
-    };
-    change_present(&call, change).await
+    change_ttl(&call, None, |present| present.is_some()).await
 }
 
-/// Changes a key if it exists. Replies with the number that `change` returns, or 0.
-async fn change_present(call: &Call, mut change: impl FnMut(&Bytes, &Entry) -> (Update, i64)) -> CallResult {
+/// Gives a key a new ttl if it exists, and its present ttl allows that. Replies with 1 if so, else with 0.
+async fn change_ttl(
+    call: &Call,
+    ttl: Option<Duration>,
+    is_allowed: impl Fn(Option<Duration>) -> bool,
+) -> CallResult {
+    let (operation, now) = (Operation::from(Action::Expire(ttl)), call.connection.server.calls.now());
     let decide = |present: Option<&Entry>| match present {
-        Some(entry @ Entry { outcome: Outcome::Value(value), .. }) => change(value, entry),
+        Some(entry) if is_allowed(entry.remaining(now)) => (operation.decide(present).0, 1),
         _ => (Update::Keep, 0),
     };
     Ok(Reply::Integer(call.update(decide).await?).into())

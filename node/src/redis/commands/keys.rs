@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use groupcache_group::operation::Action;
 use groupcache_group::value::Outcome;
 use groupcache_member::ports::deadlines;
 
@@ -40,7 +41,10 @@ async fn kind(call: Call) -> CallResult {
 /// TTL and PTTL.
 async fn remaining(call: Call, number: fn(Duration) -> i64) -> CallResult {
     let (group, key) = call.split_key(&call.words[1])?;
-    let answer = call.calls().answer(&group, key, deadlines::deadline(None)).await?;
+    let answer = match &call.draft {
+        Some(draft) => draft.answer(),
+        None => call.calls().answer(&group, key, deadlines::deadline(None)).await?,
+    };
     let reply = Reply::Integer(match answer.entry.outcome {
         Outcome::NotFound => -2,
         Outcome::Value(_) => answer.entry.remaining(call.connection.server.calls.now()).map_or(-1, number),
@@ -51,6 +55,9 @@ async fn remaining(call: Call, number: fn(Duration) -> i64) -> CallResult {
 /// Replies with the number of keys that existed. In a group with a loader, all keys that were named count: nodes do not
 /// know which of them the source has.
 async fn remove(call: Call) -> CallResult {
+    if call.draft.is_some() {
+        return Ok(Reply::Integer(call.apply(Action::Remove).await?.former.is_some().into()).into());
+    }
     let (mut removed, deadline) = (0, deadlines::deadline(None));
     for (group, _, keys) in call.by_group(&call.words[1..])? {
         let calls = call.calls();

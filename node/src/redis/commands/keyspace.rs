@@ -90,6 +90,7 @@ async fn list(call: &Call, from: u64, limit: usize, pattern: Bytes) -> Result<Ve
     let groups = call.connection.server.database.groups();
     let groups: Arc<[Arc<str>]> = groups.iter().map(|group| Arc::clone(&group.settings().name)).collect();
     let prefix = pattern.slice(..literal_length(&pattern));
+    let has_prefixes = call.connection.server.database.has_prefixes();
     let name = move |group: &str, key: &[u8]| {
         if !groups.iter().any(|name| **name == *group) {
             return None;
@@ -98,7 +99,7 @@ async fn list(call: &Call, from: u64, limit: usize, pattern: Bytes) -> Result<Ve
             return Some(Bytes::copy_from_slice(key));
         }
         let name = [group.as_bytes(), b":", key].concat();
-        matches(&pattern, &name).then(|| name.into())
+        (has_prefixes && matches(&pattern, &name)).then(|| name.into())
     };
     call.calls().keys(from, limit, &prefix, name).await.map_err(|error| Reply::failure(&error))
 }

@@ -1,10 +1,9 @@
 //! Commands whose result depends on the present value: conditions, numbers, and values that are read and changed.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use groupcache_group::group::{Expiry, Update};
-use groupcache_group::value::{Entry, Outcome};
+use groupcache_group::operation::{Action, AddError, Condition, value_of};
+use groupcache_group::value::Entry;
 
 use crate::redis::call::{Call, CallResult, CommandResult, later};
 use crate::redis::commands::Command;
@@ -32,32 +31,6 @@ pub(super) const COMMANDS: &[Command] = &[
 /// Significant digits of numbers that are no integers. More would show that they are stored in binary.
 const FLOAT_DIGITS: usize = 15;
 
-/// When a SET stores its value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Condition {
-    Always,
-    IfMissing,
-    IfPresent,
-}
-
-impl Condition {
-    fn holds(self, present: Option<&Bytes>) -> bool {
-        match self {
-            Condition::Always => true,
-            Condition::IfMissing => present.is_none(),
-            Condition::IfPresent => present.is_some(),
-        }
-    }
-}
-
-/// The value of an entry, if it has one.
-fn value_of(entry: Option<&Entry>) -> Option<&Bytes> {
-    match &entry?.outcome {
-        Outcome::Value(value) => Some(value),
-        Outcome::NotFound => None,
-    }
-}
-
 /// A reply with a value that was read.
 fn value_reply(value: Option<Bytes>) -> CommandResult {
     let bytes = value.as_ref().map_or(0, Bytes::len);
@@ -67,61 +40,42 @@ fn value_reply(value: Option<Bytes>) -> CommandResult {
 /// A SET with a condition, or one that replies with the former value.
 pub(super) async fn set_if(
     call: &Call,
-    condition: Condition,
+    condition: Option<Condition>,
     expiry: Expiry,
     returns_former: bool,
 ) -> CallResult {
-    let decide = |present: Option<&Entry>| {
-        let former = value_of(present);
-        let is_set = condition.holds(former);
-        let update = if is_set { Update::Store(call.words[2].clone(), expiry) } else { Update::Keep };
-        (update, (is_set, former.cloned()))
-    };
-    let (is_set, former) = call.update(decide).await?;
+    let effect = call.apply(Action::Store(call.words[2].clone(), expiry).only_if(condition)).await?;
     Ok(match returns_former {
-        true => value_reply(former),
-        false => (if is_set { Reply::OK } else { Reply::Nil }).into(),
+        true => value_reply(effect.former),
+        false => (if effect.conditions_hold { Reply::OK } else { Reply::Nil }).into(),
     })
 }
 
 async fn set_if_missing(call: Call) -> CallResult {
-    let result = set_if(&call, Condition::IfMissing, Expiry::After(None), false).await?;
+    let result = set_if(&call, Some(Condition::Missing), Expiry::After(None), false).await?;
     Ok(Reply::Integer(i64::from(result.reply == Reply::OK)).into())
 }
 
 async fn get_and_set(call: Call) -> CallResult {
-    set_if(&call, Condition::Always, Expiry::After(None), true).await
+    set_if(&call, None, Expiry::After(None), true).await
 }
 
 async fn get_and_remove(call: Call) -> CallResult {
-    let decide = |present: Option<&Entry>| match value_of(present) {
-        Some(value) => (Update::Remove, Some(value.clone())),
-        None => (Update::Keep, None),
-    };
-    Ok(value_reply(call.update(decide).await?))
+    Ok(value_reply(call.apply(Action::Remove).await?.former))
 }
 
 /// GETEX.
 async fn get_and_expire(call: Call) -> CallResult {
-    let ttl = match &call.words[2..] {
-        [] => None,
-        [persist] if persist.eq_ignore_ascii_case(b"PERSIST") => Some(None),
+    let action = match &call.words[2..] {
+        [] => Action::Read,
+        [persist] if persist.eq_ignore_ascii_case(b"PERSIST") => Action::Expire(None),
         [option, number] => {
             let time = Time::of_option(option).ok_or_else(|| Reply::error("ERR syntax error"))?;
-            Some(Some(time.parse_ttl(number, "getex")?))
+            Action::Expire(Some(time.parse_ttl(number, "getex")?))
         }
         _ => return Err(Reply::error("ERR syntax error").into()),
     };
-    let decide = |present: Option<&Entry>| {
-        let value = value_of(present).cloned();
-        let update = match (ttl, &value) {
-            (Some(Some(Duration::ZERO)), Some(_)) => Update::Remove,
-            (Some(ttl), Some(value)) => Update::Store(value.clone(), Expiry::After(ttl)),
-            _ => Update::Keep,
-        };
-        (update, value)
-    };
-    Ok(value_reply(call.update(decide).await?))
+    Ok(value_reply(call.apply(action).await?.former))
 }
 
 /// APPEND. Replies with the new length.
@@ -136,13 +90,8 @@ async fn append(call: Call) -> CallResult {
 
 /// INCR and its kin. Replies with the new number.
 async fn add(call: Call, amount: fn(&Call) -> Result<i64, Reply>) -> CallResult {
-    let amount = amount(&call)?;
-    let sum = |present: Option<&Entry>| {
-        let former = value_of(present).map_or(Ok(0), parse_integer)?;
-        former.checked_add(amount).ok_or_else(overflow)
-    };
-    let sum = call.update(|present| replace_number(sum(present))).await??;
-    Ok(Reply::Integer(sum).into())
+    let effect = call.apply(Action::Add { amount: amount(&call)?, ttl: None }).await?;
+    Ok(effect.sum.map_or(Reply::Nil, Reply::Integer).into())
 }
 
 /// INCRBYFLOAT. Replies with the new number.
@@ -155,20 +104,15 @@ async fn add_float(call: Call) -> CallResult {
             false => Err(Reply::error("ERR increment would produce NaN or Infinity")),
         }
     };
-    let sum = call.update(|present| replace_number(sum(present))).await??;
-    Ok(Reply::text(sum).into())
-}
-
-/// Stores a number with the expiry of the former one, unless it is an error.
-fn replace_number<N: ToString>(number: Result<N, Reply>) -> (Update, Result<N, Reply>) {
-    match number {
-        Ok(number) => (Update::Store(number.to_string().into(), Expiry::Keep), Ok(number)),
-        Err(error) => (Update::Keep, Err(error)),
-    }
+    let decide = |present: Option<&Entry>| match sum(present) {
+        Ok(sum) => (Update::Store(sum.clone().into(), Expiry::Keep), Reply::text(sum)),
+        Err(error) => (Update::Keep, error),
+    };
+    Ok(call.update(decide).await?.into())
 }
 
 fn overflow() -> Reply {
-    Reply::error("ERR increment or decrement would overflow")
+    Reply::failure(&AddError::Overflow.into())
 }
 
 fn parse_float(word: &Bytes) -> Result<f64, Reply> {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use groupcache_group::group::{Answer, Expiry};
+use groupcache_group::operation::{Action, Condition};
 use groupcache_group::value::Outcome;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::{SMALL_BYTES, SendPermit};
@@ -15,7 +16,7 @@ use crate::calls::LargeHit;
 use crate::calls::incoming::NoRoom;
 use crate::redis::call::{Call, CallResult, CommandResult, Running, later};
 use crate::redis::commands::expiry::Time;
-use crate::redis::commands::updates::{Condition, set_if};
+use crate::redis::commands::updates::set_if;
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
 use crate::redis::reply::Reply;
@@ -36,6 +37,9 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 fn get(call: &Call) -> Running {
+    if call.watch.is_some() || call.draft.is_some() {
+        return later(get_watched(call.clone()));
+    }
     let key = &call.words[1];
     let look_up = || {
         let (group, rest) = call.split_key(key)?;
@@ -63,6 +67,15 @@ fn get(call: &Call) -> Running {
         };
         value_result(&call, &answer, permit)
     })
+}
+
+/// A GET after WATCH takes the way of MGET, which knows of the watched key.
+async fn get_watched(call: Call) -> CallResult {
+    let mut result = get_many(call).await?;
+    if let Reply::Array(values) = &mut result.reply {
+        result.reply = values.remove(0);
+    }
+    Ok(result)
 }
 
 /// The result of a GET. Without a permit, a large value needs memory until it is sent.
@@ -96,7 +109,7 @@ fn value(answer: &Answer) -> Reply {
 
 /// SET, with its options in any order.
 async fn set(call: Call) -> CallResult {
-    let (mut condition, mut expiry, mut returns_former) = (Condition::Always, None, false);
+    let (mut condition, mut expiry, mut returns_former) = (None, None, false);
     let mut options = &call.words[3..];
     while let Some((option, rest)) = options.split_first() {
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
@@ -109,12 +122,12 @@ async fn set(call: Call) -> CallResult {
                 expiry = Some(Ok(Expiry::Keep));
                 rest
             }
-            _ if is("NX") && condition != Condition::IfPresent => {
-                condition = Condition::IfMissing;
+            _ if is("NX") && condition != Some(Condition::Present) => {
+                condition = Some(Condition::Missing);
                 rest
             }
-            _ if is("XX") && condition != Condition::IfMissing => {
-                condition = Condition::IfPresent;
+            _ if is("XX") && condition != Some(Condition::Missing) => {
+                condition = Some(Condition::Present);
                 rest
             }
             _ if is("GET") => {
@@ -126,7 +139,7 @@ async fn set(call: Call) -> CallResult {
     }
     // A wrong time is reported only if the options are right, as by Redis.
     match expiry.unwrap_or(Ok(Expiry::After(None)))? {
-        Expiry::After(ttl) if condition == Condition::Always && !returns_former => {
+        Expiry::After(ttl) if condition.is_none() && !returns_former => {
             store(&call, &call.words[1], &call.words[2], ttl).await
         }
         expiry => set_if(&call, condition, expiry, returns_former).await,
@@ -151,6 +164,10 @@ async fn set_many(call: Call) -> CallResult {
 }
 
 async fn store(call: &Call, name: &Bytes, value: &Bytes, ttl: Option<Duration>) -> CallResult {
+    if call.draft.is_some() {
+        call.apply(Action::Store(value.clone(), Expiry::After(ttl))).await?;
+        return Ok(Reply::OK.into());
+    }
     let (group, key) = call.split_key(name)?;
     // Copied, because slices would keep all of the received input in memory.
     let (key, value) = (Bytes::copy_from_slice(&key), Bytes::copy_from_slice(value));

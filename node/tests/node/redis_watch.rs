@@ -1,0 +1,103 @@
+//! Transactions of Redis clients that depend on a watched key.
+
+use futures::future::join_all;
+
+use crate::redis::Client;
+use crate::redis_commands::start_without_loader;
+use crate::support::{Cluster, Source, users};
+
+/// Sends MULTI, the commands and EXEC, and reads everything but the reply of EXEC.
+async fn execute(client: &mut Client, commands: &[&str]) {
+    client.call("MULTI", "+OK\r\n").await;
+    for command in commands {
+        client.call(command, "+QUEUED\r\n").await;
+    }
+    client.send_lines("EXEC").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_is_made_only_if_its_key_was_not_changed() {
+    let cluster = start_without_loader(2).await;
+    let (mut client, mut other) = (Client::connect(&cluster, 0).await, Client::connect(&cluster, 1).await);
+    client.call("WATCH k", "+OK\r\n").await;
+    other.call("SET another 1", "+OK\r\n").await;
+    execute(&mut client, &["INCR k", "EXPIRE k 5000", "APPEND sessions:k x", "INCR k", "GET k", "TTL k"])
+        .await;
+    client
+        .expect(
+            "*6\r\n:1\r\n:1\r\n:2\r\n-ERR value is not an integer or out of range\r\n$2\r\n1x\r\n:5000\r\n",
+        )
+        .await;
+    other.call("GET k\r\nPERSIST k", "$2\r\n1x\r\n:1\r\n").await;
+
+    // Also an equal value is a change.
+    for (change, reply) in [("SET k 1x", "+OK\r\n"), ("DEL k", ":1\r\n"), ("INCR k", ":1\r\n")] {
+        client.call("WATCH k", "+OK\r\n").await;
+        other.call(change, reply).await;
+        execute(&mut client, &["SET k lost"]).await;
+        client.expect("*-1\r\n").await;
+    }
+    // EXEC, DISCARD and UNWATCH end the watch.
+    for (end, replies) in
+        [("MULTI\r\nEXEC", "+OK\r\n*0\r\n"), ("MULTI\r\nDISCARD", "+OK\r\n+OK\r\n"), ("UNWATCH", "+OK\r\n")]
+    {
+        client.call(&format!("WATCH k\r\n{end}"), &format!("+OK\r\n{replies}")).await;
+        other.call("SET k 2", "+OK\r\n").await;
+        execute(&mut client, &["DEL k another none", "SET another 1"]).await;
+        client.expect("*2\r\n:2\r\n+OK\r\n").await;
+    }
+    // The key is missing again, but the client may have computed its change from the value in between.
+    client.call("WATCH k", "+OK\r\n").await;
+    other.call("SET k 3", "+OK\r\n").await;
+    client.call("GET k", "$1\r\n3\r\n").await;
+    other.call("DEL k", ":1\r\n").await;
+    execute(&mut client, &["SET k 4"]).await;
+    client.expect("*-1\r\n").await;
+}
+
+/// Catches: a change that comes between the check of the key and the commands.
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_that_check_and_set_through_all_nodes_lose_no_change() {
+    let cluster = start_without_loader(3).await;
+    let add_ten = async |node| {
+        let (mut client, mut added) = (Client::connect(&cluster, node).await, 0);
+        while added < 10 {
+            client.call("WATCH list\r\nSTRLEN list", "+OK\r\n:").await;
+            let length: usize = client.read_line().await.trim().parse().unwrap();
+            execute(&mut client, &[&format!("SET list {}", "x".repeat(length + 1))]).await;
+            if client.read_line().await != "*-1\r\n" {
+                client.expect("+OK\r\n").await;
+                added += 1;
+            }
+        }
+    };
+    join_all((0..3).map(add_ten)).await;
+    Client::connect(&cluster, 0).await.call("STRLEN list", ":30\r\n").await;
+}
+
+#[tokio::test]
+async fn a_transaction_that_cannot_be_atomic_is_refused_and_changes_nothing() {
+    let cluster = start_without_loader(1).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    for (watch, commands, reason) in [
+        ("WATCH a b", &["SET a 1"][..], "only one key can be watched"),
+        ("WATCH a", &["SET a 1", "SET b 1"], "unlike 'set'"),
+        ("WATCH a", &["MSET a 1 b 1"], "unlike 'mset'"),
+        ("WATCH a", &["SET a 1", "FLUSHDB"], "unlike 'flushdb'"),
+        ("WATCH a", &["INCR a"; 65], "at most 64 commands"),
+    ] {
+        client.call(watch, "+OK\r\n").await;
+        execute(&mut client, commands).await;
+        let reply = client.read_line().await;
+        assert!(reply.starts_with("-EXECABORT") && reply.contains(reason), "{commands:?}: {reply}");
+        client.call("EXISTS a b", ":0\r\n").await;
+    }
+    client.call("MULTI\r\nWATCH a", "+OK\r\n-ERR WATCH inside MULTI is not allowed\r\n").await;
+
+    let source = Source::start().await;
+    let cluster = Cluster::start(1, users(source.address)).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    client.call("WATCH a", "+OK\r\n").await;
+    execute(&mut client, &["SET a 1"]).await;
+    client.expect("-EXECABORT Transaction discarded: WATCH failed: the group users has a loader").await;
+}
