@@ -19,7 +19,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 const SEED: &str = "3";
 
 /// Redis itself, which decides what a right reply is.
-fn start_redis(folder: &tempfile::TempDir) -> Result<(ChildProcess, SocketAddr)> {
+pub(crate) fn start_redis(folder: &tempfile::TempDir) -> Result<(ChildProcess, SocketAddr)> {
     let address = ports::free(1)?[0];
     let mut command = Command::new("redis-server");
     command.args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string()]);

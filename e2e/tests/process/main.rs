@@ -21,6 +21,7 @@ mod outages;
 mod own_loader;
 mod owned;
 mod postgres;
+mod rails_and_laravel;
 mod redis_clients;
 mod removes_hold;
 mod replicated;

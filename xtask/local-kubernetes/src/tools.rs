@@ -80,6 +80,37 @@ const REDIS_PACKAGES: &[Package] = &[
     Package { name: "npm", probe: "npm", why: "installs Node.js and its client of Redis" },
 ];
 
+/// Rails' and Laravel's cache. Their libraries have no program, so the probes are files that every release has.
+const RAILS_AND_LARAVEL_PACKAGES: &[Package] = &[
+    Package { name: "ruby", probe: "ruby", why: "runs Rails' cache" },
+    Package {
+        name: "ruby-activesupport",
+        probe: "/usr/share/doc/ruby-activesupport/copyright",
+        why: "has Rails' cache",
+    },
+    Package {
+        name: "ruby-redis",
+        probe: "/usr/share/doc/ruby-redis/copyright",
+        why: "is Rails' client of Redis",
+    },
+    Package { name: "php-cli", probe: "php", why: "runs Laravel's cache" },
+    Package {
+        name: "php-illuminate-cache",
+        probe: "/usr/share/php/Illuminate/Cache/autoload.php",
+        why: "has Laravel's cache",
+    },
+    Package {
+        name: "php-illuminate-redis",
+        probe: "/usr/share/php/Illuminate/Redis/autoload.php",
+        why: "connects Laravel to Redis",
+    },
+    Package {
+        name: "php-redis",
+        probe: "/usr/share/doc/php-redis/copyright",
+        why: "is Laravel's client of Redis",
+    },
+];
+
 /// The servers of other projects that benchmarks measure.
 const STORE_PACKAGES: &[Package] = &[
     Package { name: "redis-server", probe: "redis-server", why: "is compared with the cache's Redis port" },
@@ -158,6 +189,15 @@ pub fn ensure_frameworks(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(REDIS_PACKAGES, progress)?;
     apt::ensure(&STORE_PACKAGES[..1], progress)?;
     languages::ensure_built("frameworks", "installing frameworks with a cache in Redis", progress)
+}
+
+/// Installs redis-server, and the caches of Rails and Laravel.
+///
+/// # Errors
+/// When a package cannot be installed.
+pub fn ensure_rails_and_laravel(progress: &Progress) -> Result<()> {
+    apt::ensure(&STORE_PACKAGES[..1], progress)?;
+    apt::ensure(RAILS_AND_LARAVEL_PACKAGES, progress)
 }
 
 /// Installs redis-server and memcached, unless they are installed.

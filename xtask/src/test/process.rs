@@ -30,6 +30,9 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if scenarios.has("frameworks") {
         scenarios.set("FRAMEWORKS", tools::ensure_frameworks(world.progress)?);
     }
+    if scenarios.has("rails_and_laravel") {
+        tools::ensure_rails_and_laravel(world.progress)?;
+    }
     if scenarios.has("redis_clients") {
         scenarios.set("REDIS_CLIENTS", tools::ensure_redis_clients(world.progress)?);
     }

@@ -140,6 +140,7 @@ const PROCESS: &[Entry] = &[
         Behaviour,
         "a commit is gone from five nodes within milliseconds, and none of 200,000 is lost through failures",
     ),
+    with_all("rails_and_laravel", Behaviour, "the caches of Rails and Laravel work as with redis-server"),
     with_all(
         "redis_clients",
         Behaviour,
