@@ -1,17 +1,16 @@
-//! Reads the counters of groups and the state of the node at each scrape, so that metrics cost a Get nothing extra.
+//! Reads the state of the node at each scrape, beside the counters of its groups.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use groupcache_group::stats;
 use groupcache_member::cluster::control::Control;
+use groupcache_member::group_metrics::{GroupMetrics, Series, one};
 use groupcache_member::join::gossip::Figures;
 use groupcache_member::join::gossip::traffic::Traffic;
 use groupcache_member::parts::Parts;
 use groupcache_process::metrics::Metric;
 use groupcache_process::readiness::Readiness;
-use groupcache_ring::State;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
@@ -20,14 +19,8 @@ use crate::loaders::metrics::GROUP;
 use crate::metrics::Metrics;
 use crate::program::NodeProgram;
 
-/// The label values and the number of a series.
-type Series = (Vec<String>, u64);
-
 /// Reads one metric.
 type Reader = fn(&Exporter) -> Vec<Series>;
-
-/// Hashes are exported with this many bits: Prometheus stores floating-point numbers, which represent them exactly.
-const EXACT_BITS: u32 = 52;
 
 /// The collector that reads the metrics.
 pub(crate) struct Exporter {
@@ -60,16 +53,6 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
                 Circuit::HalfOpen => 1,
                 Circuit::Open => 2,
             })
-        },
-    ),
-    (
-        Metric::read("groupcache_cache_budget_bytes", &[GROUP], "Bytes the group may hold at this node"),
-        |node| {
-            let groups = node.parts.groups.all();
-            groups
-                .iter()
-                .map(|group| (vec![group.settings().name.to_string()], group.settings().max_bytes))
-                .collect()
         },
     ),
     (
@@ -114,44 +97,6 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
     ),
     (
         Metric::read(
-            "groupcache_serving_copies",
-            &[],
-            "1 while this node has grants to serve copies, else 0",
-        ),
-        |node| one(node.parts.groups.grants().serves_now().into()),
-    ),
-    (
-        Metric::read(
-            "groupcache_barred_nodes",
-            &[],
-            "Nodes that this one, as a grantor, bars from serving copies",
-        ),
-        |node| one(node.parts.groups.grants().barred() as u64),
-    ),
-    (Metric::read("groupcache_view_epoch", &[], "Epoch of the membership in force; 0: none"), |node| {
-        one(node.parts.groups.view().map_or(0, |view| view.version().epoch))
-    }),
-    (Metric::read("groupcache_view_sequence", &[], "Sequence of the membership in force"), |node| {
-        one(node.parts.groups.view().map_or(0, |view| view.version().sequence))
-    }),
-    (
-        Metric::read(
-            "groupcache_members",
-            &[("state", &["joining", "active", "draining"])],
-            "Members in the membership in force",
-        ),
-        |node| {
-            let view = node.parts.groups.view();
-            let members = view.as_ref().map_or(&[][..], |view| view.snapshot().members());
-            let of = |state: State| {
-                let count = members.iter().filter(|member| member.state == state).count();
-                (vec![state.as_str().to_lowercase()], count as u64)
-            };
-            [State::Joining, State::Active, State::Draining].map(of).to_vec()
-        },
-    ),
-    (
-        Metric::read(
             "groupcache_gossip_datagrams_total",
             &[("outcome", Traffic::OUTCOMES)],
             "Datagrams of the gossip: sent, received, or dropped as foreign, as sealed with another key, or as damaged",
@@ -178,14 +123,6 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         ),
         |node| one(node.parts.control.missing_processes() as u64),
     ),
-    (
-        Metric::read(
-            "groupcache_ring_hash",
-            &[],
-            "Hash of the owners of keys, cut to 52 bits: nodes with different values disagree on owners",
-        ),
-        |node| one(node.parts.groups.view().map_or(0, |view| view.ring_hash() >> (64 - EXACT_BITS))),
-    ),
     (Metric::read("groupcache_ready", &[], "1 if applications should send Gets here, else 0"), |node| {
         one(node.readiness.is_ready().into())
     }),
@@ -210,10 +147,6 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
     ),
 ];
 
-fn one(number: u64) -> Vec<Series> {
-    vec![(Vec::new(), number)]
-}
-
 fn by_group<T>(groups: Vec<(Arc<str>, T)>, number: impl Fn(T) -> u64) -> Vec<Series> {
     groups.into_iter().map(|(group, value)| (vec![group.to_string()], number(value))).collect()
 }
@@ -224,35 +157,18 @@ fn timestamp(at: Option<SystemTime>) -> Vec<Series> {
     at.map_or_else(Vec::new, |at| one(seconds(at)))
 }
 
-const fn of_group(metric: &stats::Metric) -> Metric {
-    Metric::read(metric.name, metric.labels, metric.help)
-}
-
 /// All metrics of the node, by name, without those that every process has.
 #[must_use]
 pub fn declared() -> Vec<Metric> {
     let mut metrics = Metrics::declared();
-    metrics.extend(stats::metrics().map(of_group).chain(NODE_METRICS.iter().map(|(metric, _)| *metric)));
+    metrics.extend(GroupMetrics::declared().chain(NODE_METRICS.iter().map(|(metric, _)| *metric)));
     metrics.sort_by_key(|metric| metric.name);
     metrics
 }
 
 impl Collector for Exporter {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
-        let read = |group: Arc<groupcache_group::group::Group>| {
-            (group.settings().name.to_string(), group.stats(), group.sizes())
-        };
-        let groups: Vec<_> = self.parts.groups.all().into_iter().map(read).collect();
-        for metric in stats::metrics() {
-            let series = groups.iter().flat_map(|(group, stats, sizes)| {
-                let numbers = (metric.read)(stats, sizes).into_iter().enumerate();
-                numbers.map(|(at, number)| {
-                    let labels = metric.labels.get(1).map(|(_, values)| values[at].to_owned());
-                    ([group.clone()].into_iter().chain(labels).collect(), number)
-                })
-            });
-            of_group(metric).encode_read(&mut to, series)?;
-        }
+        GroupMetrics(Arc::clone(&self.parts.groups)).encode_all(&mut to)?;
         NODE_METRICS.iter().try_for_each(|(metric, read)| metric.encode_read(&mut to, read(self)))
     }
 }

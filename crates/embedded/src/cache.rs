@@ -10,7 +10,6 @@ use anyhow::Context;
 use groupcache_group::grants::Grants;
 use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
-use groupcache_group::loader::{FnLoader, LoadRequest, Loader, NoLoader};
 use groupcache_group::peer::NoPeers;
 use groupcache_group::view::View;
 use groupcache_member::config::Config;
@@ -20,31 +19,24 @@ use groupcache_member::membership::check_name;
 use groupcache_member::metrics::MemberMetrics;
 use groupcache_member::peers::Patience;
 use groupcache_member::ports::shared_port::ApplicationPort;
-use groupcache_member::program::{OwnGroups, Program};
 use groupcache_process::readiness::Readiness;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
-use tokio::time::timeout;
 
+use crate::definition::{Definition, Expiring, Load};
 use crate::error::Error;
-use crate::group::{Group, RunningGroups, load_error, to_loaded};
+use crate::format::Json;
+use crate::group::Group;
+use crate::group_list::{GroupList, RunningGroups};
+pub use crate::running::Running;
 
 /// The port on which instances find and call each other.
 const PORT: u16 = 8081;
 
-/// How long [`Running::ready`] waits for a ring. Joining one takes about 12 s.
-const MAX_JOINING: Duration = Duration::from_secs(30);
-
-/// The longest time for which [`Running::ready`] waits for a change of the ring to settle.
-const MAX_SETTLING: Duration = Duration::from_secs(5);
-
 /// The time for which another instance may be silent before it counts as unreachable, and its keys are loaded
 /// elsewhere. It is longer than between nodes, because an application does other work on the same processors.
 const PEER_PATIENCE: Patience = Patience { first: Duration::from_secs(1), next: Duration::from_secs(3) };
-
-/// gRPC's code for a key that is not UTF-8.
-const INVALID_ARGUMENT: i32 = 3;
 
 /// The configuration of a cache: how it finds the other instances, and its groups.
 pub struct Cache {
@@ -53,7 +45,7 @@ pub struct Cache {
     advertise: Option<String>,
     join: Option<(Vec<String>, String)>,
     ring_file: Option<PathBuf>,
-    groups: Vec<(Settings, Arc<dyn Loader>)>,
+    list: Arc<GroupList>,
     running_groups: RunningGroups,
 }
 
@@ -74,7 +66,7 @@ impl Cache {
             advertise: None,
             join: None,
             ring_file: None,
-            groups: Vec::new(),
+            list: Arc::default(),
             running_groups: RunningGroups::default(),
         }
     }
@@ -96,9 +88,14 @@ impl Cache {
     /// Adds a group without a source. It holds the values of [`Group::set`] and [`Group::get_or_fill`], and every
     /// instance has a copy of all of them.
     pub fn replicated_group<T>(&mut self, settings: Settings) -> Group<T> {
-        let settings = Settings { mode: Mode::Replicated, ..settings };
-        let group = Group::new(&settings, Arc::clone(&self.running_groups));
-        self.groups.push((settings, Arc::new(NoLoader)));
+        self.add_group(Definition::without_loader(Settings { mode: Mode::Replicated, ..settings }, Json))
+    }
+
+    /// Adds a group of any kind: with another format than JSON, with a ttl for each value, with a loader that knows its
+    /// deadline or takes many keys, or without a loader.
+    pub fn add_group<T, F>(&mut self, definition: Definition<T, F>) -> Group<T, F> {
+        let group = Group::new(&definition.settings, Arc::clone(&self.running_groups));
+        self.list.push(definition.settings, definition.loader);
         group
     }
 
@@ -134,19 +131,11 @@ impl Cache {
         R: Future<Output = Result<Option<T>, E>> + Send + 'static,
         E: Display,
     {
-        let name = settings.name.to_string();
-        let load = move |request: LoadRequest| {
-            let result = String::from_utf8(request.key.as_bytes().to_vec()).map(&load);
-            let name = Arc::clone(&request.group);
-            async move {
-                let result =
-                    result.map_err(|_| load_error(&name, INVALID_ARGUMENT, &"the key is not UTF-8"))?;
-                to_loaded(&name, result.await)
-            }
+        let load = move |request: Load| {
+            let loading = load(request.key);
+            async move { Ok::<_, E>(loading.await?.map(Expiring::from)) }
         };
-        let group = Group::new(&settings, Arc::clone(&self.running_groups));
-        self.groups.push((settings, Arc::new(FnLoader::new(name, load))));
-        group
+        self.add_group(Definition::with_loader(settings, Json, load))
     }
 
     /// Starts the cache. Its groups answer at once. Until this instance has found the others, which takes some seconds,
@@ -158,7 +147,7 @@ impl Cache {
         let readiness = Readiness::new();
         let member = match self.config()? {
             Some(config) => {
-                let (program, metrics) = (self.program(), MemberMetrics::default());
+                let (program, metrics) = (self.list.clone(), MemberMetrics::default());
                 let member = Member::start(&config, program, metrics, &readiness)
                     .await
                     .context("joining the other instances");
@@ -170,7 +159,8 @@ impl Cache {
     }
 
     /// Starts the cache on a port that the application has bound for itself, so that it needs no other one. The
-    /// application gets back the connections of its own clients, for `axum::serve` or others. The port cannot use TLS.
+    /// application gets back the connections of its own clients, for `axum::serve` or others. They may use TLS: the
+    /// application then makes the handshake on each connection that it gets.
     ///
     /// # Errors
     /// As [`Cache::start`], or if [`Cache::join`] was not called.
@@ -182,7 +172,7 @@ impl Cache {
             )));
         };
         let (member, application) =
-            Member::share(port, &config, self.program(), &readiness).await.map_err(Error::Start)?;
+            Member::share(port, &config, self.list.clone(), &readiness).await.map_err(Error::Start)?;
         Ok((self.run(Some(member), readiness), application))
     }
 
@@ -200,75 +190,19 @@ impl Cache {
         }))
     }
 
-    /// The groups, for a member.
-    fn program(&mut self) -> Arc<dyn Program> {
-        Arc::new(OwnGroups(std::mem::take(&mut self.groups).into()))
-    }
-
     fn run(self, member: Option<Member>, readiness: Readiness) -> Running {
         let groups = match &member {
             Some(member) => Arc::clone(member.groups()),
             None => {
                 let groups = Groups::new(Arc::new(NoPeers), Grants::standalone());
-                groups.configure(self.groups);
+                self.list.change(&groups, |_| {});
                 if let Ok(view) = View::alone(&self.name) {
                     groups.adopt(Arc::new(view));
                 }
                 Arc::new(groups)
             }
         };
-        let _ = self.running_groups.set(groups);
-        Running { member, readiness }
-    }
-}
-
-/// A running cache, which stops when this value is dropped.
-#[derive(Debug)]
-pub struct Running {
-    member: Option<Member>,
-    readiness: Readiness,
-}
-
-impl Running {
-    /// Waits until this instance owns its share of the keys and keeps the values that it loads, and another instance
-    /// may be stopped. Other instances that were started together with it do so by then, too.
-    ///
-    /// # Errors
-    /// [`Error::NotReady`] if there is no such ring after 30 s, or it has lost its majority, with what it waits for.
-    /// The groups answer nevertheless, and the instance goes on trying: call this again to wait longer.
-    pub async fn ready(&self) -> Result<(), Error> {
-        let Some(member) = &self.member else { return Ok(()) };
-        let is_ready = || async {
-            let mut changes = self.readiness.follow();
-            while !self.readiness.is_ready() || !self.readiness.remarks().is_empty() {
-                changes.next().await;
-            }
-        };
-        while timeout(MAX_JOINING, is_ready()).await.is_err() {
-            // Copying groups may take any time.
-            let missing = self.readiness.missing().into_iter().filter(|missing| missing.name != "groups");
-            let remarks = self.readiness.remarks().into_iter().map(|(_, remark)| remark);
-            let reasons: Vec<String> = missing.map(|missing| missing.reason).chain(remarks).collect();
-            if !reasons.is_empty() {
-                return Err(Error::NotReady(reasons.join("; ")));
-            }
-        }
-        // Only for a limited time, because an instance that hangs must not keep this one from its work.
-        let _ = timeout(MAX_SETTLING, member.settled()).await;
-        Ok(())
-    }
-
-    /// The address at which other instances call this one; `None` if it is alone.
-    #[must_use]
-    pub fn address(&self) -> Option<SocketAddr> {
-        self.member.as_ref().map(|member| member.cluster)
-    }
-
-    /// Hands its entries over to the other instances, and stops. If the value is only dropped, the others treat this
-    /// instance as unreachable for some seconds.
-    pub async fn leave(self) {
-        if let Some(member) = self.member {
-            member.stop().await;
-        }
+        let _ = self.running_groups.set(Arc::clone(&groups));
+        Running { member, readiness, groups, list: self.list }
     }
 }

@@ -36,7 +36,7 @@ pub mod gossip;
 pub mod writer;
 
 /// The name of the cluster in certificates. It is the same for all: the shared key distinguishes clusters.
-const CLUSTER: &str = "shared-key";
+pub(crate) const CLUSTER: &str = "shared-key";
 
 /// Each process issues its own certificate when it starts. It is backdated for machines whose clocks are behind.
 const BACKDATED: Duration = Duration::from_secs(30 * 24 * 3600);

@@ -11,6 +11,7 @@
 //! * [`cluster`]: answers the calls of other members. [`peers`]: makes them. [`mod@wire`]: converts their messages.
 //! * [`ports`]: accepts connections, and limits what hostile ones can cost, for all ports of a node.
 //! * [`mod@clock`]: a clock that continues while the machine is suspended. [`memory`]: limits and budgets.
+//! * [`metrics`]: what a member counts. [`group_metrics`]: what is read from its groups at each scrape.
 //! * `first_grants` and `whole_groups`: readiness waits for the first grants, and for copies of groups without a
 //!   loader.
 //!
@@ -24,6 +25,7 @@ pub mod config;
 pub mod configuration;
 pub mod control;
 mod first_grants;
+pub mod group_metrics;
 pub mod join;
 mod long_poll;
 pub mod member;

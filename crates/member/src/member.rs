@@ -18,6 +18,7 @@ use crate::cluster;
 use crate::cluster::control::Control;
 use crate::config::Config;
 use crate::first_grants;
+use crate::join;
 use crate::join::gossip::Gossip;
 use crate::membership::file::SnapshotFile;
 use crate::membership::{Membership, Outcome, SnapshotInForce};
@@ -92,7 +93,7 @@ impl Member {
     }
 
     /// Starts a member on a port that an application has bound and continues to use: the application receives its own
-    /// connections from the returned port. It must not use TLS there itself.
+    /// connections from the returned port.
     ///
     /// # Errors
     /// As [`Member::start`].
@@ -103,7 +104,7 @@ impl Member {
         readiness: &Readiness,
     ) -> anyhow::Result<(Member, ApplicationPort)> {
         let address = port.local_addr()?;
-        let (members, application) = shared_port::share(port, address);
+        let (members, application) = shared_port::share(port, address, join::CLUSTER);
         let metrics = MemberMetrics::default();
         let member = Self::start_on((members, address), config, program, metrics, readiness).await?;
         Ok((member, application))

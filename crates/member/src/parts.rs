@@ -161,7 +161,7 @@ fn installer(groups: Arc<Groups>, peers: Arc<TonicPeers>, program: Arc<dyn Progr
         let bounds = (configuration.staleness_bound, configuration.longest_bound);
         let configured = program.configure(configuration, &view);
         groups.grants().set_bounds(bounds.0, bounds.1);
-        groups.configure(configured);
+        program.install(configured, &groups);
         peers.members(view.snapshot().members());
         groups.adopt(view);
     })

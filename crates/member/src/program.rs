@@ -23,6 +23,12 @@ pub trait Program: Send + Sync + 'static {
     /// answer by the new configuration yet.
     fn configure(&self, configuration: ValidConfiguration, view: &View) -> Groups;
 
+    /// Lets the `running` groups follow those that `configure` has returned. A program that also changes its groups at
+    /// other times puts its present ones in their place.
+    fn install(&self, configured: Groups, running: &groupcache_group::groups::Groups) {
+        running.configure(configured);
+    }
+
     /// The health of the loaders, for the operator.
     fn loader_states(&self) -> Vec<LoaderState> {
         Vec::new()

@@ -4,11 +4,12 @@ use std::io;
 
 use rustls::ConnectionCommon;
 use rustls::pki_types::InvalidDnsNameError;
+use rustls::server::Acceptor;
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
-use crate::identity::{Identity, IdentityError, server_name};
+use crate::identity::{Identity, IdentityError, dns_name, server_name};
 use crate::keeper::Keeper;
 
 /// Why a handshake failed.
@@ -61,6 +62,22 @@ where
     let ours = keeper.current();
     let name = server_name(&ours.identity.cluster)?;
     Ok(TlsConnector::from(ours.client.clone()).connect(name, stream).await?)
+}
+
+/// True if a connection that begins with these bytes asks for a node of this cluster, as [`connect`] does. `None` if
+/// more bytes are needed to tell.
+#[must_use]
+pub fn is_for_cluster(mut first_bytes: &[u8], cluster: &str) -> Option<bool> {
+    let mut acceptor = Acceptor::default();
+    while !first_bytes.is_empty() {
+        if !matches!(acceptor.read_tls(&mut first_bytes), Ok(1..)) {
+            return Some(false);
+        }
+    }
+    match acceptor.accept() {
+        Ok(accepted) => Some(accepted?.client_hello().server_name() == Some(&dns_name(cluster))),
+        Err(_) => Some(false),
+    }
 }
 
 fn check_cluster<T>(ours: &Identity, connection: &ConnectionCommon<T>) -> Result<Identity, HandshakeError> {

@@ -1,5 +1,5 @@
-//! Shares one port between the members of a ring and an application. The first byte of a connection tells them apart:
-//! members speak TLS, and an HTTP request begins with a letter.
+//! Shares one port between the members of a ring and an application. The first bytes of a connection tell them apart:
+//! members begin a TLS handshake with the server name of their cluster. The bytes stay unread, for either side.
 
 use std::collections::VecDeque;
 use std::io;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::serve::Listener;
 use futures::future::BoxFuture;
+use groupcache_tls::handshake::is_for_cluster;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -18,7 +19,13 @@ use crate::ports::accepting::{Acceptor, Opening, accepted_tcp};
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
-/// How long a connection may take for its first byte. It is closed earlier once this many newer ones have arrived:
+/// The hello of a member is much shorter than this.
+const MAX_HELLO_BYTES: usize = 4 << 10;
+
+/// How often an incomplete hello is looked at again. A socket with unread bytes does not tell when more arrive.
+const HELLO_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How long a connection may take for its first bytes. It is closed earlier once this many newer ones have arrived:
 /// silent connections must not keep members out.
 const FIRST_BYTE: Duration = Duration::from_secs(10);
 const MAX_SILENT: usize = 1024;
@@ -46,17 +53,22 @@ pub struct MembersPort {
     _sorting: AbortOnDropHandle<()>,
 }
 
-/// Splits a port into its two sides.
-pub fn share(listener: TcpListener, address: SocketAddr) -> (MembersPort, ApplicationPort) {
+/// Splits a port into its two sides. `cluster` is the name in the certificates of members.
+pub fn share(
+    listener: TcpListener,
+    address: SocketAddr,
+    cluster: &'static str,
+) -> (MembersPort, ApplicationPort) {
     let (members, of_members) = mpsc::channel(MAX_WAITING);
     let (application, of_application) = mpsc::channel(MAX_WAITING);
-    let sorting = tokio::spawn(sort_connections(listener, members, application, MAX_SILENT));
+    let sorting = tokio::spawn(sort_connections(listener, cluster, members, application, MAX_SILENT));
     let members = MembersPort { connections: of_members, _sorting: AbortOnDropHandle::new(sorting) };
     (members, ApplicationPort { connections: of_application, address })
 }
 
 async fn sort_connections(
     listener: TcpListener,
+    cluster: &'static str,
     members: mpsc::Sender<Connection>,
     application: mpsc::Sender<Connection>,
     max_silent: usize,
@@ -73,9 +85,8 @@ async fn sort_connections(
         };
         let (members, application) = (members.clone(), application.clone());
         let sorted = tokio::spawn(async move {
-            let mut first = [0];
-            if let Ok(Ok(1)) = timeout(FIRST_BYTE, stream.peek(&mut first)).await {
-                let port = if first == [HANDSHAKE] { members } else { application };
+            if let Ok(Some(is_member)) = timeout(FIRST_BYTE, is_member(&stream, cluster)).await {
+                let port = if is_member { members } else { application };
                 // If the other side is gone, or too many connections wait there, this one is closed.
                 let _ = port.try_send((stream, from));
             }
@@ -84,6 +95,23 @@ async fn sort_connections(
             waiting.pop_front();
         }
         waiting.push_back(AbortOnDropHandle::new(sorted));
+    }
+}
+
+/// True if a member calls; `None` if the connection has ended.
+async fn is_member(stream: &TcpStream, cluster: &str) -> Option<bool> {
+    let mut first = [0];
+    stream.peek(&mut first).await.ok().filter(|count| *count > 0)?;
+    if first != [HANDSHAKE] {
+        return Some(false);
+    }
+    let mut hello = vec![0; MAX_HELLO_BYTES];
+    loop {
+        let count = stream.peek(&mut hello).await.ok()?;
+        match is_for_cluster(&hello[..count], cluster) {
+            None if count < MAX_HELLO_BYTES => sleep(HELLO_INTERVAL).await,
+            is_member => return Some(is_member.unwrap_or(false)),
+        }
     }
 }
 
@@ -124,6 +152,11 @@ impl Listener for ApplicationPort {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use groupcache_tls::identity::server_name;
+    use rustls::crypto::ring::default_provider;
+    use rustls::{ClientConfig, ClientConnection, RootCertStore};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
@@ -132,6 +165,19 @@ mod tests {
         let mut stream = TcpStream::connect(to).await.unwrap();
         stream.write_all(first).await.unwrap();
         stream
+    }
+
+    /// The first message of a member of the cluster `c`.
+    fn hello() -> Vec<u8> {
+        let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions();
+        let config = config.unwrap().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let mut hello = Vec::new();
+        ClientConnection::new(Arc::new(config), server_name("c").unwrap())
+            .unwrap()
+            .write_tls(&mut hello)
+            .unwrap();
+        hello
     }
 
     /// Catches: a port that accepts no connection while too many are silent, or that keeps each one for an
@@ -143,10 +189,14 @@ mod tests {
         let (members, mut of_members) = mpsc::channel(1);
         let (application, mut of_application) = mpsc::channel(1);
         let _sorting =
-            AbortOnDropHandle::new(tokio::spawn(sort_connections(listener, members, application, 2)));
+            AbortOnDropHandle::new(tokio::spawn(sort_connections(listener, "c", members, application, 2)));
         let mut silent = connect(address, b"").await;
         let _others = [connect(address, b"").await, connect(address, b"").await];
-        let _member = connect(address, &[HANDSHAKE]).await;
+        // A hello that arrives in two parts.
+        let hello = hello();
+        let mut member = connect(address, &hello[..20]).await;
+        sleep(HELLO_INTERVAL).await;
+        member.write_all(&hello[20..]).await.unwrap();
         let connection = timeout(FIRST_BYTE / 2, of_members.recv()).await;
         assert!(connection.expect("the member waits behind silent connections").is_some());
         assert_eq!(silent.read(&mut [0]).await.unwrap(), 0, "the first silent one has made room");

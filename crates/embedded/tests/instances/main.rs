@@ -2,18 +2,23 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should stop there")]
 
+mod values;
+
 use std::iter;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 use std::time::Duration;
 
-use groupcache_embedded::{Cache, Error, Group, Running, Settings};
+use groupcache_embedded::{Cache, Definition, Error, Group, Json, Mode, Running, Settings};
 use groupcache_group::group::GetError;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 const KEY: &str = "the key of these instances";
 
@@ -129,8 +134,24 @@ async fn every_instance_holds_all_of_a_replicated_group() {
     }
     assert_eq!(fills.load(Ordering::Relaxed), 1);
 
+    // A group that is added while the instances run.
+    let add_counters = |running: &Running| {
+        let settings = Settings { mode: Mode::Replicated, ..Settings::new("counters", 1 << 20) };
+        running.add_group(Definition::<i64>::without_loader(settings, Json)).unwrap()
+    };
+    let counters: Vec<_> = instances.iter().map(|(running, _)| add_counters(running)).collect();
+    for ready in futures::future::join_all(instances.iter().map(|(running, _)| running.ready())).await {
+        ready.unwrap();
+    }
+    let additions = (0..30).map(|at| counters[at % 3].add("visits", 1, None));
+    let mut sums: Vec<_> =
+        futures::future::join_all(additions).await.into_iter().map(Result::unwrap).collect();
+    sums.sort_unstable();
+    assert_eq!(sums, (1..=30).collect::<Vec<_>>());
+
     // An instance that joins later gets all of it, and keeps it when the first one has left.
     instances.push(start(3).await);
+    add_counters(&instances[3].0);
     instances[3].0.ready().await.unwrap();
     let (first, _) = instances.remove(0);
     first.leave().await;
@@ -139,11 +160,16 @@ async fn every_instance_holds_all_of_a_replicated_group() {
     }
     instances[2].1.remove("ada").await.unwrap();
     assert_eq!(get_when_whole(&instances[0].1, "ada").await, None);
+    assert_eq!(
+        get_when_whole(&counters[1], "visits").await,
+        Some(30),
+        "changes of the ring keep an added group"
+    );
 }
 
 /// What the instances answer once one of them holds the whole group. None does after seconds without processor time,
 /// until they have heard from each other again.
-async fn get_when_whole(sessions: &Group<User>, key: &str) -> Option<User> {
+async fn get_when_whole<T: Serialize + DeserializeOwned>(sessions: &Group<T>, key: &str) -> Option<T> {
     let found = async {
         loop {
             match sessions.get(key).await {
@@ -200,24 +226,25 @@ async fn a_dropped_instance_closes_its_port_and_connections() {
     timeout(Duration::from_secs(30), closed).await.expect("it still listens");
 }
 
-/// Fails if a connection of the application goes to the cache, or the other way round.
+/// Fails if a connection of the application, with or without TLS, goes to the cache, or the other way round.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cache_shares_the_port_of_its_application() {
     let loads = Arc::<AtomicU32>::default();
-    let addresses = [free_port(), free_port()];
+    let (addresses, (acceptor, connector)) = ([free_port(), free_port()], tls_of_application());
     let mut instances = Vec::new();
     for (at, address) in addresses.iter().enumerate() {
         let mut cache = Cache::new(&format!("app-{at}")).join([addresses[0].to_string()], KEY);
         let users = add_users(&mut cache, &loads);
         let port = tokio::net::TcpListener::bind(address).await.unwrap();
         let (running, mut port) = cache.start_on(port).await.unwrap();
-        // The application's own service: it echoes five bytes.
+        // The application's own service. That of the second instance uses TLS.
+        let acceptor = acceptor.clone();
         let application = tokio::spawn(async move {
             loop {
-                let (mut client, _) = port.accept().await;
-                let mut request = [0; 5];
-                client.read_exact(&mut request).await.unwrap();
-                client.write_all(&request).await.unwrap();
+                match (at, port.accept().await.0) {
+                    (0, client) => echo(client).await,
+                    (_, client) => echo(acceptor.accept(client).await.unwrap()).await,
+                }
             }
         });
         instances.push((running, users, application));
@@ -229,13 +256,33 @@ async fn the_cache_shares_the_port_of_its_application() {
         let found = [instances[0].1.get(key.to_string()).await, instances[1].1.get(key.to_string()).await];
         assert!(found.into_iter().all(|found| found.unwrap().unwrap().version == key));
     }
-    for address in addresses {
-        let mut client = TcpStream::connect(address).await.unwrap();
-        client.write_all(b"hello").await.unwrap();
-        let mut response = String::new();
-        client.read_to_string(&mut response).await.unwrap();
-        assert_eq!(response, "hello");
-    }
+    expect_echo(TcpStream::connect(addresses[0]).await.unwrap()).await;
+    let client = TcpStream::connect(addresses[1]).await.unwrap();
+    expect_echo(connector.connect("shop.test".try_into().unwrap(), client).await.unwrap()).await;
+}
+
+async fn echo(mut client: impl AsyncRead + AsyncWrite + Unpin) {
+    let byte = client.read_u8().await.unwrap();
+    client.write_u8(byte).await.unwrap();
+    client.shutdown().await.unwrap();
+}
+
+async fn expect_echo(mut server: impl AsyncRead + AsyncWrite + Unpin) {
+    server.write_u8(b'h').await.unwrap();
+    server.flush().await.unwrap();
+    assert_eq!(server.read_u8().await.unwrap(), b'h');
+}
+
+/// Both sides of TLS for the name `shop.test`.
+fn tls_of_application() -> (TlsAcceptor, TlsConnector) {
+    let issued = rcgen::generate_simple_self_signed(["shop.test".to_owned()]).unwrap();
+    let (certificate, key) = (issued.cert.der().clone(), issued.signing_key.serialize_der());
+    let mut roots = RootCertStore::empty();
+    roots.add(certificate.clone()).unwrap();
+    let server = ServerConfig::builder().with_no_client_auth();
+    let server = server.with_single_cert(vec![certificate], key.try_into().unwrap()).unwrap();
+    let client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    (Arc::new(server).into(), Arc::new(client).into())
 }
 
 /// A free port. It is below the range from which the system chooses ports for connections and for listeners on port 0,

@@ -1,0 +1,132 @@
+//! Reads the counters of the groups and the state of the ring at each scrape, so that they cost a Get nothing extra.
+
+use std::fmt;
+use std::sync::Arc;
+
+use groupcache_group::group::Group;
+use groupcache_group::groups::Groups;
+use groupcache_group::stats;
+use groupcache_process::metrics::Metric;
+use groupcache_ring::State;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+
+/// The label values and the number of a series.
+pub type Series = (Vec<String>, u64);
+
+/// Reads one metric.
+type Reader = fn(&Groups) -> Vec<Series>;
+
+/// Hashes are exported with this many bits: Prometheus stores floating-point numbers, which represent them exactly.
+const EXACT_BITS: u32 = 52;
+
+/// The metrics that are no counters of a group, each with the function that reads it.
+const RING_METRICS: &[(Metric, Reader)] = &[
+    (
+        Metric::read(
+            "groupcache_cache_budget_bytes",
+            &[("group", &[])],
+            "Bytes the group may hold at this node",
+        ),
+        |groups| {
+            let groups = groups.all();
+            groups
+                .iter()
+                .map(|group| (vec![group.settings().name.to_string()], group.settings().max_bytes))
+                .collect()
+        },
+    ),
+    (
+        Metric::read(
+            "groupcache_serving_copies",
+            &[],
+            "1 while this node has grants to serve copies, else 0",
+        ),
+        |groups| one(groups.grants().serves_now().into()),
+    ),
+    (
+        Metric::read(
+            "groupcache_barred_nodes",
+            &[],
+            "Nodes that this one, as a grantor, bars from serving copies",
+        ),
+        |groups| one(groups.grants().barred() as u64),
+    ),
+    (Metric::read("groupcache_view_epoch", &[], "Epoch of the membership in force; 0: none"), |groups| {
+        one(groups.view().map_or(0, |view| view.version().epoch))
+    }),
+    (Metric::read("groupcache_view_sequence", &[], "Sequence of the membership in force"), |groups| {
+        one(groups.view().map_or(0, |view| view.version().sequence))
+    }),
+    (
+        Metric::read(
+            "groupcache_members",
+            &[("state", &["joining", "active", "draining"])],
+            "Members in the membership in force",
+        ),
+        |groups| {
+            let view = groups.view();
+            let members = view.as_ref().map_or(&[][..], |view| view.snapshot().members());
+            let of = |state: State| {
+                let count = members.iter().filter(|member| member.state == state).count();
+                (vec![state.as_str().to_lowercase()], count as u64)
+            };
+            [State::Joining, State::Active, State::Draining].map(of).to_vec()
+        },
+    ),
+    (
+        Metric::read(
+            "groupcache_ring_hash",
+            &[],
+            "Hash of the owners of keys, cut to 52 bits: nodes with different values disagree on owners",
+        ),
+        |groups| one(groups.view().map_or(0, |view| view.ring_hash() >> (64 - EXACT_BITS))),
+    ),
+];
+
+/// The series of a metric without labels.
+#[must_use]
+pub fn one(number: u64) -> Vec<Series> {
+    vec![(Vec::new(), number)]
+}
+
+const fn of_group(metric: &stats::Metric) -> Metric {
+    Metric::read(metric.name, metric.labels, metric.help)
+}
+
+/// The collector of these metrics, for a node and for an application that embeds the cache.
+#[derive(Debug)]
+pub struct GroupMetrics(pub Arc<Groups>);
+
+impl GroupMetrics {
+    /// The declarations of the metrics.
+    pub fn declared() -> impl Iterator<Item = Metric> {
+        stats::metrics().map(of_group).chain(RING_METRICS.iter().map(|(metric, _)| *metric))
+    }
+
+    /// Writes all series.
+    ///
+    /// # Errors
+    /// If the encoder cannot write.
+    pub fn encode_all(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let read = |group: Arc<Group>| (group.settings().name.to_string(), group.stats(), group.sizes());
+        let groups: Vec<_> = self.0.all().into_iter().map(read).collect();
+        for metric in stats::metrics() {
+            let series = groups.iter().flat_map(|(group, stats, sizes)| {
+                let numbers = (metric.read)(stats, sizes).into_iter().enumerate();
+                numbers.map(|(at, number)| {
+                    let labels = metric.labels.get(1).map(|(_, values)| values[at].to_owned());
+                    ([group.clone()].into_iter().chain(labels).collect(), number)
+                })
+            });
+            of_group(metric).encode_read(to, series)?;
+        }
+        RING_METRICS.iter().try_for_each(|(metric, read)| metric.encode_read(to, read(&self.0)))
+    }
+}
+
+impl Collector for GroupMetrics {
+    fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
+        self.encode_all(&mut to)
+    }
+}
