@@ -55,6 +55,16 @@ groups:
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.cluster }} misses changes of a database: see its condition"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachechangesmissed
+      - alert: GroupcacheDatabaseSetupIncomplete
+        expr: |
+          max without (instance, pod, status, reason) (
+            groupcache_operator_cluster_condition{type="ChangesFollowed", reason="SetupIncomplete"}
+          ) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "a setting of a database that {{ $labels.namespace }}/{{ $labels.cluster }} follows is dangerous: see its condition"
+          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatabasesetupincomplete
       # The 15 minutes cover the time between two leading operators. Without them the day would start again.
       - alert: GroupcacheClusterPaused
         expr: |

@@ -64,6 +64,7 @@ tests:
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="own", type="CertificatesReady", status="False", reason="SecretMissing"}', values: "1x60" }
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="turns", type="CertificatesReady", status="True", reason="Rotating"}', values: "1x60" }
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="fed", type="ChangesFollowed", status="False", reason="ChangesMissed"}', values: "1x60" }
+      - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="risky", type="ChangesFollowed", status="True", reason="SetupIncomplete"}', values: "1x60" }
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="whole", type="ChangesFollowed", status="True", reason="SetupIncomplete"}', values: "1x60" }
     alert_rule_test:
       - eval_time: 4m
@@ -119,6 +120,16 @@ tests:
             exp_annotations:
               summary: "shop/fed misses changes of a database: see its condition"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachechangesmissed
+      - eval_time: 9m
+        alertname: GroupcacheDatabaseSetupIncomplete
+        exp_alerts: []
+      - eval_time: 11m
+        alertname: GroupcacheDatabaseSetupIncomplete
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: shop, cluster: risky, type: ChangesFollowed }
+            exp_annotations:
+              summary: "a setting of a database that shop/risky follows is dangerous: see its condition"
+              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatabasesetupincomplete
 
   - name: an alert on a ring or a certificate continues under the next operator
     interval: 1m
