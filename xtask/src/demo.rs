@@ -5,6 +5,7 @@ mod http;
 mod jobs;
 mod kubernetes;
 mod local;
+mod postgres;
 mod results;
 mod show;
 mod target;
@@ -13,8 +14,8 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::cargo;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
+use groupcache_local_kubernetes::tools::{self, cargo};
 
 use crate::demo::local::LocalNodes;
 use crate::demo::results::Results;
@@ -29,6 +30,9 @@ pub(crate) struct DemoCommand {
     /// Run on Kubernetes, through the operator: on a local cluster that is started if needed, or on --context
     #[arg(long)]
     kubernetes: bool,
+    /// Show a cached row of a PostgreSQL database, and commits that remove it. The database is a temporary one
+    #[arg(long, conflicts_with_all = ["kubernetes", "context", "nodes", "down"])]
+    postgres: bool,
     /// Use this context of your kubeconfig instead of a local cluster
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
@@ -64,6 +68,10 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
         return kubernetes::run(choice, command.release, command.output, progress);
     }
     let interrupt = Interrupt::listen()?;
+    if command.postgres {
+        // Before the build, which takes minutes.
+        tools::ensure_postgres(progress)?;
+    }
     let packages = ["groupcache-node", "groupcache-client"];
     let packages_with_programs: Vec<_> = packages.into_iter().zip(PROGRAMS).collect();
     let title = "building the node and groupcachectl";
@@ -71,8 +79,16 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
         progress.step(title, || cargo::local_programs(&packages_with_programs, command.release))?;
     let [node, groupcachectl] = programs.as_slice() else { bail!("cargo did not report two programs") };
     interrupt.check()?;
+    if command.postgres {
+        let shown = postgres::run(node, groupcachectl, progress)?;
+        match command.output {
+            Output::Json => println!("{:#}", shown.json()),
+            Output::Text => println!("\n{}{}", speed_hint(command.release), shown.text()),
+        }
+        return Ok(());
+    }
     let nodes =
-        progress.step("starting three nodes and a loader", || LocalNodes::start(node, groupcachectl))?;
+        progress.step("starting three nodes and a loader", || LocalNodes::start(node, groupcachectl, &[]))?;
     let results = show::run(&nodes, progress)?;
     print_results(&results, command.output, speed_hint(command.release), || local::next_commands(node))
 }

@@ -93,15 +93,25 @@ impl NewSlot {
 
     /// Gives the slot its name, from when on other readers can continue at its position, and begins to read. The caller
     /// has emptied the groups meanwhile, because changes from before the slot are never sent. Not `stays`: the slot
-    /// ends with this reader.
+    /// ends with this reader. `failover`: see [`Reader::resume`].
     ///
     /// # Errors
     /// If the server does not allow it.
-    pub async fn start(self, settings: &ChangeFeed, stays: bool) -> Result<Reader, Error> {
-        in_time(self.finish(settings, stays)).await
+    pub async fn start(
+        self,
+        settings: &ChangeFeed,
+        stays: bool,
+        failover: Option<bool>,
+    ) -> Result<Reader, Error> {
+        in_time(self.finish(settings, stays, failover)).await
     }
 
-    async fn finish(mut self, settings: &ChangeFeed, stays: bool) -> Result<Reader, Error> {
+    async fn finish(
+        mut self,
+        settings: &ChangeFeed,
+        stays: bool,
+        failover: Option<bool>,
+    ) -> Result<Reader, Error> {
         let name = &self.name;
         let drop_slots =
             "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name =";
@@ -110,20 +120,33 @@ impl NewSlot {
         let copy = format!("pg_copy_logical_replication_slot('{name}{UNFINISHED}', '{name}', {})", !stays);
         self.session.execute(&format!("select {copy}")).await?;
         self.session.execute(&format!("{drop_slots} '{name}{UNFINISHED}'")).await?;
-        Reader::start(self.session, name, settings).await
+        Reader::start(self.session, name, settings, failover).await
     }
 }
 
 impl Reader {
-    /// Continues at the position of a slot.
+    /// Continues at the position of a slot. `failover`: whether standbys copy the slot from now on; `None`: as before.
     ///
     /// # Errors
     /// If the server does not allow it, or another process reads the slot.
-    pub async fn resume(server: &dyn Server, slot: &str, settings: &ChangeFeed) -> Result<Self, Error> {
-        in_time(async { Reader::start(Session::open(server).await?, slot, settings).await }).await
+    pub async fn resume(
+        server: &dyn Server,
+        slot: &str,
+        settings: &ChangeFeed,
+        failover: Option<bool>,
+    ) -> Result<Self, Error> {
+        in_time(async { Reader::start(Session::open(server).await?, slot, settings, failover).await }).await
     }
 
-    async fn start(mut session: Session, slot: &str, settings: &ChangeFeed) -> Result<Self, Error> {
+    async fn start(
+        mut session: Session,
+        slot: &str,
+        settings: &ChangeFeed,
+        failover: Option<bool>,
+    ) -> Result<Self, Error> {
+        if let Some(failover) = failover {
+            session.execute(&format!("ALTER_REPLICATION_SLOT \"{slot}\" (FAILOVER {failover})")).await?;
+        }
         session.start(slot, &settings.publication).await?;
         Ok(Reader {
             session,

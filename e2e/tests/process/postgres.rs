@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use groupcache_e2e::page;
 use groupcache_e2e::ports;
-use groupcache_e2e::postgres::Postgres;
+use groupcache_e2e::postgres;
 use groupcache_e2e::program;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::settings;
@@ -18,7 +18,7 @@ fn the_page_leads_from_a_table_to_a_cached_row() {
     let scenario = Scenario::begin("postgres");
     let port = |count| ports::free(count).unwrap()[0].port();
     let (data, admin) = (port(3), port(3));
-    let server = Postgres::start("postgres").unwrap();
+    let server = postgres::start("postgres").unwrap();
 
     let node = settings::path("GROUPCACHE_NODE").unwrap();
     let programs = [node.parent().map(PathBuf::from).unwrap_or_default()];
@@ -27,7 +27,7 @@ fn the_page_leads_from_a_table_to_a_cached_row() {
     // The ports of the page may be in use on this machine.
     let script = page::script(&page::file("docs/postgres.md").unwrap(), "sh local")
         .unwrap()
-        .replace("5432", &server.client.port.to_string())
+        .replace("5432", &server.client.address.port().to_string())
         .replace("8080", &data.to_string())
         .replace("node dev ", &format!("node dev --port={data} --admin-port={admin} "));
     let mut bash = server.client.command("bash");

@@ -83,6 +83,11 @@ impl Feed {
         Ok(slot)
     }
 
+    /// Whether standbys should copy the slot; `None` if they cannot.
+    pub(super) fn failover(&self, slot: SlotState) -> Option<bool> {
+        slot.may_fail_over.filter(|_| self.slot_stays)
+    }
+
     /// Fails if the database does not send all changes.
     pub(super) async fn check(&self, observer: &Observer) -> Result<(), Failures> {
         let faults = self.faults(observer).await?;
@@ -110,10 +115,10 @@ impl Feed {
         // Also drops the slots of former settings.
         observer.drop_slots(&self.own_slots, if continues { &self.slot } else { "" }).await?;
         if continues {
-            return Ok(Reader::resume(&*self.server, &self.slot, &self.settings).await?);
+            return Ok(Reader::resume(&*self.server, &self.slot, &self.settings, self.failover(slot)).await?);
         }
         if faults.is_empty() {
-            return self.begin_anew(observer, groups).await;
+            return self.begin_anew(observer, groups, self.failover(slot)).await;
         }
         self.state.set_whole(false);
         if !self.is_emptied.load(Ordering::Relaxed) {
@@ -125,7 +130,12 @@ impl Feed {
     }
 
     /// Begins with a new slot. Changes from before are never sent.
-    async fn begin_anew(&self, observer: &Observer, groups: &Arc<Groups>) -> Result<Reader, Failures> {
+    async fn begin_anew(
+        &self,
+        observer: &Observer,
+        groups: &Arc<Groups>,
+        failover: Option<bool>,
+    ) -> Result<Reader, Failures> {
         let mut creating = Box::pin(async {
             let new = NewSlot::create(&*self.server, &self.slot).await?;
             // Queries may not see all changes from before yet. A Get would load the old row and keep it.
@@ -140,7 +150,7 @@ impl Feed {
             observer.slot(&self.slot).await?;
         };
         empty_groups(self, groups).await?;
-        let reader = new.start(&self.settings, self.slot_stays).await?;
+        let reader = new.start(&self.settings, self.slot_stays, failover).await?;
         self.cannot_continue.store(false, Ordering::Relaxed);
         Ok(reader)
     }

@@ -105,7 +105,11 @@ pub(super) async fn read(
                 waiting.add(transaction?);
             }
             _ = ticks.tick() => {
-                feed.note_progress(observer, &mut progress).await?;
+                let slot = feed.note_progress(observer, &mut progress).await?;
+                if feed.failover(slot).is_some_and(|wanted| wanted != slot.fails_over) {
+                    // A slot cannot be changed while it is read. The next reader changes it first.
+                    return Err(Failures(Vec::new()));
+                }
                 polls += 1;
                 if polls.is_multiple_of(POLLS_PER_CHECK) {
                     feed.check(observer).await?;

@@ -123,7 +123,13 @@ mod tests {
     async fn a_feed_is_whole_while_its_slot_follows_the_log() {
         let mut progress = Progress::new();
         let mut note = |confirmed, written| {
-            progress.note(SlotState { exists: true, is_in_use: true, confirmed, written })
+            progress.note(SlotState {
+                exists: true,
+                is_in_use: true,
+                confirmed,
+                written,
+                ..SlotState::default()
+            })
         };
         assert_eq!(note(5, 10), None, "nothing is known about former changes");
         assert_eq!(note(10, 20), Some(true));

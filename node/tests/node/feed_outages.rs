@@ -21,7 +21,7 @@ async fn freeze_reader(server: &Postgres) -> Reader {
     let feed: ChangeFeed = serde_json::from_value(feed).unwrap();
     loop {
         server.run("select pg_terminate_backend(active_pid) from pg_replication_slots where active");
-        if let Ok(reader) = Reader::resume(&as_postgres, &slot, &feed).await {
+        if let Ok(reader) = Reader::resume(&as_postgres, &slot, &feed, None).await {
             return reader;
         }
     }
@@ -95,8 +95,7 @@ async fn the_log_is_kept_for_changes_that_are_not_removed_and_for_no_others() {
     while server.run("select count(*) from pg_stat_replication") != "1" {
         sleep(Duration::from_millis(50)).await;
     }
-    server.shut_down();
-    server.restart();
+    server.process.restart().unwrap();
     assert_eq!(server.run(&format!("select confirmed_flush_lsn < '{end}' from pg_replication_slots")), "t");
 }
 

@@ -62,13 +62,6 @@ fn follow(server: &Postgres, advice: &str) {
     }
 }
 
-/// Stops the server and starts it again, for settings that need it.
-fn reboot(server: &mut Postgres) {
-    server.shut_down();
-    server.restart();
-    server.run("select 1");
-}
-
 const TABLES: &str = "create table users (id int primary key, name text);
     create table events (user_id int, kind text);";
 
@@ -85,12 +78,12 @@ fn tables(key: &str) -> Value {
 async fn the_advice_leads_from_a_new_server_to_a_feed() {
     let mut server = Postgres::start(TABLES);
     server.run("alter system set wal_level = replica");
-    reboot(&mut server);
+    server.process.restart().unwrap();
     let found = findings(&server, &tables("{id}")).await;
     assert_eq!(found.faults.len(), 2, "{found:?}");
     assert!(found.faults[0].starts_with("wal_level is replica"), "{found:?}");
     found.faults.iter().for_each(|fault| follow(&server, fault));
-    reboot(&mut server);
+    server.process.restart().unwrap();
     let found = findings(&server, &tables("{id}")).await;
     assert!(found.faults.is_empty() && found.advice[0].starts_with("the log of changes"), "{found:?}");
     follow(&server, &found.advice[0]);

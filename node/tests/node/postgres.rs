@@ -209,17 +209,17 @@ async fn loads_succeed_again_after_an_outage_under_load() {
         loader.wait_for("1", &value("name 1")).await;
         let before = failures.load(Ordering::Relaxed);
         if is_killed {
-            server.stop();
+            server.process.crash();
         } else {
-            server.freeze();
+            server.process.freeze();
         }
         while failures.load(Ordering::Relaxed) < before + 200 {
             sleep(Duration::from_millis(10)).await;
         }
         if is_killed {
-            server.restart();
+            server.process.launch().unwrap();
         } else {
-            server.thaw();
+            server.process.thaw();
         }
         loader.wait_for("1", &value("name 1")).await;
         callers.shutdown().await;

@@ -57,8 +57,11 @@ const TEST_PACKAGES: &[Package] = &[
     Package { name: "python3", probe: "python3", why: "runs the loader of docs/your-own-loader.md" },
     Package { name: "curl", probe: "curl", why: "runs the commands that the pages show" },
     Package { name: "procps", probe: "kill", why: "sends signals to programs under test" },
-    Package { name: "postgresql", probe: "pg_createcluster", why: "is the database that loaders query" },
+    POSTGRES,
 ];
+
+const POSTGRES: Package =
+    Package { name: "postgresql", probe: "pg_createcluster", why: "is the database that loaders query" };
 
 /// The packages of scenarios that cut a node off the network.
 const NETWORK_PACKAGES: &[Package] = &[
@@ -138,6 +141,15 @@ const PROMTOOL: Package =
 /// When a program cannot be installed.
 pub fn ensure_test_tools(progress: &Progress) -> Result<()> {
     apt::ensure(TEST_PACKAGES, progress)
+}
+
+/// Installs PostgreSQL, unless it is installed.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn ensure_postgres(progress: &Progress) -> Result<()> {
+    // Only Debian keeps this program outside of PATH.
+    if host::find_program("initdb").is_some() { Ok(()) } else { apt::ensure(&[POSTGRES], progress) }
 }
 
 /// Installs valgrind, which counts instructions, unless it is installed.

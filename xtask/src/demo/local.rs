@@ -38,19 +38,22 @@ pub(crate) struct LocalNodes {
     stdin: Mutex<ChildStdin>,
     groupcachectl: PathBuf,
     /// The address of each node's data port.
-    data_addresses: Vec<String>,
+    pub(crate) data_addresses: Vec<String>,
+    /// The address of each node's metrics.
+    pub(crate) admin_addresses: Vec<String>,
     loader_address: String,
 }
 
 impl LocalNodes {
-    /// Starts the nodes and waits until they serve.
+    /// Starts the nodes, with more arguments of `groupcache-node dev`, and waits until they serve.
     ///
     /// # Errors
     /// When they do not serve. The process has printed the reason.
-    pub(crate) fn start(node: &Path, groupcachectl: &Path) -> Result<Self> {
+    pub(crate) fn start(node: &Path, groupcachectl: &Path, arguments: &[&str]) -> Result<Self> {
         let (data, admin) = free_ports()?;
         let mut process = Command::new(node)
             .args(["dev", "--output=json", &format!("--port={data}"), &format!("--admin-port={admin}")])
+            .args(arguments)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
@@ -62,6 +65,7 @@ impl LocalNodes {
             stdin: Mutex::new(stdin),
             groupcachectl: groupcachectl.to_owned(),
             data_addresses: Vec::new(),
+            admin_addresses: Vec::new(),
             loader_address: String::new(),
         };
         let mut lines = BufReader::new(stdout).lines();
@@ -72,8 +76,10 @@ impl LocalNodes {
             .find(|event| event["event"] == "ready")
             .context("groupcache-node dev ended before its nodes served")?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        nodes.data_addresses =
-            ready["nodes"].as_array().into_iter().flatten().map(|node| text(&node["data"])).collect();
+        let addresses = |port: &str| {
+            ready["nodes"].as_array().into_iter().flatten().map(|node| text(&node[port])).collect()
+        };
+        (nodes.data_addresses, nodes.admin_addresses) = (addresses("data"), addresses("admin"));
         nodes.loader_address = text(&ready["names"]);
         if nodes.data_addresses.len() != NODES {
             bail!("{} nodes serve instead of {NODES}: {ready}", nodes.data_addresses.len());

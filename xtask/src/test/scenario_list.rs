@@ -142,6 +142,13 @@ const PROCESS: &[Entry] = &[
     ),
     with_all("rails_and_laravel", Behaviour, "the caches of Rails and Laravel work as with redis-server"),
     with_all(
+        "postgres::feed::failover",
+        Behaviour,
+        "a failover of PostgreSQL 17 loses no change, and leaves no row that the standby lacks",
+    ),
+    with_all("postgres::feed::many", Behaviour, "100 rows in one call are quicker than one by one"),
+    with_all("postgres::feed::outage", Behaviour, "cached rows are served while the database is down"),
+    with_all(
         "redis_clients",
         Behaviour,
         "redis-cli and the usual clients in four languages connect, pipeline and handle errors",

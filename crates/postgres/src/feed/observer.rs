@@ -37,6 +37,12 @@ pub struct SlotState {
     pub confirmed: u64,
     /// The present end of the log.
     pub written: u64,
+    /// True if it is a failover slot: standbys copy it, and a reader can continue there.
+    pub fails_over: bool,
+    /// Whether it should be one; `None` before PostgreSQL 17, which has none. It should only if commits wait for a
+    /// standby. Otherwise a failover can lose commits whose rows are cached, and no change would remove them: then the
+    /// slot must be lost, too, so that the groups are emptied.
+    pub may_fail_over: Option<bool>,
 }
 
 /// The transactions that queries saw at one moment.
@@ -69,19 +75,24 @@ impl Observer {
     pub async fn slot(&self, name: &str) -> Result<SlotState, Error> {
         let query = "select slot_name::text, active, coalesce(wal_status = 'lost', false), \
             coalesce(confirmed_flush_lsn - '0/0', 0)::int8, \
-            case when not pg_is_in_recovery() then (pg_current_wal_flush_lsn() - '0/0')::int8 end \
-            from (select) here left join pg_replication_slots on slot_name::text = any($1)";
+            case when not pg_is_in_recovery() then (pg_current_wal_flush_lsn() - '0/0')::int8 end, \
+            coalesce((to_jsonb(slot)->>'failover')::bool, false), \
+            case when current_setting('server_version_num')::int >= 170000 \
+            then current_setting('synchronous_standby_names') <> '' \
+            and current_setting('synchronous_commit') not in ('off', 'local') end \
+            from (select) here left join pg_replication_slots slot on slot_name::text = any($1)";
         let unfinished = format!("{name}{UNFINISHED}");
         let rows = self.query(query, &[name, &unfinished]).await?;
         let mut state = SlotState::default();
         for row in rows {
             let position = |column| row.try_get::<_, Option<i64>>(column);
             let Some(written) = position(4)? else { return Err(Error::Query(REPLICA.to_owned())) };
-            state.written = written.unsigned_abs();
+            (state.written, state.may_fail_over) = (written.unsigned_abs(), row.try_get(6)?);
             let Some(found) = row.try_get::<_, Option<&str>>(0)? else { continue };
             state.is_in_use |= row.try_get::<_, bool>(1)?;
             if found == name && !row.try_get::<_, bool>(2)? {
                 (state.exists, state.confirmed) = (true, position(3)?.unwrap_or_default().unsigned_abs());
+                state.fails_over = row.try_get(5)?;
             }
         }
         Ok(state)

@@ -1,31 +1,25 @@
 //! Databases are added to a running cluster and a login is replaced, under load and without a restart of a pod.
 
-use std::fs;
-use std::net::IpAddr;
-use std::os::unix::fs::chown;
-use std::path::PathBuf;
-use std::process::Command;
+use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME, condition};
-use groupcache_e2e::child_process::ChildProcess;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::load::PodLoad;
 use groupcache_e2e::loader::PodLoader;
 use groupcache_e2e::machines::Machines;
 use groupcache_e2e::namespace::scenario;
-use groupcache_e2e::program;
+use groupcache_e2e::postgres::{self, PASSWORD};
 use groupcache_e2e::scenario::format_time;
 use groupcache_e2e::wait;
+use groupcache_postgres_server::client::Client;
+use groupcache_postgres_server::server::Server;
 use serde_json::json;
-use tempfile::TempDir;
 
 /// The operator looks at Secrets every 30 s, and a kubelet needs up to two of its syncs.
 const LIMIT: Duration = Duration::from_secs(300);
-
-/// PostgreSQL refuses to run as root. This user exists everywhere.
-const NOBODY: u32 = 65534;
 
 /// Rows for the keys of `groupcachectl load`, and two logins.
 const STATEMENTS: &str = "create table rows (name text primary key, id int);
@@ -38,7 +32,7 @@ const STATEMENTS: &str = "create table rows (name text primary key, id int);
 fn new_databases_and_logins_restart_no_pod_and_fail_no_load() {
     scenario("secrets", |kubectl| -> Result<String> {
         let (machines, loader) = (Machines::of_the_cluster()?, PodLoader::deploy(kubectl)?);
-        let server = Server::start(machines)?;
+        let server = start_server(&machines)?;
         let spec = ClusterSpec { bound_seconds: 2, ..ClusterSpec::three_nodes(loader.target()) };
         let cluster = CacheCluster::create(kubectl, &spec)?;
         let before = cluster.pods()?;
@@ -48,8 +42,8 @@ fn new_databases_and_logins_restart_no_pod_and_fail_no_load() {
         let callers = ["--group", "first", "--keys", "1000", "--callers=8", "--rate=100", "--until-signal"];
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &callers)?;
         wait::until("all nodes to query the database", LIMIT, || {
-            let logins = server.logins("first")?;
-            ensure!(logins == 3, "{logins} nodes do");
+            let nodes = logins(&server, "first")?;
+            ensure!(nodes == 3, "{nodes} nodes do");
             Ok(())
         })?;
 
@@ -57,8 +51,8 @@ fn new_databases_and_logins_restart_no_pod_and_fail_no_load() {
         apply_login(kubectl, "first", "second")?;
         wait::until("all nodes to use the second login", LIMIT, || {
             // Nodes keep a connection for up to ten minutes, unless the server ends it.
-            server.run("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'first' and state = 'idle'")?;
-            let (old, new) = (server.logins("first")?, server.logins("second")?);
+            server.client.run("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'first' and state = 'idle'")?;
+            let (old, new) = (logins(&server, "first")?, logins(&server, "second")?);
             ensure!(old == 0 && new == 3, "{old} nodes use the first login, {new} the second");
             Ok(())
         })?;
@@ -96,7 +90,7 @@ fn add_database(
     name: &str,
 ) -> Result<Duration> {
     let query = "select name as key, id from rows where name = any($1)";
-    let address = format!("{}:5432", server.address);
+    let address = server.client.address.to_string();
     let database = json!({"name": name, "address": address, "database": "postgres", "secretName": name, "maxConnections": 1});
     // Values expire at once, so that the load goes on.
     let group = json!({"name": name, "maxBytes": "1Mi", "ttlSeconds": 1, "loaderName": name});
@@ -123,63 +117,19 @@ fn add_database(
     Ok(began.elapsed())
 }
 
-/// A PostgreSQL in the cluster's network, which runs on no machine.
-struct Server {
-    machines: Machines,
-    address: IpAddr,
-    process: ChildProcess,
-    _folder: TempDir,
+/// Starts a PostgreSQL in the cluster's network, which runs on no machine.
+fn start_server(machines: &Machines) -> Result<Server> {
+    let inside = machines.inside("env");
+    let launcher = [inside.get_program()].into_iter().chain(inside.get_args()).map(OsString::from).collect();
+    let client = Client { launcher, ..Client::new(SocketAddr::new(machines.address()?, 5432), PASSWORD) };
+    let server = Server::start(client, &postgres::options("secrets-postgres")?)?;
+    server.client.run(STATEMENTS)?;
+    Ok(server)
 }
 
-impl Server {
-    fn start(machines: Machines) -> Result<Self> {
-        let (address, folder) = (machines.address()?, tempfile::tempdir()?);
-        let data = folder.path().join("data");
-        chown(folder.path(), Some(NOBODY), Some(NOBODY))?;
-        let create = ["--auth=trust", "--username=postgres", "--no-sync", "--encoding=UTF8", "--locale=C"];
-        let mut initdb = Command::new("setpriv");
-        as_nobody(&mut initdb).arg(program_path("initdb")?).args(create).arg("--pgdata").arg(&data);
-        program::output(initdb.current_dir(folder.path()), None)?;
-        fs::write(data.join("pg_hba.conf"), "host all postgres all trust\nhost all all all scram-sha-256\n")?;
-        let mut server = machines.inside("setpriv");
-        as_nobody(&mut server).arg(program_path("postgres")?).arg("-D").arg(&data);
-        server.args(["-c", "listen_addresses=*", "-c", "unix_socket_directories=", "-c", "fsync=off"]);
-        let process = ChildProcess::start("secrets-postgres", server.current_dir(folder.path()))?;
-        let server = Server { machines, address, process, _folder: folder };
-        wait::until("the database server", LIMIT, || server.run("select 1"))?;
-        server.run(STATEMENTS)?;
-        Ok(server)
-    }
-
-    fn run(&self, statements: &str) -> Result<String> {
-        let mut psql = self.machines.inside("psql");
-        psql.args(["--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--username=postgres"]);
-        psql.arg(format!("--host={}", self.address)).args(["--command", statements]);
-        program::output(&mut psql, None)
-    }
-
-    /// The number of nodes that are connected with this role. Each opens one connection at most.
-    fn logins(&self, role: &str) -> Result<u64> {
-        let count = self.run(&format!("select count(*) from pg_stat_activity where usename = '{role}'"))?;
-        count.trim().parse().context("a number")
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // Ends all of its processes; otherwise only the first one would be killed.
-        if self.process.signal("QUIT").is_ok() {
-            self.process.wait(LIMIT).ok();
-        }
-    }
-}
-
-fn as_nobody(command: &mut Command) -> &mut Command {
-    command.args([&format!("--reuid={NOBODY}"), &format!("--regid={NOBODY}"), "--clear-groups"])
-}
-
-/// A program of the server. Debian has them outside of PATH, in a folder for each version.
-fn program_path(name: &str) -> Result<PathBuf> {
-    let versions = fs::read_dir("/usr/lib/postgresql")?.filter_map(|version| Some(version.ok()?.path()));
-    Ok(versions.last().context("the package postgresql is not installed")?.join("bin").join(name))
+/// The number of nodes that are connected with this role. Each opens one connection at most.
+fn logins(server: &Server, role: &str) -> Result<u64> {
+    let count =
+        server.client.run(&format!("select count(*) from pg_stat_activity where usename = '{role}'"))?;
+    count.parse().context("a number")
 }

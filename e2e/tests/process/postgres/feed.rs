@@ -1,5 +1,8 @@
 //! Five nodes follow a table that writers only write to, through failures of the nodes and of the database.
 
+mod failover;
+mod many;
+mod outage;
 mod watch;
 
 use std::fs;
@@ -8,9 +11,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::caller::Caller;
 use groupcache_e2e::node::Nodes;
-use groupcache_e2e::postgres::Postgres;
+use groupcache_e2e::postgres::{self, PASSWORD};
 use groupcache_e2e::scenario::{Scenario, format_count, format_time};
 use groupcache_e2e::wait;
+use groupcache_postgres_server::server::Server;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -30,25 +34,32 @@ const CHANGES: u64 = 200_000;
 /// The nodes and their database. The nodes end first.
 struct Fed {
     nodes: Nodes,
-    server: Postgres,
+    server: Server,
     _logins: TempDir,
 }
 
 impl Fed {
     /// Starts both, and waits until all nodes follow all changes.
     fn start(name: &str) -> Result<Self> {
-        let server = Postgres::start(&format!("{name}-database"))?;
+        Self::start_with(name, postgres::start(&format!("{name}-database"))?, NODES)
+    }
+
+    /// The same with this database and so many nodes.
+    fn start_with(name: &str, server: Server, count: usize) -> Result<Self> {
         server.client.run(TABLE)?;
         let logins = tempfile::tempdir()?;
-        for (file, text) in [("login_username", "postgres"), ("login_password", "any")] {
+        for (file, text) in [("login_username", "postgres"), ("login_password", PASSWORD)] {
             fs::write(logins.path().join(file), text)?;
         }
         let configuration = json!({
-            "groups": [{"name": "items", "maxBytes": "64Mi"}],
+            "groups": [
+                {"name": "items", "maxBytes": "64Mi"},
+                {"name": "expiring", "maxBytes": "1Mi", "ttlSeconds": 1, "staleIfErrorSeconds": 600},
+            ],
             "loaders": [{"name": "items", "sql": {
                 "database": "shop", "query": "select id as key, version from items where id = any($1)",
             }}],
-            "databases": [{"name": "shop", "address": format!("127.0.0.1:{}", server.client.port), "database": "postgres", "secretName": "login"}],
+            "databases": [{"name": "shop", "address": server.client.address.to_string(), "database": "postgres", "secretName": "login"}],
             "changeFeeds": [{"database": "shop", "publication": "cache", "tables": [
                 {"name": "items", "groups": ["items"], "key": "{id}"},
             ]}],
@@ -59,7 +70,7 @@ impl Fed {
         let nodes = Nodes::start_as(
             &["--secret-dir", folder, "--memory-limit", "256Mi"],
             name,
-            NODES,
+            count,
             &configuration,
         )?;
         nodes.wait_serving()?;
@@ -77,6 +88,12 @@ impl Fed {
             }
             Ok(())
         })
+    }
+
+    /// How often the nodes have emptied a group.
+    fn flushes(&self) -> Result<f64> {
+        let name = "groupcache_feed_flushes_total{database=\"shop\"}";
+        self.nodes.nodes.iter().map(|node| Ok(node.metric(name)?.unwrap_or_default())).sum()
     }
 
     /// The node that reads the changes.

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::caller::Caller;
-use groupcache_e2e::postgres::Client;
 use groupcache_e2e::program;
 use groupcache_e2e::scenario::format_count;
 use groupcache_e2e::wait;
+use groupcache_postgres_server::client::Client;
 
 use super::{LIMIT, ROWS};
 
@@ -64,12 +64,23 @@ impl Readers {
     }
 
     /// Ends the readers, and says what they did.
-    pub(super) fn end(self) -> Result<String> {
-        self.shared.stopped.store(true, Ordering::Relaxed);
-        self.threads.into_iter().for_each(|thread| drop(thread.join()));
+    pub(super) fn end(mut self) -> Result<String> {
+        self.stop();
         let [gets, old] = [&self.shared.gets, &self.shared.old].map(|count| count.load(Ordering::Relaxed));
         ensure!(gets > 0 && old == 0, "{old} of {gets} Gets returned a row that was changed long ago");
         Ok(format!("{} Gets of {READERS} callers", format_count(gets)))
+    }
+
+    fn stop(&mut self) {
+        self.shared.stopped.store(true, Ordering::Relaxed);
+        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+    }
+}
+
+impl Drop for Readers {
+    /// The readers of a scenario that has failed would slow down the next ones.
+    fn drop(&mut self) {
+        self.stop();
     }
 }
 
@@ -123,36 +134,42 @@ pub(super) fn versions(server: &Client) -> Result<Vec<u64>> {
 /// Changes rows, one in each transaction, until the end.
 pub(super) struct Writers {
     server: Client,
-    stopped: Arc<AtomicBool>,
+    /// The writers end when this is dropped.
+    running: Arc<()>,
     thread: JoinHandle<()>,
 }
 
 impl Writers {
     /// Starts them.
     pub(super) fn begin(server: &Client) -> Self {
-        let stopped = Arc::new(AtomicBool::new(false));
-        let (client, is_over) = (server.clone(), Arc::clone(&stopped));
+        let running = Arc::new(());
+        let (client, is_running) = (server.clone(), Arc::downgrade(&running));
         let thread = thread::spawn(move || {
-            while !is_over.load(Ordering::Relaxed) {
+            while is_running.strong_count() > 0 {
                 let mut bench = client.command("pgbench");
                 bench.args(["--no-vacuum", "--client=4", "--time=2", "--rate=3000", "--file=-", "postgres"]);
                 // It fails while the database is away.
                 program::run(&mut bench, Some(CHANGE)).ok();
             }
         });
-        Self { server: server.clone(), stopped, thread }
+        Self { server: server.clone(), running, thread }
     }
 
     /// Ends them once they have made so many changes; returns the number.
     pub(super) fn end(self, least: u64) -> Result<u64> {
         let changes =
             || Ok::<u64, anyhow::Error>(self.server.run("select sum(version) from items")?.parse()?);
-        wait::until("enough changes", LIMIT, || {
-            let changes = changes()?;
-            ensure!(changes >= least, "{changes}");
-            Ok(())
-        })?;
-        self.stopped.store(true, Ordering::Relaxed);
+        let mut made = 0;
+        // The limit is for each step, because a synchronous standby on a busy machine slows the writers down.
+        while made < least {
+            made = wait::until("more changes", LIMIT, || {
+                let changes = changes()?;
+                ensure!(changes > made, "there are {changes}");
+                Ok(changes)
+            })?;
+            thread::sleep(FOLLOW_PAUSE);
+        }
+        drop(self.running);
         self.thread.join().ok().context("a writer has panicked")?;
         changes()
     }

@@ -1,0 +1,71 @@
+//! The database is down for half a minute, under load.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use groupcache_e2e::caller::Caller;
+use groupcache_e2e::scenario::{Scenario, format_count, format_time};
+use groupcache_e2e::wait;
+
+use super::watch::Readers;
+use super::{Fed, LIMIT, ROWS};
+
+const OUTAGE: Duration = Duration::from_secs(30);
+
+/// The rows that are read in the group whose values expire after a second.
+const EXPIRING: Range<usize> = 0..50;
+
+/// Gets keys of a group, each at the next node. All must have this status. Returns their number.
+fn get_all(callers: &mut [Caller], group: &str, keys: Range<usize>, expected: u16) -> Result<u64> {
+    for key in keys.clone() {
+        let path = format!("/v1/groups/{group}/keys/{key}");
+        let (status, body) = callers[key % callers.len()].call("GET", &path, LIMIT)?;
+        ensure!(status == expected, "{path}: status {status}: {body}");
+    }
+    Ok(keys.len() as u64)
+}
+
+/// Catches: entries that are dropped when the feed breaks, an expired value that is withheld although the group allows
+/// it, and connections that are dead after the outage.
+#[test]
+fn cached_rows_are_served_while_the_database_is_down() {
+    let run = || -> Result<String> {
+        let mut fed = Fed::start("feed-outage")?;
+        let mut callers: Vec<Caller> = fed.nodes.data().into_iter().map(Caller::of).collect();
+        let get_cached = |callers: &mut [Caller]| {
+            anyhow::Ok(
+                get_all(callers, "items", 0..ROWS, 200)? + get_all(callers, "expiring", EXPIRING, 200)?,
+            )
+        };
+        wait::until("all rows in the cache", LIMIT, || get_cached(&mut callers))?;
+        let readers = Readers::begin(&fed.nodes.data());
+
+        fed.server.crash();
+        let (crashed, mut gets) = (Instant::now(), 0);
+        while crashed.elapsed() < OUTAGE {
+            gets += get_cached(&mut callers)?;
+        }
+        let (status, _) = callers[0].call("GET", &format!("/v1/groups/items/keys/{ROWS}"), LIMIT)?;
+        ensure!(status >= 500, "a key that is not cached has the status {status}");
+
+        fed.server.launch()?;
+        let launched = Instant::now();
+        // Circuit breakers close first. There are no rows for these keys.
+        wait::until("loads at all nodes", LIMIT, || get_all(&mut callers, "items", ROWS..ROWS + 100, 404))?;
+        let recovery = launched.elapsed();
+        let loads = get_all(&mut callers, "items", 2 * ROWS..3 * ROWS, 404)?;
+        fed.server.client.run("update items set version = version + 1")?;
+        fed.wait_equal()?;
+        Ok(format!(
+            "0 of {} Gets of cached and expired rows failed in {}, beside {}; all nodes loaded again after {}, and 0 of the next {} loads failed",
+            format_count(gets),
+            format_time(OUTAGE),
+            readers.end()?,
+            format_time(recovery),
+            format_count(loads),
+        ))
+    };
+    let scenario = Scenario::begin("postgres::feed::outage");
+    scenario.end(&run().unwrap());
+}

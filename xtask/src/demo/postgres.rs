@@ -1,0 +1,146 @@
+//! The demo with a database: the cluster of `docs/postgres.md`, in front of a PostgreSQL in a temporary folder.
+
+use std::hash::{BuildHasher, RandomState};
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::host;
+use groupcache_postgres_server::client::Client;
+use groupcache_postgres_server::server::{Options, Server};
+use serde_json::{Value, json};
+
+use crate::demo::http;
+use crate::demo::local::LocalNodes;
+use crate::demo::show::NODES;
+
+/// The cluster. It names the database, the table, the login and the publication below.
+const FILE: &str = "examples/postgres/cachecluster.yaml";
+
+const DATABASE: &str = "shop";
+const TABLE: &str = "create table users (id int primary key, name text, email text);
+    insert into users values (1, 'Ada Lovelace', 'ada@example.org');
+    create role cache login replication password 'change-me';
+    grant select on users to cache;
+    create publication groupcache for table users";
+
+/// Without this limit, the nodes would report that the log can fill the disk.
+const SETTINGS: &str = "max_slot_wal_keep_size = '1GB'";
+
+const ROW: &str = "/v1/groups/users/keys/1";
+const GETS: usize = 1_000;
+const COMMITS: usize = 20;
+
+/// How long the nodes may take to follow the table, or to remove a row. It is less than the row's ttl.
+const LIMIT: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// What the demo has seen.
+pub(crate) struct Shown {
+    /// The value before the commits, and after them.
+    rows: [String; 2],
+    /// The queries that the Gets of the unchanged row have caused.
+    queries: u64,
+    /// For each commit, the time until every node returned the new row; sorted.
+    delays: Vec<Duration>,
+}
+
+/// Creates the database, starts the nodes, reads a row and changes it. Nothing is left afterwards.
+///
+/// # Errors
+/// When a step fails, or a node keeps an old row.
+pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Result<Shown> {
+    let server = progress.step("creating a PostgreSQL database with the table users", start_database)?;
+    let nodes = progress.step(&format!("starting the nodes of {FILE}"), || {
+        let file = host::workspace().join(FILE).display().to_string();
+        let loader = format!("--loader=users={}", server.client.address);
+        let nodes = LocalNodes::start(node, groupcachectl, &[&file, &loader])?;
+        wait_for("follow the table", || Ok(sum(&nodes, "groupcache_feed_whole")? == NODES as u64))?;
+        Ok(nodes)
+    })?;
+    let get = |at: usize| http::send("GET", &nodes.data_addresses[at % NODES], ROW, "");
+    let before = progress.step("1,000 Gets of one row, at all nodes", || {
+        // On a busy machine, the first login at the database can take longer than a load may.
+        wait_for("load the row", || Ok(get(0).is_ok()))?;
+        (2..GETS).try_for_each(|at| get(at).map(drop))?;
+        get(0)
+    })?;
+    let queries = sum(&nodes, "groupcache_loads_total")?;
+    let commit = |number: usize| {
+        let name = format!("Ada King {number}");
+        server.client.run_in(DATABASE, &format!("update users set name = '{name}' where id = 1"))?;
+        let (committed, name) = (Instant::now(), json!(name).to_string());
+        (0..NODES).try_for_each(|at| wait_for("return the new row", || Ok(get(at)?.contains(&name))))?;
+        Ok(committed.elapsed())
+    };
+    let mut delays: Vec<Duration> = progress
+        .step("updating the row with psql, without a Remove, and Gets at every node", || {
+            (1..=COMMITS).map(commit).collect()
+        })?;
+    delays.sort();
+    Ok(Shown { rows: [before, get(0)?], queries, delays })
+}
+
+fn start_database() -> Result<Server> {
+    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+    // Other users of this machine must not log in as the superuser.
+    let password = format!("{:x}", RandomState::new().hash_one(address));
+    let options = Options { settings: SETTINGS, ..Options::default() };
+    let server = Server::start(Client::new(address, &password), &options)?;
+    server.client.run(&format!("create database {DATABASE}"))?;
+    server.client.run_in(DATABASE, TABLE)?;
+    Ok(server)
+}
+
+/// The sum of a metric at all nodes.
+fn sum(nodes: &LocalNodes, metric: &str) -> Result<u64> {
+    let mut sum = 0;
+    for address in &nodes.admin_addresses {
+        for line in http::send("GET", address, "/metrics", "")?.lines() {
+            if let Some((_, value)) = line.strip_prefix(metric).and_then(|rest| rest.rsplit_once(' ')) {
+                sum += value.parse::<u64>().with_context(|| format!("reading the metric {line}"))?;
+            }
+        }
+    }
+    Ok(sum)
+}
+
+fn wait_for(action: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
+    let began = Instant::now();
+    while !is_done()? {
+        ensure!(began.elapsed() < LIMIT, "the nodes did not {action} within {} s", LIMIT.as_secs());
+        sleep(PAUSE);
+    }
+    Ok(())
+}
+
+impl Shown {
+    /// The median and the longest delay, in milliseconds.
+    fn milliseconds(&self) -> [f64; 2] {
+        [COMMITS / 2, COMMITS - 1].map(|at| self.delays[at].as_secs_f64() * 1_000.0)
+    }
+
+    /// The figures for people.
+    pub(crate) fn text(&self) -> String {
+        let (Shown { rows: [before, after], queries, .. }, [median, longest]) = (self, self.milliseconds());
+        format!(
+            "the row                  {before}\n\
+             queries for 1,000 Gets   {queries}\n\
+             after {COMMITS} commits         {after}\n\
+             new at all {NODES} nodes       {median:.1} ms after a commit (median), at most {longest:.1} ms\n\n\
+             Next: the same with a table of your own, in docs/postgres.md"
+        )
+    }
+
+    /// The figures for programs.
+    pub(crate) fn json(&self) -> Value {
+        let [median, longest] = self.milliseconds();
+        json!({
+            "rowBefore": self.rows[0], "rowAfter": self.rows[1], "gets": GETS, "queries": self.queries,
+            "commits": COMMITS, "medianMilliseconds": median, "longestMilliseconds": longest,
+        })
+    }
+}
