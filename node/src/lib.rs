@@ -5,6 +5,7 @@
 //!
 //! * [`calls`]: what all ports for applications share: finding the group, checking access and key, answering in time.
 //! * [`data`]: the data port, with [`mod@http`] and [`grpc`]. [`redis`]: a port for Redis clients.
+//! * `owner_headers`: tell clients of the data port which node owns a key.
 //! * [`access`]: checks the tokens of callers.
 //! * [`loaders`]: clients of the user's loaders. `feeds` removes what changes in their databases.
 //! * [`secrets`]: the values of Secrets that databases and loaders need.
@@ -29,6 +30,7 @@ pub mod http;
 pub mod loaders;
 pub mod metrics;
 pub mod node;
+mod owner_headers;
 mod program;
 pub mod redis;
 pub mod secrets;

@@ -6,6 +6,7 @@
 //! * [`secured`]: the cluster port with certificates, at both ends.
 //! * [`shared_port`]: the cluster port of a member that shares it with an application.
 //! * [`serving`]: the service of each connection. [`deadlines`] ends requests in time.
+//! * `http1_connection`: answers hits over HTTP/1.1 without hyper, as [`http1_messages`].
 //! * `http2_connection`: answers calls and sends responses of HTTP/2 together. `call_tasks`: the tasks of the calls.
 //! * [`outgoing`]: the memory budget for responses, and the end of connections whose clients do not read.
 //! * `frames`: messages without HTTP. `preface` detects which protocol a connection speaks.
@@ -17,6 +18,8 @@ pub mod deadlines;
 pub mod dialing;
 pub(crate) mod frames;
 mod gathered;
+mod http1_connection;
+pub mod http1_messages;
 mod http2_connection;
 pub mod io;
 pub mod listener;
@@ -27,3 +30,4 @@ mod preface;
 pub mod secured;
 pub mod serving;
 pub mod shared_port;
+mod woken;

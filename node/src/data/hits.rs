@@ -8,26 +8,28 @@ use std::task::{Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use groupcache_group::group::Answer;
-use groupcache_member::ports::deadlines::{self, is_grpc};
+use groupcache_member::ports::deadlines::{self, GRPC_TIMEOUT, is_grpc};
+use groupcache_member::ports::http1_messages::{PlainRequest, Responses};
 use groupcache_member::ports::outgoing::SMALL_BYTES;
 use groupcache_member::ports::peeked_body::PeekedBody;
 use groupcache_member::ports::serving::{Hits, SmallBody};
 use groupcache_proto::cache::GetRequest;
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, IF_NONE_MATCH};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
 use prost::Message;
 
 use crate::calls::responses::get_response;
 use crate::calls::{Calls, LargeHit};
 use crate::grpc::unary_body::PREFIX_BYTES;
-use crate::http::key_response;
-use crate::http::request::{self, KeyPath};
+use crate::http::key_response::KeyResponse;
+use crate::http::request::{self, KeyPath, TIMEOUT_HEADER};
 
 /// The path of a Get over gRPC.
 const GRPC_GET: &str = "/groupcache.v1.CacheService/Get";
 
-/// The prefix of the paths of keys over HTTP.
-const HTTP_KEYS: &str = "/v1/groups/";
+/// The headers on which the response to a hit over HTTP depends.
+static HTTP_HEADERS: [HeaderName; 4] =
+    [AUTHORIZATION, IF_NONE_MATCH, GRPC_TIMEOUT, HeaderName::from_static(TIMEOUT_HEADER)];
 
 /// Answers Gets of cached keys. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -39,8 +41,8 @@ impl Hits for CachedKeys {
     /// Answers the request if it is a Get of a small cached value.
     fn answer(&self, request: &mut Request<PeekedBody>) -> Poll<Option<Response<SmallBody>>> {
         let path = request.uri().path();
-        let hit = if request.method() == Method::GET && path.starts_with(HTTP_KEYS) {
-            self.http_hit(request)
+        let hit = if request.method() == Method::GET {
+            self.http_hit(request.uri(), request.headers())
         } else if request.method() == Method::POST && path == GRPC_GET && is_grpc(request.headers()) {
             // Usually the message arrives together with its head, or right after it.
             let message = ready!(request.body_mut().peek(SMALL_BYTES)).cloned();
@@ -58,6 +60,18 @@ impl Hits for CachedKeys {
             None => None,
         })
     }
+
+    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions> {
+        let headers = request.headers(&HTTP_HEADERS).ok_or_else(Extensions::new)?;
+        let hit = self.http_hit(&request.uri, &headers).ok_or_else(Extensions::new)?;
+        if hit.entry.value_bytes() >= SMALL_BYTES {
+            let mut extensions = Extensions::new();
+            extensions.insert(LargeHit(hit));
+            return Err(extensions);
+        }
+        KeyResponse::new(&hit, self.calls.now(), &headers).write(responses);
+        Ok(())
+    }
 }
 
 impl CachedKeys {
@@ -68,16 +82,15 @@ impl CachedKeys {
     }
 
     /// Looks up the key of an HTTP request. `None` also if the request is invalid.
-    fn http_hit<B>(&self, request: &Request<B>) -> Option<Answer> {
-        let headers = request.headers();
-        let KeyPath { group, key } = request::parse_path(request.uri()).ok()?;
+    fn http_hit(&self, uri: &Uri, headers: &HeaderMap) -> Option<Answer> {
+        let KeyPath { group, key } = request::parse_path(uri).ok()?;
         request::requested_timeout(headers).ok()?;
         deadlines::grpc_timeout(headers).ok()?;
         self.calls.hit(headers, &group, &key?)
     }
 
     fn http_response(&self, hit: &Answer, headers: &HeaderMap) -> Response<SmallBody> {
-        let response = key_response(hit, self.calls.now(), headers, None);
+        let response = KeyResponse::new(hit, self.calls.now(), headers).build();
         response.map(|data| SmallBody { data: Some(data), trailers: None })
     }
 

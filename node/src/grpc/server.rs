@@ -19,6 +19,7 @@ use crate::calls::{CallError, Calls};
 use crate::grpc::batch::Batch;
 use crate::grpc::stream::{self, StreamContext};
 use crate::grpc::update;
+use crate::owner_headers;
 
 /// Serves `groupcache.v1`.
 #[derive(Clone, Debug)]
@@ -53,8 +54,12 @@ impl CacheService for DataServer {
         if fill_token_wanted {
             return into_response(calls.get_or_turn(&group, key, deadline, &unsent).await);
         }
-        let answer = calls.get_with_hit(hit, &group, key, deadline, &unsent).await;
-        into_response(answer.map(|(answer, permit)| (get_response(&answer, self.calls.now()), permit)))
+        let answer = calls.get_with_hit(hit, &group, key.clone(), deadline, &unsent).await;
+        let (answer, permit) = answer.map_err(|error| status(&error))?;
+        let mut response = response_with(get_response(&answer, self.calls.now()), permit);
+        *response.metadata_mut() =
+            MetadataMap::from_headers(owner_headers::of(self.calls.groups(), &key, &answer));
+        Ok(response)
     }
 
     async fn get_many(

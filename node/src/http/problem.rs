@@ -3,7 +3,7 @@
 use axum::response::Response;
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::{HeaderValue, StatusCode};
 
 use crate::calls::CallError;
 use crate::calls::responses::{error_codes, retry_after};
@@ -47,25 +47,16 @@ pub(super) fn problem<B: From<Bytes>>(
         "status": status.as_u16(),
         "detail": detail,
     });
-    let mut response = new_response(status, format!("{body}\n").into(), []);
+    let mut response = new_response(status, format!("{body}\n").into());
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }
 
-/// A response with these headers. Those without a value are left out.
-pub(super) fn new_response<B: From<Bytes>, const N: usize>(
-    status: StatusCode,
-    body: Bytes,
-    headers: [(HeaderName, Option<HeaderValue>); N],
-) -> http::Response<B> {
+/// A response without headers.
+pub(super) fn new_response<B: From<Bytes>>(status: StatusCode, body: Bytes) -> http::Response<B> {
     let mut response = http::Response::new(B::from(body));
     *response.status_mut() = status;
-    for (name, value) in headers {
-        if let Some(value) = value {
-            response.headers_mut().insert(name, value);
-        }
-    }
     response
 }

@@ -105,8 +105,15 @@ async fn every_api_is_served_over_tls_and_none_without() {
         // The node also understands a client that negotiates HTTP/2 and then uses HTTP/1.1.
         let stream = connect(node, &ours, protocol).await.unwrap();
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(protocol));
-        let request = "GET /v1/groups/users/keys/two HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
-        assert!(exchange(stream, request).await.ends_with("two"));
+        let requests = [("one", ""), ("large", ""), ("one", ""), ("two", "connection: close\r\n")].map(
+            |(key, close)| format!("GET /v1/groups/users/keys/{key} HTTP/1.1\r\nhost: x\r\n{close}\r\n"),
+        );
+        let answers = exchange(stream, &requests.concat()).await;
+        assert!(
+            answers.matches("\r\n\r\noneHTTP").count() == 2
+                && answers.contains(&large)
+                && answers.ends_with("two")
+        );
     }
     assert!(connect(node, &ours, b"redis").await.is_err());
     assert!(connect(node, &authority("theirs"), b"h2").await.is_err(), "the client trusts another authority");

@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request};
 
 use crate::streams::StubControl;
-use crate::support::{Cluster, Source, channel, get, http, users};
+use crate::support::{channel, get, http};
 
 /// Two ports for the same groups.
 struct Ports {
@@ -52,7 +52,12 @@ pub(crate) async fn endpoints_with(cached: &[&str]) -> Endpoints {
     let groups = Arc::new(Groups::new(Arc::new(NoPeers), Grants::standalone()));
     let loader = FnLoader::new("source", |request| async move {
         let key = Bytes::copy_from_slice(request.key.as_bytes());
-        Ok(if key == "none" { Loaded::not_found() } else { Loaded::value(key) })
+        Ok(match &key[..] {
+            b"none" => Loaded::not_found(),
+            b"empty" => Loaded::value(Bytes::new()),
+            b"large" => Loaded::value(key.repeat(10_000)),
+            _ => Loaded::value(key),
+        })
     });
     let ttl = Some(Duration::from_secs(3600));
     let settings = Settings { ttl, negative_ttl: ttl, ..Settings::new("users", 1 << 20) };
@@ -67,7 +72,7 @@ pub(crate) async fn endpoints_with(cached: &[&str]) -> Endpoints {
     endpoints::data(&calls, Arc::new(StubControl), &Arc::default()).unwrap().0
 }
 
-async fn serve(endpoints: Endpoints) -> SocketAddr {
+pub(crate) async fn serve(endpoints: Endpoints) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(serve_at(Box::new(listener), endpoints));
@@ -159,19 +164,4 @@ async fn a_hit_over_grpc_gets_the_routers_response() {
     let mut invalid = Request::new(get("k"));
     invalid.metadata_mut().insert("grpc-timeout", "soon".parse().unwrap());
     assert_eq!(hits.get(invalid).await.unwrap_err().code(), Code::InvalidArgument);
-}
-
-/// It is looked up before the router, but the router sends it.
-#[tokio::test]
-async fn a_large_hit_is_counted_once() {
-    let source = Source::start().await;
-    let cluster = Cluster::start(1, users(source.address)).await;
-    let node = &cluster.nodes[0];
-    source.put("large", &"x".repeat(64 << 10));
-    let group = node.groups().get("users").unwrap();
-    for hits in 0..3 {
-        let answer = http(node.data, "GET", "/v1/groups/users/keys/large", "").await;
-        assert!(answer.len() > 64 << 10);
-        assert_eq!(group.stats().main_hits, hits);
-    }
 }

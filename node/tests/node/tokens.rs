@@ -23,7 +23,8 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::support::{
-    Cluster, Source, apply, channel, client, config, get, http, http_put, metric, remove, set, text, users,
+    Cluster, Source, apply, channel, client, config, get, http, http_put, metric, remove, send_raw, set,
+    text, users,
 };
 
 pub(crate) const READER: &str = "reader-0123456789abcdef";
@@ -250,6 +251,13 @@ async fn invalid_authorization_headers_are_refused() {
     let (cluster, _folder) = start_with_tokens(&source).await;
     let (address, path) = (cluster.nodes[0].data, "/v1/groups/users/keys/k");
     let huge = "x".repeat(12 << 10);
+    // The key is cached and the connection stays open, so that the token is checked before hyper, too.
+    let valid = format!("AUTHORIZATION: bearer {READER}\r\n");
+    http(address, "GET", path, &valid).await;
+    let get = async |header: &str| {
+        let requests = format!("GET {path} HTTP/1.1\r\nhost: x\r\n{header}\r\nHEAD / HTTP/1.0\r\n\r\n");
+        String::from_utf8_lossy(&send_raw(address, requests.as_bytes()).await).into_owned()
+    };
     for header in [
         format!("authorization: Bearer {READER}\r\nauthorization: Bearer {READER}\r\n"),
         format!("authorization: Bearer {READER}\r\nAuthorization: Basic eDp5\r\n"),
@@ -260,16 +268,17 @@ async fn invalid_authorization_headers_are_refused() {
         format!("proxy-authorization: Bearer {READER}\r\n"),
         "authorization: Bearer \u{fc}\u{fc}\u{fc}\u{fc}\r\n".to_owned(),
         "authorization:\r\n".to_owned(),
+        String::new(),
     ] {
-        let answer = http(address, "GET", path, &header).await;
+        let answer = get(&header).await;
         assert!(answer.starts_with("HTTP/1.1 401 "), "{header:.60}: {answer}");
         assert!(!answer.contains("0123456789") && answer.len() < 1024, "{answer}");
     }
     let too_large = format!("authorization: Bearer {}\r\n", "x".repeat(64 << 10));
-    let answer = http(address, "GET", path, &too_large).await;
+    let answer = get(&too_large).await;
     assert!(answer.starts_with("HTTP/1.1 431 ") || answer.is_empty(), "{answer}");
-    let answer = http(address, "GET", path, &format!("AUTHORIZATION: bearer {READER}\r\n")).await;
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    let answer = get(&valid).await;
+    assert!(answer.starts_with("HTTP/1.1 200 ") && answer.contains("groupcache; hit"), "{answer}");
 }
 
 /// A stream that was opened with a token, and has one call at a time.

@@ -33,7 +33,7 @@ const IN_THE_PROCESS: Way =
 /// Gets over the protocols of a node, through a connection in memory. The program is the one that was compiled with the
 /// tests: an optimised node takes minutes to build. So these numbers are only comparable with each other.
 const OVER_PROTOCOLS: [Way; 3] = [
-    Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 75_400 },
+    Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 47_500 },
     Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 200_200 },
     Way { name: "over the protocol of Redis", arguments: &["redis"], runs: [100, 1_100], expected: 51_900 },
 ];

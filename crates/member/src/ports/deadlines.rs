@@ -17,7 +17,7 @@ pub const MAX_DEADLINE: Duration = Duration::from_secs(30);
 const SLACK: Duration = Duration::from_millis(25);
 
 /// The header with the timeout of a gRPC call.
-const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+pub const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// Why a request is answered before its handler does.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -9,11 +9,9 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
-use hyper::server::conn::{http1, http2};
+use futures::FutureExt;
+use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::graceful::GracefulConnection;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -24,27 +22,25 @@ use crate::ports::accepting::{Accepted, Acceptor, Opening};
 use crate::ports::call_tasks::CallTasks;
 use crate::ports::connection::Connection;
 use crate::ports::gathered::Gathered;
+use crate::ports::http1_connection;
 use crate::ports::http2_connection::Http2Connection;
 use crate::ports::outgoing::{Outgoing, UnsentResponses};
 use crate::ports::preface::{self, Protocol};
-use crate::ports::serving::{ConnectionService, Endpoints, LastUse, Served};
+use crate::ports::serving::{ConnectionService, Endpoints, LastUse, MAX_HEAD_BYTES, Served};
+use crate::ports::woken::when_woken;
 
 /// How long a new connection may take to open and to send the bytes that identify its protocol.
 pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long an HTTP/1.1 connection may be idle, or take to send the head of a request. The pools of common clients
-/// close idle connections after 90 s. A longer timeout here makes it rare that a request meets the end of its
-/// connection.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
+/// When a port closes, an HTTP/1.1 connection is closed after this much idle time. A client that sends requests more
+/// often learns of the close from `Connection: close` in a response.
+const IDLE_BEFORE_CLOSE: Duration = Duration::from_secs(10);
 
 /// How long a new connection may still take for its first bytes once the port closes: they may be on their way.
 const CLOSING_FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause after an accept that failed, so that a lack of file descriptors does not become a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-
-/// Largest head of a request.
-const MAX_HEAD_BYTES: u32 = 16 << 10;
 
 /// Time between HTTP/2 pings.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
@@ -195,20 +191,17 @@ async fn serve_connection(
     match protocol {
         // Without `framed` a caller that does not use HTTP gets an HTTP error.
         Protocol::Http1 | Protocol::Frames => {
-            let http = http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEAD_TIMEOUT)
-                .max_buf_size(MAX_HEAD_BYTES as usize)
-                .serve_connection(TokioIo::new(stream), service);
+            let shut_down = CancellationToken::new();
+            let http = http1_connection::serve(stream, service, &shut_down);
             let until = async {
                 wait_for_close(limits, &end).await;
                 // From now on each response contains `Connection: close`. Otherwise the connection could end just as
                 // the client sends its next request.
                 ending.cancel();
                 end.close.cancelled().await;
-                last_use.wait_until_idle().await;
+                last_use.wait_until_idle(IDLE_BEFORE_CLOSE).await;
             };
-            let driven = run_until(http, GracefulConnection::graceful_shutdown, limits, until, &ending);
+            let driven = run_until(http, |_| shut_down.cancel(), limits, until, &ending);
             run_unless_stalled(driven, stalled, limits).await;
         }
         Protocol::Http2 => {
@@ -299,10 +292,4 @@ async fn wait_for_close(limits: Limits, end: &PortShutdown) {
             tokio::time::sleep(wait).await;
         }
     }
-}
-
-/// Polls a future only when it is woken itself. In a plain `select!` with a connection it would be polled for every
-/// request.
-async fn when_woken(future: impl Future<Output = ()>) {
-    FuturesUnordered::from_iter([future]).next().await;
 }

@@ -1,7 +1,7 @@
 //! Detects the protocol of a connection by its first bytes.
 
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
 use bytes::{Buf, BufMut, BytesMut};
@@ -17,6 +17,9 @@ const HTTP2: &[u8; HELLO.len()] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// vectored write.
 const MAX_COPIED_BYTES: usize = 1 << 10;
 
+/// The least room for what is read ahead.
+const PEEK_BYTES: usize = 4 << 10;
+
 /// The protocol of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -28,7 +31,7 @@ pub(super) enum Protocol {
     Frames,
 }
 
-/// A connection whose first bytes were already read; its next reader gets them again.
+/// A connection whose next bytes were already read; its next reader gets them again.
 pub(super) struct PeekedStream {
     peeked: BytesMut,
     stream: BoxedIo,
@@ -54,6 +57,22 @@ pub(super) async fn detect(mut stream: BoxedIo) -> io::Result<(Protocol, PeekedS
 }
 
 impl PeekedStream {
+    /// The bytes that were already read.
+    pub(super) fn peeked(&self) -> &[u8] {
+        &self.peeked
+    }
+
+    /// Drops the first of these bytes.
+    pub(super) fn consume(&mut self, count: usize) {
+        self.peeked.advance(count);
+    }
+
+    /// Reads more bytes behind them, and returns how many; 0 at the end of the connection.
+    pub(super) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        self.peeked.reserve(PEEK_BYTES);
+        pin!(self.stream.read_buf(&mut self.peeked)).poll(cx)
+    }
+
     /// The connection without the bytes that were already read.
     pub(super) fn into_inner(self) -> BoxedIo {
         self.stream

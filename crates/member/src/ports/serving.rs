@@ -13,7 +13,7 @@ use axum::{BoxError, Router};
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
 use http::header::CONNECTION;
-use http::{HeaderMap, HeaderValue, Request, Response, Version};
+use http::{Extensions, HeaderMap, HeaderValue, Request, Response, Version};
 use http_body::{Frame, SizeHint};
 use http_body_util::Either as EitherBody;
 use hyper::body::Incoming;
@@ -24,20 +24,26 @@ use tokio::time::{Instant, sleep_until};
 use crate::ports::call_tasks::CallTasks;
 use crate::ports::connection::Connection;
 use crate::ports::deadlines::{self, Refuse};
+use crate::ports::http1_messages::{PlainRequest, Responses};
 use crate::ports::http2_connection::MESSAGE_TIMEOUT;
 use crate::ports::io::BoxedIo;
 use crate::ports::outgoing::calls::RunningCall;
 use crate::ports::peeked_body::PeekedBody;
 
-/// When a port closes, an HTTP/1.1 connection is closed after this much idle time. A client that sends requests more
-/// often learns of the close from `Connection: close` in a response.
-const IDLE_BEFORE_CLOSE: Duration = Duration::from_secs(10);
+/// Largest head of a request.
+pub(super) const MAX_HEAD_BYTES: u32 = 16 << 10;
 
 /// Answers some requests before the router does, because their responses are ready.
 pub trait Hits: Send + Sync + 'static {
     /// The response; `None` if the router must answer the request. Pending if more of its body has to arrive: the
     /// caller asks again when the connection has read more.
     fn answer(&self, request: &mut Request<PeekedBody>) -> Poll<Option<Response<SmallBody>>>;
+
+    /// The same for a GET that has not reached hyper. Adds its response, whose body is small.
+    ///
+    /// # Errors
+    /// If the router must answer the request: the extensions that it gets with it.
+    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions>;
 }
 
 /// Serves connections on which messages follow each other without HTTP.
@@ -109,16 +115,16 @@ impl LastUse {
     }
 
     /// Notes that the connection is used now, and returns that time.
-    fn touch(&self) -> Instant {
+    pub(super) fn touch(&self) -> Instant {
         let now = Instant::now();
         *self.0.lock() = now;
         now
     }
 
-    /// Waits until the connection has been idle for `IDLE_BEFORE_CLOSE`.
-    pub(super) async fn wait_until_idle(&self) {
+    /// Waits until the connection has been idle for this long.
+    pub(super) async fn wait_until_idle(&self, time: Duration) {
         loop {
-            let until = *self.0.lock() + IDLE_BEFORE_CLOSE;
+            let until = *self.0.lock() + time;
             if until <= Instant::now() {
                 return;
             }
@@ -180,6 +186,16 @@ impl Service<Request<Incoming>> for ConnectionService {
 impl ConnectionService {
     pub(super) fn new(served: Served) -> Self {
         ConnectionService(Arc::new(served))
+    }
+
+    pub(super) fn served(&self) -> &Served {
+        &self.0
+    }
+
+    /// Sends a request to the router that is known to be no small hit.
+    pub(super) fn call_router(&self, request: Request<Incoming>) -> BoxFuture<'static, ServiceResult> {
+        let (arrived, call) = (self.0.last_use.touch(), self.0.connection.unsent.begin_call());
+        Box::pin(self.clone().route(request.map(Body::new), arrived, call))
     }
 
     /// Waits for the message of a Get in the connection's task. If that takes too long, or the Get is no hit, the

@@ -1,0 +1,107 @@
+//! Lends a connection to hyper for one plain request.
+
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
+
+use futures::TryFutureExt;
+use http::header::CONNECTION;
+use http::{Extensions, Request};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::ports::preface::PeekedStream;
+use crate::ports::serving::ConnectionService;
+
+/// Lets the router answer the request in the next `bytes` of the stream, and sends the whole response. True if the
+/// connection stays open after it.
+pub(super) async fn answer(
+    stream: &mut PeekedStream,
+    bytes: usize,
+    extensions: Extensions,
+    service: ConnectionService,
+) -> hyper::Result<bool> {
+    let stays_open = Arc::new(OnceLock::new());
+    let answered = Arc::clone(&stays_open);
+    let route = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().extend(extensions.clone());
+        let answered = Arc::clone(&answered);
+        service.call_router(request).inspect_ok(move |response| {
+            answered.get_or_init(|| !response.headers().contains_key(CONNECTION));
+        })
+    });
+    let lent = TokioIo::new(Lent { stream, unread: bytes });
+    let mut http = pin!(http1::Builder::new().serve_connection(lent, route));
+    let ended = poll_fn(|cx| match http.as_mut().poll(cx) {
+        Poll::Pending if stays_open.get().is_some() => Poll::Ready(None),
+        polled => polled.map(Some),
+    });
+    if let Some(result) = ended.await {
+        result?;
+    } else {
+        // The head of the response is made, so this adds no `Connection: close`. hyper sends the rest, and ends.
+        http.as_mut().graceful_shutdown();
+        http.await?;
+    }
+    Ok(stays_open.get() == Some(&true))
+}
+
+/// A stream of which hyper reads one request, and which it does not close.
+struct Lent<'a> {
+    stream: &'a mut PeekedStream,
+    /// The bytes of the request that hyper has not read.
+    unread: usize,
+}
+
+impl AsyncRead for Lent<'_> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.unread > 0 {
+            let count = self.unread.min(buf.remaining());
+            buf.put_slice(&self.stream.peeked()[..count]);
+            self.stream.consume(count);
+            self.unread -= count;
+            return Poll::Ready(Ok(()));
+        }
+        // hyper learns that the client has left, and ends the call. A further request is kept from it.
+        if self.stream.peeked().is_empty() && ready!(self.stream.poll_peek(cx))? == 0 {
+            return Poll::Ready(Ok(()));
+        }
+        // The response wakes the task.
+        Poll::Pending
+    }
+}
+
+impl AsyncWrite for Lent<'_> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(buf)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.poll_flush(cx)
+    }
+}

@@ -1,0 +1,140 @@
+//! The response to a GET of a key: as a value for hyper, or as the text that a connection sends without it.
+
+use std::sync::LazyLock;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use groupcache_group::group::{Answer, Source};
+use groupcache_group::value::Outcome;
+use groupcache_member::ports::http1_messages::Responses;
+use http::header::{AGE, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
+use tokio::time::Instant;
+
+use crate::http::conditions::{self, put_tag};
+use crate::http::problem::{new_response, problem};
+
+/// Enough memory for the headers that are formatted for most responses.
+const HEADER_BYTES: usize = 64;
+
+/// How the cache got the value (RFC 9211). A negative ttl is the time since a stale value expired.
+const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
+
+/// Removes reach only this cache, so no cache in between may answer on its own.
+static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
+static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
+
+static NO_SUCH_KEY: LazyLock<Response<Bytes>> =
+    LazyLock::new(|| problem(StatusCode::NOT_FOUND, "no-such-key", "No such key", "there is no such key"));
+static NO_BODY: Bytes = Bytes::new();
+
+/// The value, 304 if the client has it, or 404 if there is no such key.
+pub(crate) struct KeyResponse<'a> {
+    answer: &'a Answer,
+    now: Instant,
+    status: StatusCode,
+    body: &'a Bytes,
+}
+
+/// The value of a header.
+enum Text<'a> {
+    /// The same in every response.
+    Fixed(&'a HeaderValue),
+    /// Written by this function. `format!` took longer than finding the value.
+    Made(&'a dyn Fn(&mut BytesMut)),
+}
+
+impl<'a> KeyResponse<'a> {
+    /// The response to a request with these headers.
+    pub(crate) fn new(answer: &'a Answer, now: Instant, headers: &HeaderMap) -> Self {
+        let is_unchanged = |value: &Bytes| {
+            let Some(Ok(condition)) = headers.get(IF_NONE_MATCH).map(HeaderValue::to_str) else {
+                return false;
+            };
+            let mut tag = BytesMut::new();
+            put_tag(&mut tag, value);
+            conditions::names(condition, &tag)
+        };
+        let (status, body) = match &answer.entry.outcome {
+            Outcome::Value(value) if is_unchanged(value) => (StatusCode::NOT_MODIFIED, &NO_BODY),
+            Outcome::Value(value) => (StatusCode::OK, value),
+            Outcome::NotFound => (NO_SUCH_KEY.status(), NO_SUCH_KEY.body()),
+        };
+        KeyResponse { answer, now, status, body }
+    }
+
+    /// The response for hyper.
+    pub(crate) fn build<B: From<Bytes>>(&self) -> Response<B> {
+        let mut response = new_response(self.status, self.body.clone());
+        // One allocation for all headers: a hit does little else than this.
+        let mut text = BytesMut::with_capacity(HEADER_BYTES);
+        self.each_header(|name, value| {
+            let value = match value {
+                Text::Fixed(value) => Some(value.clone()),
+                Text::Made(put) => {
+                    put(&mut text);
+                    HeaderValue::from_maybe_shared(text.split().freeze()).ok()
+                }
+            };
+            if let Some(value) = value {
+                response.headers_mut().insert(name, value);
+            }
+        });
+        response
+    }
+
+    /// Adds the response to those that a connection sends itself.
+    pub(crate) fn write(&self, responses: &mut Responses) {
+        let put_headers = |text: &mut BytesMut| {
+            self.each_header(|name, value| {
+                text.put_slice(name.as_str().as_bytes());
+                text.put_slice(b": ");
+                match value {
+                    Text::Fixed(value) => text.put_slice(value.as_bytes()),
+                    Text::Made(put) => put(text),
+                }
+                text.put_slice(b"\r\n");
+            });
+        };
+        responses.add(self.status, put_headers, self.body);
+    }
+
+    fn each_header(&self, mut add: impl FnMut(HeaderName, Text<'_>)) {
+        let entry = &self.answer.entry;
+        let Outcome::Value(value) = &entry.outcome else {
+            return NO_SUCH_KEY
+                .headers()
+                .iter()
+                .for_each(|(name, value)| add(name.clone(), Text::Fixed(value)));
+        };
+        let age = self.now.saturating_duration_since(entry.loaded).as_secs();
+        add(ETAG, Text::Made(&|text| put_tag(text, value)));
+        add(AGE, Text::Made(&|text| put_number(text, age)));
+        add(CACHE_CONTROL, Text::Fixed(&NO_CACHE));
+        add(CACHE_STATUS, Text::Made(&|text| put_cache_status(text, self.answer, self.now)));
+        if self.status == StatusCode::OK {
+            add(CONTENT_TYPE, Text::Fixed(&BYTES));
+        }
+    }
+}
+
+fn put_number(text: &mut BytesMut, number: u64) {
+    text.put_slice(itoa::Buffer::new().format(number).as_bytes());
+}
+
+/// Writes the value of the `Cache-Status` header: hit or miss, and the remaining ttl.
+fn put_cache_status(text: &mut BytesMut, answer: &Answer, now: Instant) {
+    text.put_slice(match answer.source {
+        Source::Main | Source::Hot | Source::Stale => &b"groupcache; hit"[..],
+        Source::Peer | Source::Loader => b"groupcache; fwd=miss",
+    });
+    let Some(expires) = answer.entry.expires else { return };
+    if answer.source == Source::Stale {
+        // A stale value never looks fresh, not even in its first second.
+        let over = now.saturating_duration_since(expires);
+        text.put_slice(b"; ttl=-");
+        put_number(text, (over.as_secs() + u64::from(over.subsec_nanos() > 0)).max(1));
+    } else {
+        text.put_slice(b"; ttl=");
+        put_number(text, expires.saturating_duration_since(now).as_secs());
+    }
+}
