@@ -38,6 +38,8 @@ pub enum Row {
     Owner,
     /// The processor time of a Get in small and large clusters.
     Cluster,
+    /// SET, INCR and SET NX at three nodes.
+    Changes,
 }
 
 /// The settings of a comparison.

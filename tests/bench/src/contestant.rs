@@ -59,6 +59,12 @@ pub enum Part {
         #[arg(required = true)]
         members: Vec<SocketAddr>,
     },
+    /// All nodes of a ring, with a group without a loader.
+    Replicated {
+        /// Their cluster ports.
+        #[arg(required = true)]
+        members: Vec<SocketAddr>,
+    },
 }
 
 /// The line that a contestant prints when it is ready.
@@ -95,6 +101,7 @@ pub fn run(part: &Part) -> anyhow::Result<()> {
         Part::Hits { store, keys, order } => hits::run(*store, *keys, order),
         Part::Alone { library, keys } => alone::run(*library, *keys),
         Part::Nodes { keys, first, count, members } => nodes::run(*keys, *first..*first + *count, members),
+        Part::Replicated { members } => nodes::run_replicated(members),
     }
 }
 

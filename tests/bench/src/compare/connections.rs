@@ -15,10 +15,9 @@ use tokio::runtime::Runtime;
 
 use crate::compare::protocol::Protocol;
 use crate::contestant::{Round, timed};
-use crate::keys;
 
 /// The number of different requests, which are repeated.
-const REQUESTS: usize = 20_000;
+pub(super) const REQUESTS: usize = 20_000;
 
 /// The buffer for responses: the largest has many keys.
 const BUFFER: usize = 64 << 10;
@@ -113,7 +112,8 @@ impl Connection {
                     arrived.end += more;
                 };
                 let value = &self.buffer[arrived.start + value.start..arrived.start + value.end];
-                ensure!(keys::is_value_of(value, *index as usize), "the value of key {index} is wrong");
+                let is_right = self.protocol.is_right(value, *index as usize);
+                ensure!(is_right, "the value of key {index} is wrong: {}", value.escape_ascii());
                 arrived.start += rest;
                 count += 1;
             }

@@ -16,12 +16,15 @@ pub(super) enum Protocol {
     Http(&'static str),
     /// The protocol of Redis.
     Redis,
+    /// Changes in the protocol of Redis, whose replies are one line. With `waits`, each is followed by a `WAIT` for one
+    /// replica.
+    RedisChanges { waits: bool },
     /// The text protocol of memcached.
     Memcached,
 }
 
 /// The name of a key in Redis, and at a node's port for Redis.
-fn redis_key(index: usize) -> String {
+pub(super) fn redis_key(index: usize) -> String {
     format!("{}:{}", keys::GROUP, keys::name(index))
 }
 
@@ -34,7 +37,7 @@ impl Protocol {
                 Protocol::Http(path) => {
                     format!("GET {path}{} HTTP/1.1\r\nHost: localhost\r\n\r\n", keys::name(index))
                 }
-                Protocol::Redis => command(&["GET", &redis_key(index)]),
+                Protocol::Redis | Protocol::RedisChanges { .. } => command(&["GET", &redis_key(index)]),
                 Protocol::Memcached => format!("get {}\r\n", keys::name(index)),
             }
         };
@@ -52,7 +55,7 @@ impl Protocol {
     pub(super) fn set(self, index: usize) -> anyhow::Result<(Vec<u8>, &'static [u8])> {
         let (head, response): (String, &[u8]) = match self {
             Protocol::Http(_) => bail!("HTTP servers load their values, and do not store any"),
-            Protocol::Redis => {
+            Protocol::Redis | Protocol::RedisChanges { .. } => {
                 let key = redis_key(index);
                 let head =
                     format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${}\r\n", key.len(), keys::VALUE_BYTES);
@@ -71,13 +74,22 @@ impl Protocol {
         match self {
             Protocol::Http(_) => http(arrived),
             Protocol::Redis => redis(arrived),
+            Protocol::RedisChanges { waits } => redis_change(arrived, waits),
             Protocol::Memcached => memcached(arrived),
+        }
+    }
+
+    /// Whether this is a right value, or reply, for the key with this index.
+    pub(super) fn is_right(self, value: &[u8], index: usize) -> bool {
+        match self {
+            Protocol::RedisChanges { .. } => value == b"+OK" || value.starts_with(b":") || value == b"$-1",
+            _ => keys::is_value_of(value, index),
         }
     }
 }
 
 /// A command of Redis.
-fn command(words: &[&str]) -> String {
+pub(super) fn command(words: &[&str]) -> String {
     let words: Vec<String> = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
     format!("*{}\r\n{}", words.len(), words.concat())
 }
@@ -114,6 +126,13 @@ fn redis(arrived: &[u8]) -> anyhow::Result<Option<(Range<usize>, usize)>> {
         format!("expected a value, but the server sent {:?}", arrived[begin..end].escape_ascii().to_string())
     })?;
     Ok(complete_value(arrived, end + 2, number(length)?, b"\r\n"))
+}
+
+fn redis_change(arrived: &[u8], waits: bool) -> anyhow::Result<Option<(Range<usize>, usize)>> {
+    let Some(reply) = line_end(arrived, 0) else { return Ok(None) };
+    let Some(end) = (if waits { line_end(arrived, reply + 2) } else { Some(reply) }) else { return Ok(None) };
+    ensure!(!waits || matches!(&arrived[reply + 2..end], b":1" | b":2"), "no replica has a change");
+    Ok(Some((0..reply, end + 2)))
 }
 
 fn memcached(arrived: &[u8]) -> anyhow::Result<Option<(Range<usize>, usize)>> {

@@ -3,7 +3,7 @@
 use crate::compare::rounds::{Figure, Workload};
 
 const HEADER: [&str; 7] =
-    ["work", "contestant", "ratio", "median", "lowest-highest", "server µs", "client µs"];
+    ["work", "contestant", "server µs", "ratio", "median", "lowest-highest", "client µs"];
 
 /// The table of all workloads.
 #[must_use]
@@ -37,10 +37,10 @@ fn row(workload: &Workload, figure: &Figure, is_first: bool) -> [String; 7] {
     [
         if is_first { workload.name.clone() } else { String::new() },
         figure.name.clone(),
+        micros(figure.server_us),
         if figure.is_reference { "1".to_owned() } else { bold(format!("{:.2}", figure.ratio)) },
         format!("{} {}", short(figure.median), workload.unit),
         format!("{}-{}", short(figure.spread.0), short(figure.spread.1)),
-        micros(figure.server_us),
         micros(figure.client_us),
     ]
 }
@@ -78,8 +78,8 @@ mod tests {
             table.lines().map(|line| line.split('|').map(str::trim).collect()).collect();
         assert_eq!(
             cells[2],
-            ["", "Get", "this cache", "**1.50**", "123 k Gets/s", "1.0 k-2.50 M", "1.2", "", ""]
+            ["", "Get", "this cache", "1.2", "**1.50**", "123 k Gets/s", "1.0 k-2.50 M", "", ""]
         );
-        assert_eq!(cells[3][1..4], ["", "other", "1"]);
+        assert_eq!(cells[3][1..5], ["", "other", "1.2", "1"]);
     }
 }

@@ -13,6 +13,7 @@ use crate::contestant::Round;
 use crate::contestant::hits::Store;
 use crate::keys;
 
+mod changes;
 mod owner;
 mod wire;
 
@@ -48,6 +49,7 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Many => wire::many(bench).map(done),
         Row::Owner => owner::gets(bench, done),
         Row::Cluster => owner::clusters(bench).map(done),
+        Row::Changes => changes::measure(bench, done),
     }
 }
 

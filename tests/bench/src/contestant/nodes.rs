@@ -11,6 +11,7 @@ use std::time::{Duration, Instant as Wall};
 
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
+use groupcache_control::configuration::to_wire;
 use groupcache_group::group::{Group, Origin, Settings, Source};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::config as member;
@@ -23,6 +24,7 @@ use groupcache_process::shutdown::Shutdown;
 use groupcache_proto::cluster::Configuration;
 use groupcache_ring::Member;
 use groupcache_ring::rendezvous::Ring;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::contestant::loader::BenchLoader;
@@ -70,14 +72,9 @@ pub(super) fn run(count: usize, mine: Range<usize>, members: &[SocketAddr]) -> a
         .take(REMOTE_KEYS)
         .map(|key| Key::new(key, 1_024))
         .collect::<Result<_, _>>()?;
-    let ready = Ready {
-        data: nodes.iter().map(|node| node.data).collect(),
-        redis: nodes.iter().filter_map(|node| node.redis).collect(),
-        ..Ready::default()
-    };
     let group = nodes[0].groups().get(keys::GROUP).context("the group is missing")?;
     let remote = Arc::new(remote);
-    serve(&ready, |callers, length| {
+    serve(&ready(&nodes), |callers, length| {
         timed(length, |stop| {
             let calls = (0..callers).map(|caller| {
                 let (group, remote, stop) = (Arc::clone(&group), Arc::clone(&remote), Arc::clone(stop));
@@ -89,6 +86,30 @@ pub(super) fn run(count: usize, mine: Range<usize>, members: &[SocketAddr]) -> a
             runtime.block_on(async { try_join_all(calls).await?.into_iter().sum() })
         })
     })
+}
+
+/// Runs all members, with a Replicated group that has no loader. Other processes make the calls.
+pub(super) fn run_replicated(members: &[SocketAddr]) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let group = json!({"name": keys::GROUP, "mode": "Replicated", "maxBytes": "64Mi"});
+    let settings = json!({"groups": [group], "invalidation": {"stalenessBoundSeconds": 2}});
+    let configuration = to_wire(&serde_json::from_value(settings)?);
+    let nodes = (0..members.len()).map(|at| start_with(at, members, configuration.clone(), None));
+    let (nodes, started) = (runtime.block_on(try_join_all(nodes))?, Wall::now());
+    while let Some(missing) = nodes.iter().map(|node| node.readiness().missing()).find(|all| !all.is_empty())
+    {
+        ensure!(started.elapsed() < TIMEOUT, "a node is not ready: {missing:?}");
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    serve(&ready(&nodes), |_, _| anyhow::bail!("these nodes make no calls themselves"))
+}
+
+fn ready(nodes: &[Node]) -> Ready {
+    Ready {
+        data: nodes.iter().map(|node| node.data).collect(),
+        redis: nodes.iter().filter_map(|node| node.redis).collect(),
+        ..Ready::default()
+    }
 }
 
 /// Gets one key after the other from its owner, until the time is over. Returns the number of Gets.
@@ -121,14 +142,24 @@ fn soon() -> Instant {
 
 /// Starts a member.
 async fn start(at: usize, members: &[SocketAddr], loader: &BenchLoader) -> anyhow::Result<Node> {
-    let listed: Vec<String> =
-        members.iter().enumerate().map(|(at, address)| format!("{}={address}", name(at))).collect();
     // Without hot copies, every Get of another member's key fetches the value from that member.
     let settings = Settings { hot_percent: 0, ..Settings::new(keys::GROUP, MAX_BYTES) };
     // A new node keeps no values for one staleness bound, so that a short one saves time. In large clusters it would
     // cause many heartbeats: there 0 selects the default.
     let staleness_bound_ms = if members.len() < 3 { 1_000 } else { 0 };
     let configuration = Configuration { staleness_bound_ms, ..Configuration::default() };
+    start_with(at, members, configuration, Some(OwnGroups(Arc::new([(settings, loader.for_groups())])))).await
+}
+
+/// Starts a member with the groups of this configuration, or with its own.
+async fn start_with(
+    at: usize,
+    members: &[SocketAddr],
+    configuration: Configuration,
+    own_groups: Option<OwnGroups>,
+) -> anyhow::Result<Node> {
+    let listed: Vec<String> =
+        members.iter().enumerate().map(|(at, address)| format!("{}={address}", name(at))).collect();
     let local = Config::local(&name(at));
     let member = member::Config {
         cluster_address: members[at],
@@ -139,7 +170,7 @@ async fn start(at: usize, members: &[SocketAddr], loader: &BenchLoader) -> anyho
     let config = Config {
         member,
         redis_address: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
-        own_groups: Some(OwnGroups(Arc::new([(settings, loader.for_groups())]))),
+        own_groups,
         ..local
     };
     Node::start(config, Shutdown::new(), None).await

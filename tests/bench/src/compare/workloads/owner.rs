@@ -9,7 +9,7 @@ use crate::compare::connections::{Connections, requests};
 use crate::compare::process::{self, GoLibrary, GoPart, Process, free_ports};
 use crate::compare::protocol::Protocol;
 use crate::compare::rounds::{self, Contestant, Reading, Workload};
-use crate::compare::workloads::wire::server_contestant;
+use crate::compare::workloads::wire::{redis_contestant, server_contestant, start_redis};
 use crate::compare::workloads::{FAMILY, per_second};
 use crate::contestant::nodes;
 use crate::keys;
@@ -69,6 +69,7 @@ pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Res
             pairs.push(start_go_pair(count, program, library, name)?);
         }
     }
+    let redis = start_redis(bench)?;
     for callers in CALLERS {
         let contestants = pairs.iter_mut().map(|Pair { name, asker, .. }| Contestant {
             name: (*name).to_owned(),
@@ -79,6 +80,9 @@ pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Res
         let name = format!("Get of a key that another process owns, {callers} callers");
         let references = FAMILY.map(|(_, name)| name);
         let mut contestants: Vec<_> = contestants.collect();
+        // For one caller it shows what a round trip on this machine takes.
+        let redis = redis.as_ref().filter(|_| callers == 1);
+        contestants.extend(redis.map(|redis| redis_contestant(bench, redis, callers)).transpose()?);
         done(rounds::measure(&name, "Gets/s", &mut contestants, &references, bench.rounds())?);
     }
     Ok(())

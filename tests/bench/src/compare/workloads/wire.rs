@@ -19,7 +19,7 @@ use crate::contestant::Round;
 use crate::contestant::alone::Library;
 
 /// The number of clients. Each waits for a response before it sends the next request.
-const CLIENTS: usize = 64;
+pub(super) const CLIENTS: usize = 64;
 
 /// The number of requests that a client sends at once in a pipeline, a usual setting of redis-benchmark.
 const PIPELINE: usize = 16;
@@ -27,13 +27,13 @@ const PIPELINE: usize = 16;
 /// The number of keys in a Get of many keys.
 const MANY: usize = 100;
 
-const REDIS: &str = "redis-server";
+pub(super) const REDIS: &str = "redis-server";
 const MEMCACHED: &str = "memcached, its own protocol";
 
 /// A server and its address.
-struct Server {
-    program: Program,
-    address: SocketAddr,
+pub(super) struct Server {
+    pub(super) program: Program,
+    pub(super) address: SocketAddr,
 }
 
 /// Starts a node. Returns the address of its data port, which serves HTTP and gRPC, and of its port for Redis.
@@ -54,14 +54,34 @@ fn start_alone(library: Library, keys: usize) -> anyhow::Result<(Process, Socket
     Ok((server, address))
 }
 
-fn start_redis(keys: usize) -> anyhow::Result<Server> {
+/// Starts an empty redis-server with more arguments.
+pub(super) fn start_empty_redis(arguments: &[&str]) -> anyhow::Result<Server> {
     let address = free_ports(1)?[0];
     let mut command = Command::new(REDIS);
     // Without saving to disk, as a cache.
     command.args(["--save", "", "--bind", &address.ip().to_string(), "--port", &address.port().to_string()]);
-    let program = Program::start_server(&mut command, address)?;
-    connections::store(Protocol::Redis, address, keys)?;
-    Ok(Server { program, address })
+    Ok(Server { program: Program::start_server(command.args(arguments), address)?, address })
+}
+
+/// Starts a redis-server with all keys, unless other projects are left out.
+pub(super) fn start_redis(bench: &Bench) -> anyhow::Result<Option<Server>> {
+    let start = |_| {
+        let server = start_empty_redis(&[])?;
+        connections::store(Protocol::Redis, server.address, bench.settings.keys)?;
+        Ok(server)
+    };
+    bench.settings.go.as_ref().map(start).transpose()
+}
+
+/// redis-server as a contestant, with so many clients that get single keys.
+pub(super) fn redis_contestant<'a>(
+    bench: &Bench,
+    redis: &'a Server,
+    clients: usize,
+) -> anyhow::Result<Contestant<'a>> {
+    let requests = requests(&bench.order, 1, |indexes| Protocol::Redis.gets(indexes));
+    let mut connections = Connections::connect(Protocol::Redis, vec![(redis.address, requests); clients])?;
+    Ok(server_contestant(REDIS, &redis.program, move |length| connections.round(length)))
 }
 
 fn start_memcached(keys: usize) -> anyhow::Result<Server> {
@@ -79,13 +99,23 @@ fn start_memcached(keys: usize) -> anyhow::Result<Server> {
 pub(super) fn server_contestant<'a>(
     name: &str,
     server: &'a Program,
+    round: impl FnMut(Duration) -> anyhow::Result<Round> + 'a,
+) -> Contestant<'a> {
+    servers_contestant(name, vec![server], round)
+}
+
+/// The same with servers that work together.
+pub(super) fn servers_contestant<'a>(
+    name: &str,
+    servers: Vec<&'a Program>,
     mut round: impl FnMut(Duration) -> anyhow::Result<Round> + 'a,
 ) -> Contestant<'a> {
     let round = move |length| {
-        let before = server.processor_time()?;
+        let time = || servers.iter().map(|server| server.processor_time()).sum::<anyhow::Result<f64>>();
+        let before = time()?;
         let round = round(length)?;
         let micros_per_key = |seconds: f64| Some(seconds * 1e6 / round.operations as f64);
-        let server = micros_per_key(server.processor_time()? - before);
+        let server = micros_per_key(time()? - before);
         Ok(Reading { value: per_second(round), server, client: micros_per_key(round.processor) })
     };
     Contestant { name: name.to_owned(), round: Box::new(round) }
@@ -106,14 +136,9 @@ fn protocol_contestant<'a>(
 /// Gets of single keys.
 pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
     let (node, data, redis_port) = start_node(bench.settings.keys)?;
-    done(over_http(bench, (&node.program, data))?);
-    let count = bench.settings.keys;
-    let stores = bench
-        .settings
-        .go
-        .as_ref()
-        .map(|_| anyhow::Ok((start_redis(count)?, start_memcached(count)?)))
-        .transpose()?;
+    let redis = start_redis(bench)?;
+    done(over_http(bench, (&node.program, data), redis.as_ref())?);
+    let stores = redis.map(|redis| anyhow::Ok((redis, start_memcached(bench.settings.keys)?))).transpose()?;
     let pipelined = format!("the same, {PIPELINE} Gets at once");
     for (name, keys) in [("Get over the protocol of Redis", 1), (&pipelined, PIPELINE)] {
         let requests = |protocol: Protocol| requests(&bench.order, keys, |indexes| protocol.gets(indexes));
@@ -142,7 +167,11 @@ pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Res
     Ok(())
 }
 
-fn over_http(bench: &Bench, (node, data): (&Program, SocketAddr)) -> anyhow::Result<Workload> {
+fn over_http(
+    bench: &Bench,
+    (node, data): (&Program, SocketAddr),
+    redis: Option<&Server>,
+) -> anyhow::Result<Workload> {
     let golang = bench.settings.go.as_ref().map(|program| {
         let address = free_ports(1)?[0];
         let mut command =
@@ -170,6 +199,7 @@ fn over_http(bench: &Bench, (node, data): (&Program, SocketAddr)) -> anyhow::Res
         let (protocol, requests) = single_gets(Protocol::Http("/_groupcache/bench/"));
         contestants.push(protocol_contestant(GOLANG, (&golang.program, *address), protocol, &requests)?);
     }
+    contestants.extend(redis.map(|redis| redis_contestant(bench, redis, CLIENTS)).transpose()?);
     let name = format!("Get from a node, {CLIENTS} clients");
     rounds::measure(&name, "Gets/s", &mut contestants, &[GOLANG], bench.rounds())
 }
@@ -179,7 +209,7 @@ pub(super) fn many(bench: &Bench) -> anyhow::Result<Workload> {
     let (node, data, redis_port) = start_node(bench.settings.keys)?;
     let client = Callers::rust_client(data, &bench.order)?;
     let requests = requests(&bench.order, MANY, Protocol::redis_get_many);
-    let redis = bench.settings.go.as_ref().map(|_| start_redis(bench.settings.keys)).transpose()?;
+    let redis = start_redis(bench)?;
     let contestant = |name, server| protocol_contestant(name, server, Protocol::Redis, &requests);
     let mut contestants = vec![
         server_contestant("this cache, its Rust client", &node.program, |length| {

@@ -1,0 +1,75 @@
+//! Changes that reach several servers before they are answered: three nodes, and redis-server with two replicas.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::sync::Arc;
+
+use anyhow::ensure;
+
+use crate::compare::Bench;
+use crate::compare::connections::{Connections, REQUESTS, requests};
+use crate::compare::process::{self, Process, free_ports};
+use crate::compare::protocol::{Protocol, command, redis_key};
+use crate::compare::rounds::{self, Workload};
+use crate::compare::workloads::wire::{CLIENTS, Server, servers_contestant, start_empty_redis};
+use crate::keys;
+
+const SERVERS: usize = 3;
+
+const REDIS: &str = "redis-server, 2 replicas, WAIT 1";
+
+/// Starts a redis-server and its replicas, and waits until these follow it. The first is the primary.
+fn start_replicated_redis(bench: &Bench) -> anyhow::Result<Vec<Server>> {
+    let folder = bench.folder.path().display().to_string();
+    // Replicas get their first copy at once.
+    let mut all = vec![start_empty_redis(&["--repl-diskless-sync-delay", "0"])?];
+    let primary = all[0].address;
+    let (host, port) = (primary.ip().to_string(), primary.port().to_string());
+    for number in 1..SERVERS {
+        let file = format!("replica-{number}.rdb");
+        all.push(start_empty_redis(&["--replicaof", &host, &port, "--dir", &folder, "--dbfilename", &file])?);
+    }
+    let (mut stream, mut reply) = (TcpStream::connect(primary)?, [0; 4]);
+    stream.write_all(command(&["WAIT", "2", "30000"]).as_bytes())?;
+    stream.read_exact(&mut reply)?;
+    ensure!(&reply == b":2\r\n", "the replicas of redis-server do not follow it");
+    Ok(all)
+}
+
+/// Measures each command. The clients are spread over the nodes, and seldom change the same key.
+pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
+    let members = free_ports(SERVERS)?.into_iter().map(|address| address.to_string());
+    let nodes = Process::start(process::rust_contestant()?.arg("replicated").args(members))?;
+    let redis = bench.settings.go.as_ref().map(|_| start_replicated_redis(bench)).transpose()?;
+    let mut clusters = vec![("this cache, 3 nodes", vec![&nodes.program], nodes.ready.redis.clone(), false)];
+    if let Some(redis) = &redis {
+        clusters.push((
+            REDIS,
+            redis.iter().map(|server| &server.program).collect(),
+            vec![redis[0].address],
+            true,
+        ));
+    }
+    let (value, order) = ("v".repeat(keys::VALUE_BYTES), (0..).take(REQUESTS).collect::<Vec<u32>>());
+    let commands: [(&str, &str, &[&str]); 3] =
+        [("SET", "SET", &[&value]), ("INCR", "INCR", &[]), ("SET NX", "SET", &[&value, "NX", "PX", "10"])];
+    for (number, (name, verb, arguments)) in commands.into_iter().enumerate() {
+        let mut contestants = Vec::new();
+        for (name, programs, addresses, waits) in &clusters {
+            let wait = if *waits { command(&["WAIT", "1", "30000"]) } else { String::new() };
+            let requests = requests(&order, 1, |indexes| {
+                // Each command has keys of its own.
+                let key = redis_key(number * REQUESTS + indexes[0] as usize);
+                (command(&[&[verb, &key], arguments].concat()) + &wait).into_bytes()
+            });
+            let targets =
+                addresses.iter().cycle().take(CLIENTS).map(|address| (*address, Arc::clone(&requests)));
+            let mut connections = Connections::connect(Protocol::RedisChanges { waits: *waits }, targets)?;
+            contestants
+                .push(servers_contestant(name, programs.clone(), move |length| connections.round(length)));
+        }
+        let name = format!("{name} at {SERVERS} servers, {CLIENTS} clients");
+        done(rounds::measure(&name, "changes/s", &mut contestants, &[REDIS], bench.rounds())?);
+    }
+    Ok(())
+}
