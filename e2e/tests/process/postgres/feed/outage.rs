@@ -38,7 +38,14 @@ fn cached_rows_are_served_while_the_database_is_down() {
                 get_all(callers, "items", 0..ROWS, 200)? + get_all(callers, "expiring", EXPIRING, 200)?,
             )
         };
-        wait::until("all rows in the cache", LIMIT, || get_cached(&mut callers))?;
+        wait::until("all rows in the cache", LIMIT, || {
+            let gets = get_cached(&mut callers)?;
+            let entries =
+                |group| fed.nodes.nodes.iter().map(|node| node.main_entries(group)).sum::<Result<u64>>();
+            let kept = entries("items")? + entries("expiring")?;
+            ensure!(kept >= gets, "{kept} are");
+            Ok(())
+        })?;
         let readers = Readers::begin(&fed.nodes.data());
 
         fed.server.crash();
