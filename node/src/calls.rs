@@ -229,6 +229,12 @@ impl CallerCalls<'_> {
         Ok(settings.max_value_bytes)
     }
 
+    /// The group, if the caller may Get its keys.
+    pub(crate) fn readable(&self, group: &str) -> Result<Arc<Group>, CallError> {
+        self.allow(Verb::Get, group)?;
+        self.group(group)
+    }
+
     /// Checked before anything else: a caller without the right must not learn which groups there are.
     fn allow(&self, verb: Verb, group: &str) -> Result<(), CallError> {
         let canonical_name = || self.calls.canonical_name(group);

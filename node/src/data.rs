@@ -5,5 +5,5 @@
 
 pub mod encrypted;
 pub mod endpoints;
-mod gate;
+pub(crate) mod gate;
 pub mod hits;

@@ -13,6 +13,7 @@
 //! * [`start`]: from flags and files to the configuration of a node.
 //! * [`dev`]: runs the cluster that a file describes in one process.
 //! * [`metrics`]: what the parts count. [`exporter`]: what is read at each scrape.
+//! * `inspect`: what a node tells people of itself and of its keys.
 //! * [`heap`]: makes the allocator return large blocks to the system when they are freed.
 //!
 //! The node does not know Kubernetes: the operator pushes the members of the ring to it.
@@ -27,6 +28,7 @@ pub mod go_peers;
 pub mod grpc;
 pub mod heap;
 pub mod http;
+mod inspect;
 pub mod loaders;
 pub mod metrics;
 pub mod node;

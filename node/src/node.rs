@@ -26,6 +26,7 @@ use tokio::time::Instant;
 use crate::calls::Calls;
 use crate::data::{encrypted, endpoints};
 use crate::exporter::Exporter;
+use crate::inspect::{self, Inspector};
 use crate::program::NodeProgram;
 use crate::redis::RedisServer;
 use crate::start::config::Config;
@@ -83,7 +84,9 @@ impl Node {
         let parts = &member.parts;
         let calls = Calls::new(Arc::clone(&parts.groups), program.incoming.clone(), program.access.clone());
         let control = Arc::clone(&parts.control) as Arc<dyn Control>;
-        let (endpoints, health) = endpoints::data(&calls, control, &program.go)?;
+        let (mut endpoints, health) = endpoints::data(&calls, Arc::clone(&control), &program.go)?;
+        let inspector = Inspector::new(&calls, control, &program, &readiness, config.member.memory.limit);
+        endpoints.router = endpoints.router.merge(inspect::service::routes(inspector));
         let certificate = program.data_certificate.as_ref();
         let acceptor = encrypted::acceptor(data, certificate);
         let data_port = parts.serve(acceptor, endpoints, data_limits(&config));

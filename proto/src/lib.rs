@@ -2,6 +2,7 @@
 //!
 //! * [`cache`]: `groupcache.v1`, applications to nodes, on the data port.
 //! * [`cluster`]: `groupcache.cluster.v1`, nodes to each other and the operator to nodes, on the cluster port.
+//! * [`inspect`]: `groupcache.inspect.v1`, tools to nodes, on the data port. [`inspection`] reads it for people.
 //! * [`loader`]: `groupcache.loader.v1`, nodes to loaders.
 //! * [`family`]: `groupcachepb`, the peer protocol of the Go libraries.
 //! * [`galaxy`]: `galaxycachepb`, the peer protocol of galaxycache.
@@ -12,6 +13,7 @@
 //! This crate has no server, no client and no policy. `cargo xtask codegen` writes the Rust under `generated/`.
 
 pub mod convert;
+pub mod inspection;
 pub mod packed;
 pub mod reason;
 
@@ -39,6 +41,19 @@ pub mod cluster {
         reason = "generated; documented in the .proto file"
     )]
     include!("generated/groupcache.cluster.v1.rs");
+}
+
+/// `groupcache.inspect.v1`: between nodes and the tools that inspect them.
+pub mod inspect {
+    #![allow(
+        missing_docs,
+        unreachable_pub,
+        clippy::all,
+        clippy::pedantic,
+        clippy::allow_attributes_without_reason,
+        reason = "generated; documented in the .proto file"
+    )]
+    include!("generated/groupcache.inspect.v1.rs");
 }
 
 /// `groupcache.loader.v1`: between nodes and loaders.

@@ -69,6 +69,12 @@ impl Timestamp {
         if self.0 >= 0 { *EPOCH + distance } else { *EPOCH - distance }
     }
 
+    /// The lowest bits of the nanoseconds.
+    #[inline]
+    pub(crate) fn lowest_bits(self) -> usize {
+        self.0 as usize
+    }
+
     /// `None` for [`Timestamp::NEVER`].
     #[inline]
     pub(crate) fn unless_never(self) -> Option<Instant> {

@@ -29,6 +29,8 @@ use crate::simulation::{self, FlightInfo, watch};
 use crate::sync::{self, AtomicBool, AtomicUsize, Mutex, MutexGuard, shards};
 use crate::value::Key;
 
+mod waiting;
+
 /// Shards of the table, each with a lock of its own.
 const SHARDS: usize = shards(64);
 

@@ -9,6 +9,8 @@ use groupcache_ring::Version;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::activity::Activity;
+use crate::activity::recent::Event;
 use crate::flight::{Flights, WaitError, Waiter};
 use crate::generation::{Generations, PurgeEffect};
 use crate::grants::Grants;
@@ -26,18 +28,20 @@ use crate::peer::{NoPeers, Peers};
 use crate::purges::PurgeNotifier;
 use crate::rules;
 use crate::simulation::{self, watch};
-use crate::stats::{Count, Counters, GetInProgress};
+use crate::stats::{Count, Counters};
 use crate::sync::Mutex;
 use crate::value::{IntoKey, Key, Outcome};
 use crate::view::{Place, View};
 
 pub(crate) mod answer;
 mod calls;
+mod counting;
 mod fetch;
 mod figures;
 mod former;
 mod gather;
 mod handover;
+mod inspect;
 mod keep;
 mod load;
 mod local;
@@ -100,6 +104,7 @@ pub struct Group {
     peer_health: PeerHealth,
     take_over: TakeOverTask,
     counters: Counters,
+    activity: Activity,
     /// Evictions from caches that were replaced since.
     former_evictions: AtomicU64,
     peers: Arc<dyn Peers>,
@@ -156,6 +161,7 @@ impl Group {
             peer_health: PeerHealth::default(),
             take_over: TakeOverTask::default(),
             counters: Counters::new(),
+            activity: Activity::new(simulation::random_state()),
             former_evictions: AtomicU64::new(0),
             peers,
             grants,
@@ -209,13 +215,13 @@ impl Group {
         {
             return Ok(answer);
         }
-        let get = self.begin_get(origin);
+        let get = self.begin_get(&key, origin);
         let (result, end) = self.miss(key, origin, deadline).await;
         self.count_result(get, result, end)
     }
 
-    /// Answers a key if it is a plain hit, without waiting, allocating, copying or locking. `None` counts nothing:
-    /// continue with [`Group::get_uncached`], which also answers stale entries and starts refreshes.
+    /// Answers a key if it is a plain hit, without waiting or copying. `None` counts nothing: continue with
+    /// [`Group::get_uncached`], which also answers stale entries and starts refreshes.
     ///
     /// This is the first lookup in the cache, and for most Gets the only one.
     #[must_use]
@@ -240,6 +246,9 @@ impl Group {
         });
         if hit.outcome == Outcome::NotFound {
             self.counters.add(Count::NotFound);
+        }
+        if origin == Origin::Client && self.activity.samples_hit(hit.entry_number()) {
+            self.note_sampled_hit(key);
         }
         // Built last, so that the compiler constructs the entry in place of the return value.
         Some(Answer { entry: hit.entry(), source, keep })
@@ -285,6 +294,7 @@ impl Group {
         }
         let (mut loads, mut fetches) = (Vec::new(), Vec::new());
         let start_flight = |request: &KeyRequest| {
+            self.note(Event::Wait, &request.key, origin);
             let mine = rules::must_answer_locally(origin == Origin::Peer) || is_mine(view, &request.key);
             let joined = if mine {
                 self.join_or_start_load(request, &state, origin, None)
@@ -320,20 +330,6 @@ impl Group {
         };
         let end = if joined { Count::Joined } else { count_for_result(&result) };
         (result, end)
-    }
-
-    /// Starts to count a Get that is no plain hit.
-    fn begin_get(&self, origin: Origin) -> GetInProgress<'_> {
-        GetInProgress::new(&self.counters, miss_count(origin))
-    }
-
-    /// Counts how a Get ended that was no plain hit.
-    fn count_result(&self, get: GetInProgress<'_>, result: FlightResult, end: Count) -> FlightResult {
-        if matches!(&result, Ok(answer) if answer.entry.outcome == Outcome::NotFound) {
-            self.counters.add(Count::NotFound);
-        }
-        get.end_with(end);
-        result
     }
 
     /// The name by which nodes refer to this group in requests to each other.

@@ -43,8 +43,9 @@
 //! * [`group`]: one group. [`groups`]: all groups of a node, by name. [`stats`]: their statistics. [`grants`]: the
 //!   right to serve copies.
 //! * [`operation`]: conditions, additions and the other atomic operations.
+//! * `activity`: the most used keys and the last loads. [`explanation`]: what a group tells of them.
 //! * [`purges`]: tells listeners of purges, for clients that keep copies.
-//! * [`replica`]: messages about a group without a loader, which every node holds.
+//! * [`replica`]: messages about a group without a loader.
 //! * `sync`: locks and tasks, which a model checker can replace. [`simulation`]: switches for the simulation.
 //!
 //! * `rules`: the rules that keep a removed value from coming back, each as a function. Comments refer to them as K1 to
@@ -52,10 +53,12 @@
 //!
 //! The library uses no socket, Kubernetes, file, environment variable or wire format.
 
+mod activity;
 mod answers;
 mod cache;
 pub mod clock;
 mod expiry;
+pub mod explanation;
 mod flight;
 mod freshness;
 mod generation;

@@ -60,6 +60,12 @@ impl Collector for ProcessMetrics {
     }
 }
 
+/// The memory that the process uses; `None` without `/proc`.
+#[must_use]
+pub fn resident_bytes() -> Option<u64> {
+    Some(number::<u64>(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:") * 1024)
+}
+
 fn read() -> Option<Reading> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
@@ -71,7 +77,7 @@ fn read() -> Option<Reading> {
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or_default();
     let booted: f64 = number(&system, "btime ");
     Some(Reading {
-        resident_bytes: number::<u64>(&status, "VmRSS:") * 1024,
+        resident_bytes: resident_bytes()?,
         virtual_bytes: number::<u64>(&status, "VmSize:") * 1024,
         threads: number(&status, "Threads:"),
         cpu_seconds: (field(14) + field(15)) / TICKS_PER_SECOND,

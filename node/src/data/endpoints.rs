@@ -18,6 +18,7 @@ use groupcache_proto::cache::cache_service_server::{CacheServiceServer, SERVICE_
 use groupcache_proto::cluster::cluster_service_server::ClusterServiceServer;
 use groupcache_proto::family::group_cache_server::{GroupCacheServer, SERVICE_NAME as FAMILY};
 use groupcache_proto::galaxy::galaxy_cache_server::GalaxyCacheServer;
+use groupcache_proto::inspect::inspect_service_server::SERVICE_NAME as INSPECT;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -43,8 +44,8 @@ const MAX_REQUEST_BYTES: usize = 2 << 20;
 /// Largest Set, Fill or Update: the largest value, its key, and the fields around them.
 const MAX_SET_BYTES: usize = MAX_VALUE_BYTES as usize + MAX_KEY_BYTES as usize + (4 << 10);
 
-/// Largest request to health, reflection and Describe, which contains only names. The first two need no token.
-const MAX_QUERY_BYTES: usize = 16 << 10;
+/// Largest request to health, reflection, Describe and inspection: names, or one key. The first two need no token.
+pub(crate) const MAX_QUERY_BYTES: usize = 16 << 10;
 
 /// The paths of the calls that bring a value. They have a limit of their own.
 const CALLS_WITH_VALUE: [&str; 3] = [
@@ -86,6 +87,7 @@ pub fn data(
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
             .with_service_name(CACHE)
             .with_service_name(FAMILY)
+            .with_service_name(INSPECT)
             .with_service_name("grpc.health.v1.Health")
     };
     // Older tools, grpcurl among them, know only v1alpha.

@@ -27,6 +27,7 @@ mod http2;
 mod http_api;
 mod http_loader;
 mod incoming;
+mod inspect;
 mod loader_connections;
 mod loader_credentials;
 mod loader_tls;

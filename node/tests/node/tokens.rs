@@ -76,7 +76,7 @@ pub(crate) async fn start_with_tokens(source: &Source) -> (Cluster, TempDir) {
 }
 
 /// Adds the token to a request, unless it is empty.
-fn authorized<T>(token: &str, message: T) -> Request<T> {
+pub(crate) fn authorized<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     if !token.is_empty() {
         request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());

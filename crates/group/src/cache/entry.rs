@@ -158,6 +158,12 @@ pub(crate) struct Hit {
 }
 
 impl Hit {
+    /// A number whose lowest bits differ between entries, and that costs nothing to compute.
+    #[inline(always)]
+    pub(crate) fn entry_number(&self) -> usize {
+        self.loaded.lowest_bits()
+    }
+
     /// The entry.
     #[inline(always)]
     pub(crate) fn entry(self) -> Entry {

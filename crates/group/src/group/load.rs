@@ -10,6 +10,7 @@ use futures::{FutureExt, StreamExt, stream};
 use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::{NON_OWNER_TTL, after, expiry_time};
+use crate::explanation::NotCached;
 use crate::flight::{JoinPolicy, spawn_flights, while_active};
 use crate::generation::PurgeState;
 use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
@@ -115,7 +116,7 @@ impl Group {
         let admission = match admission {
             Ok(admission) => admission,
             Err(error) => {
-                return misses.into_iter().for_each(|miss| self.finish_load(miss, Err(error.clone())));
+                return misses.into_iter().for_each(|miss| self.finish_load(miss, None, Err(error.clone())));
             }
         };
         misses.retain(|miss| miss.flight.mark_sent(settings.abandoned_loads == AbandonedLoads::Finish));
@@ -128,9 +129,11 @@ impl Group {
             call_with_deadline(timeout, deadline, &*loader, self.ask_loader(&*loader, &misses, deadline));
         let Some(answers) = while_active(flights(&misses), pin!(answers)).await else { return };
         drop(admission);
+        let took =
+            sent.first().map(|first| self.grants.clock().now().saturating_duration_since(first.sent_at));
         let answers = answers.unwrap_or_else(|error| misses.iter().map(|_| Err(error.clone())).collect());
         for ((miss, sent), answer) in misses.into_iter().zip(sent).zip(answers) {
-            self.finish_load(miss, answer.map(|loaded| (sent, loaded)));
+            self.finish_load(miss, took, answer.map(|loaded| (sent, loaded)));
         }
     }
 
@@ -161,19 +164,26 @@ impl Group {
         Err(LoadError::internal(message))
     }
 
-    /// Counts a load that has ended, and answers the Gets that wait for it.
-    fn finish_load(&self, miss: Miss, loaded: Result<(LoadConditions, Loaded), LoadError>) {
-        let result = match loaded {
+    /// Counts a load that has ended, and answers the Gets that wait for it. `took`: the time of the loader.
+    fn finish_load(
+        &self,
+        miss: Miss,
+        took: Option<Duration>,
+        loaded: Result<(LoadConditions, Loaded), LoadError>,
+    ) {
+        let (result, not_kept) = match loaded {
             Ok((sent, loaded)) => {
                 self.counters.add(Count::Loads);
-                Ok(self.keep_loaded(&miss.request, &sent, loaded))
+                let (answer, not_kept) = self.keep_loaded(&miss.request, &sent, loaded);
+                (Ok(answer), not_kept)
             }
             Err(error) => {
                 let shed = matches!(error, LoadError::Overloaded { .. });
                 self.counters.add(if shed { Count::LoadsShed } else { Count::LoadFailures });
-                Err(GetError::Load(error))
+                (Err(GetError::Load(error)), Some(NotCached::LoadFailed))
             }
         };
+        self.note_load(&miss.request, took, &result, not_kept);
         self.finish_miss(miss, result);
     }
 
@@ -191,13 +201,14 @@ impl Group {
         }
     }
 
-    /// Makes an entry of the loaded value, and keeps it in the main cache if that is allowed.
+    /// Makes an entry of the loaded value, and keeps it in the main cache if that is allowed. Also returns why it
+    /// is not kept.
     fn keep_loaded(
         &self,
         KeyRequest { key, hash, .. }: &KeyRequest,
         conditions: &LoadConditions,
         loaded: Loaded,
-    ) -> Answer {
+    ) -> (Answer, Option<NotCached>) {
         let (hash, settings) = (*hash, self.settings());
         let now = self.grants.clock().now();
         if self.state.load().former_rings.any_active(now) {
@@ -219,15 +230,25 @@ impl Group {
         if oversize {
             self.counters.add(Count::Oversize);
         }
-        let may_keep =
-            rules::may_keep_started(conditions.serves) && !forgettable && !oversize && !entry.is_expired(now);
-        let lags = may_keep && conditions.purge_state.in_lag;
-        if lags {
+        let not_kept = if !rules::may_keep_started(conditions.serves) {
+            Some(NotCached::NotServing)
+        } else if forgettable {
+            Some(NotCached::NoSuchKey)
+        } else if oversize {
+            Some(NotCached::TooLarge)
+        } else if entry.is_expired(now) {
+            Some(NotCached::ZeroTtl)
+        } else if conditions.purge_state.in_lag {
             self.counters.add(Count::Fenced);
-        }
-        let kept = may_keep
-            && !lags
-            && self.keep(CacheKind::Main, key, hash, &entry, conditions.purge_state.generation);
+            Some(NotCached::SourceLag)
+        } else if self.keep(CacheKind::Main, key, hash, &entry, conditions.purge_state.generation) {
+            None
+        } else if self.check_size(key, entry.value_bytes()).is_err() {
+            Some(NotCached::NoRoom)
+        } else {
+            Some(NotCached::Overtaken)
+        };
+        let kept = not_kept.is_none();
         // A source that lags may return something older than the present entry, for instance an earlier value than one
         // that was Set since.
         if !kept && !conditions.purge_state.in_lag {
@@ -235,7 +256,7 @@ impl Group {
         }
         // An entry that is kept while this node is cut off must not be copied to other nodes.
         let keep = kept && self.grants.serves(conditions.sent_at);
-        Answer { entry, source: Source::Loader, keep }
+        (Answer { entry, source: Source::Loader, keep }, not_kept)
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
+use crate::activity::recent::Event;
 use crate::group::gather::{Batch, ValueRoom};
 use crate::group::{Answer, FlightResult, GetError, Group, Origin, count_for_answer, miss_count};
 use crate::stats::{Count, GetInProgress};
@@ -135,6 +136,7 @@ impl Group {
             if let Some(answer) = lookup_time.and_then(cached) {
                 return BatchKey::Cached(answer);
             }
+            self.note(Event::Get, &key, origin);
             let get = GetInProgress::one_of_many(&self.counters, miss_count(origin));
             if let Some(answer) = self.answer_and_refresh(&key, origin, now) {
                 get.end_with(count_for_answer(&answer));

@@ -88,6 +88,7 @@ impl Group {
             return self.raise_generation_late(key, now, effect);
         }
         let generation = self.generations.purge(hash, now, effect, drop_copies);
+        self.note_purge(hash);
         self.loads.forget(key, hash);
         self.fetches.forget(key, hash);
         generation

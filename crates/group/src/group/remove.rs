@@ -68,7 +68,7 @@ impl Group {
         let group = self.clone();
         let task = tokio::spawn(async move {
             let result = removal.coordinate().await;
-            group.counters.add(if result.is_ok() { Count::Removes } else { Count::RemovesPartial });
+            group.count_remove(&removal.what, &result);
             result
         });
         task.await.unwrap_or_else(|_| Err(self.task_failed_error()))

@@ -263,6 +263,7 @@ impl Group {
     }
 
     fn empty_caches(&self, state: &State, settings: &Settings) -> Arc<Caches> {
+        self.note_emptied();
         let hot = state.caches.hot.as_ref().map_or(0, Cache::evictions);
         self.former_evictions.fetch_add(state.caches.main.evictions() + hot, Ordering::Relaxed);
         Arc::new(settings.new_caches(self.whole.is_some()))

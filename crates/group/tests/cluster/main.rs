@@ -11,6 +11,7 @@ mod copies;
 mod departed;
 mod gets;
 mod hits;
+mod inspect;
 mod lag;
 mod links;
 mod many;

@@ -132,8 +132,8 @@ impl Group {
         what: PurgeTarget,
         deadline: Instant,
     ) -> Result<(), RemoveError> {
-        let result = self.change_everywhere(what, Step::Remove, None, deadline).await;
-        self.counters.add(if result.is_ok() { Count::Removes } else { Count::RemovesPartial });
+        let result = self.change_everywhere(what.clone(), Step::Remove, None, deadline).await;
+        self.count_remove(&what, &result);
         result
     }
 }

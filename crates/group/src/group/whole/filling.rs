@@ -133,7 +133,7 @@ impl Group {
         if let Some(answer) = self.cached(key.as_bytes(), Origin::Client) {
             return Ok(GetOrTurn::Answer(answer));
         }
-        let get = self.begin_get(Origin::Client);
+        let get = self.begin_fill(&key);
         match self.answer_or_turn(whole, &key, deadline).await {
             Ok(mut held_turn) => {
                 get.end_with(Count::Loaded);
@@ -164,7 +164,7 @@ impl Group {
         if let Some(answer) = self.cached(key.as_bytes(), Origin::Client) {
             return Ok(answer);
         }
-        let get = self.begin_get(Origin::Client);
+        let get = self.begin_fill(&key);
         let (result, count) = match self.answer_or_turn(whole, &key, deadline).await {
             Ok(held_turn) => {
                 let result = self.load_and_fill(held_turn, load(), deadline).await;

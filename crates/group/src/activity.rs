@@ -1,0 +1,111 @@
+//! What a group has done lately, for people who inspect it: its most used keys, and its last loads.
+//!
+//! Nothing here decides how a Get is answered. A group that is not used allocates nothing for it.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Duration;
+
+use ahash::RandomState;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::activity::recent::{Event, KeyRates, Recent};
+use crate::activity::sample::STEP;
+use crate::explanation::{FailedRemove, LastLoad};
+
+pub(crate) mod recent;
+mod sample;
+
+/// The keys whose last load is remembered. A key displaces another one whose hash leads to the same slot.
+const LAST_LOADS: u64 = 1024;
+
+/// The recent activity of one group at this node.
+pub(crate) struct Activity {
+    /// Every so many hits one is noted: 1 while there are few, else [`STEP`]. Every hit reads this.
+    step: AtomicU8,
+    /// Boxed, so that the lock does not share a cache line with fields that hits read.
+    notes: Box<Mutex<Notes>>,
+}
+
+/// All that is noted.
+pub(crate) struct Notes {
+    recent: Recent,
+    /// By slot: the key's hash, and its last load.
+    last_loads: HashMap<u64, (u64, LastLoad)>,
+    /// When all entries were last dropped at once.
+    pub(crate) emptied: Option<Instant>,
+    pub(crate) failed_remove: Option<FailedRemove>,
+}
+
+impl Notes {
+    /// The last load of the key with this hash.
+    pub(crate) fn last_load(&mut self, hash: u64) -> Option<&mut LastLoad> {
+        let (noted, load) = self.last_loads.get_mut(&(hash % LAST_LOADS))?;
+        (*noted == hash).then_some(load)
+    }
+}
+
+impl Activity {
+    pub(crate) fn new(hasher: RandomState) -> Self {
+        let recent = Recent::new(hasher);
+        let notes = Notes { recent, last_loads: HashMap::new(), emptied: None, failed_remove: None };
+        Activity { step: AtomicU8::new(1), notes: Box::new(Mutex::new(notes)) }
+    }
+
+    /// Counts a hit, and returns whether it belongs to the sample: then call [`Activity::note_sampled_hit`]. `entry`: a
+    /// number whose lowest bits differ between entries.
+    #[inline(always)]
+    pub(crate) fn samples_hit(&self, entry: usize) -> bool {
+        sample::is_due(entry, self.step.load(Ordering::Relaxed))
+    }
+
+    /// Notes a hit that stands for all hits of its entry since the last one in the sample.
+    pub(crate) fn note_sampled_hit(&self, key: &[u8], now: Instant) {
+        let is_single = self.step.load(Ordering::Relaxed) == 1;
+        self.note(if is_single { Event::Get } else { Event::ManyHits }, key, now);
+    }
+
+    /// Notes one event of a key.
+    pub(crate) fn note(&self, event: Event, key: &[u8], now: Instant) {
+        self.with_recent(now, |recent| recent.add(event, key));
+    }
+
+    /// Notes a load that has ended.
+    pub(crate) fn note_load(&self, key: &[u8], hash: u64, load: LastLoad) {
+        if let Some(duration) = load.duration {
+            self.with_recent(load.ended, |recent| recent.add_load(key, duration));
+        }
+        self.notes.lock().last_loads.insert(hash % LAST_LOADS, (hash, load));
+    }
+
+    /// The most used keys.
+    pub(crate) fn hot_keys(&self, now: Instant) -> Vec<KeyRates> {
+        self.with_recent(now, |recent| recent.hot_keys(now))
+    }
+
+    /// How many recent loads took each duration, the shortest first.
+    pub(crate) fn load_times(&self, now: Instant) -> Vec<(Duration, u64)> {
+        self.with_recent(now, |recent| recent.load_times())
+    }
+
+    /// Reads or changes the notes.
+    pub(crate) fn with_notes<T>(&self, visit: impl FnOnce(&mut Notes) -> T) -> T {
+        visit(&mut self.notes.lock())
+    }
+
+    fn with_recent<T>(&self, now: Instant, visit: impl FnOnce(&mut Recent) -> T) -> T {
+        let recent = &mut self.notes.lock().recent;
+        recent.advance(now);
+        let result = visit(recent);
+        let step = if recent.is_busy() { STEP } else { 1 };
+        // Written only when it changes, because all cores read it.
+        if self.step.load(Ordering::Relaxed) != step {
+            self.step.store(step, Ordering::Relaxed);
+        }
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests;

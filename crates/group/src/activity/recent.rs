@@ -1,0 +1,159 @@
+//! Counts the events of the most used keys, and the durations of loads, in the present period and the one before.
+//!
+//! The counts are HeavyKeeper sketches: they have a fixed size, and rare keys do not displace frequent ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ahash::RandomState;
+use heavykeeper::BucketedTopK;
+use tokio::time::Instant;
+
+use crate::activity::sample::STEP;
+
+/// Rates are those of one to two periods.
+pub(super) const PERIOD: Duration = Duration::from_secs(30);
+
+/// Rates are computed for at least this time, so that the first Get of a group has no absurd rate.
+const MIN_SPAN: Duration = Duration::from_secs(1);
+
+/// Up to so many Gets in a period, every hit is noted. A person who tries a few keys sees exact counts.
+pub(super) const EXACT_GETS: u64 = 4096;
+
+/// The keys that a sketch names.
+const NAMED_KEYS: usize = 32;
+
+/// The buckets of a sketch, and the keys that each one counts: 16 KiB.
+const BUCKETS: usize = 256;
+const KEYS_IN_BUCKET: usize = 4;
+
+/// A key that finds its bucket full lowers the smallest count `n` there with this probability to the power of `n`.
+const DECAY: f64 = 0.9;
+
+/// Longer keys are counted by their beginning, which bounds the memory of the sketches.
+pub(crate) const MAX_KEY_BYTES: usize = 1024;
+
+/// What is counted of a key. Each has a sketch of its own, because a sketch forgets large increments too slowly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Event {
+    /// One Get of an application.
+    Get,
+    /// [`STEP`] hits of applications.
+    ManyHits,
+    /// A Get of an application has to wait. It is also counted as a [`Event::Get`].
+    Wait,
+    /// A call of the loader.
+    Load,
+}
+
+/// The events of a key per second.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct KeyRates {
+    /// One byte more than [`MAX_KEY_BYTES`] if the key is longer than that.
+    pub(crate) key: Vec<u8>,
+    pub(crate) gets: f64,
+    pub(crate) waits: f64,
+    pub(crate) loads: f64,
+}
+
+#[derive(Default)]
+struct Period {
+    /// By [`Event`]. A sketch is made for its first event.
+    sketches: [Option<Box<BucketedTopK<Vec<u8>>>>; 4],
+    /// Loads by their rounded duration.
+    load_times: BTreeMap<Duration, u64>,
+    gets: u64,
+}
+
+pub(super) struct Recent {
+    hasher: RandomState,
+    /// The present period, and the one before.
+    periods: [Period; 2],
+    /// When the first event that is still counted may have happened, and when the present period began.
+    times: Option<(Instant, Instant)>,
+}
+
+impl Recent {
+    pub(super) fn new(hasher: RandomState) -> Self {
+        Recent { hasher, periods: Default::default(), times: None }
+    }
+
+    /// Begins a new period if the present one is over. Without any events, time begins anew.
+    pub(super) fn advance(&mut self, now: Instant) {
+        let is_empty = self.periods.iter().flat_map(|period| &period.sketches).all(Option::is_none);
+        match self.times.filter(|_| !is_empty) {
+            Some((_, began)) if now < began + PERIOD => {}
+            Some((_, began)) if now < began + PERIOD * 2 => {
+                self.periods[1] = std::mem::take(&mut self.periods[0]);
+                self.times = Some((began, began + PERIOD));
+            }
+            _ => (self.periods, self.times) = (Default::default(), Some((now, now))),
+        }
+    }
+
+    /// True if there are too many Gets in this period to note each hit.
+    pub(super) fn is_busy(&self) -> bool {
+        self.periods[0].gets >= EXACT_GETS
+    }
+
+    pub(super) fn add(&mut self, event: Event, key: &[u8]) {
+        let new = || {
+            Box::new(BucketedTopK::with_hasher(
+                NAMED_KEYS,
+                BUCKETS,
+                KEYS_IN_BUCKET,
+                DECAY,
+                self.hasher.clone(),
+            ))
+        };
+        let period = &mut self.periods[0];
+        period.gets += u64::from(event == Event::Get);
+        period.sketches[event as usize]
+            .get_or_insert_with(new)
+            .add(&key[..key.len().min(MAX_KEY_BYTES + 1)], 1);
+    }
+
+    pub(super) fn add_load(&mut self, key: &[u8], duration: Duration) {
+        self.add(Event::Load, key);
+        *self.periods[0].load_times.entry(rounded(duration)).or_default() += 1;
+    }
+
+    /// The rates of every key that a sketch names.
+    pub(super) fn hot_keys(&self, now: Instant) -> Vec<KeyRates> {
+        let span =
+            self.times.map_or(MIN_SPAN, |(since, _)| now.saturating_duration_since(since).max(MIN_SPAN));
+        let sketches = self.periods.iter().flat_map(|period| period.sketches.iter().flatten());
+        let keys: BTreeSet<Vec<u8>> =
+            sketches.flat_map(|sketch| sketch.list()).map(|named| named.item).collect();
+        let rates = |key: Vec<u8>| {
+            let rate = |event: Event| {
+                let sketches =
+                    self.periods.iter().filter_map(|period| period.sketches[event as usize].as_ref());
+                sketches.map(|sketch| sketch.count(&key[..])).sum::<u64>() as f64 / span.as_secs_f64()
+            };
+            let gets = rate(Event::Get) + rate(Event::ManyHits) * f64::from(STEP);
+            KeyRates { gets, waits: rate(Event::Wait), loads: rate(Event::Load), key }
+        };
+        keys.into_iter().map(rates).collect()
+    }
+
+    pub(super) fn load_times(&self) -> Vec<(Duration, u64)> {
+        let mut times = self.periods[0].load_times.clone();
+        for (duration, loads) in &self.periods[1].load_times {
+            *times.entry(*duration).or_default() += loads;
+        }
+        times.into_iter().collect()
+    }
+
+    #[cfg(test)]
+    pub(super) fn sketch_bytes(&self) -> usize {
+        let sketches = self.periods.iter().flat_map(|period| period.sketches.iter().flatten());
+        sketches.map(|sketch| sketch.mem_bytes(Vec::capacity)).sum()
+    }
+}
+
+/// Rounds up to microseconds with four significant bits, so that there are eight durations for each doubling.
+fn rounded(duration: Duration) -> Duration {
+    let micros = u32::try_from(duration.as_micros()).unwrap_or(u32::MAX).max(1);
+    Duration::from_micros(u64::from(micros).next_multiple_of(1 << micros.ilog2().saturating_sub(3)))
+}

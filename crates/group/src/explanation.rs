@@ -1,0 +1,112 @@
+//! What a group tells of its keys: the most used ones, and why a key is cached or not.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use thiserror::Error;
+use tokio::time::Instant;
+
+use crate::value::{Entry, Key};
+
+/// The use of a key at this node in the last 30 to 60 seconds. The rates are estimates, per second.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct HotKey {
+    /// The key.
+    pub key: Bytes,
+    /// True if `key` has only the first 1,024 bytes. The rates are those of all keys that begin so.
+    pub is_cut: bool,
+    /// Gets of applications.
+    pub gets: f64,
+    /// Gets of applications that had to wait for the loader, for another node, or for another caller's value.
+    pub waits: f64,
+    /// Calls of the loader.
+    pub loads: f64,
+    /// The name of the owner, if it is known.
+    pub owner: Option<String>,
+    /// The length of the value, if it is known here.
+    pub value_bytes: Option<usize>,
+}
+
+/// What this node knows of one key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Explanation {
+    /// The names of the owner and of the second owner, as far as there are any.
+    pub owners: Vec<String>,
+    /// The entry at this node, fresh or stale.
+    pub copy: Option<Entry>,
+    /// True if that entry is in the hot cache.
+    pub is_hot: bool,
+    /// The last load at this node, unless the loads of other keys have displaced its record.
+    pub last_load: Option<LastLoad>,
+    /// Gets that wait for a load or a fetch of the key now.
+    pub waiting: usize,
+    /// `None` if this node answers the key from its memory, with a fresh entry.
+    pub not_cached: Option<NotCached>,
+}
+
+/// A load that has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LastLoad {
+    /// When it ended.
+    pub ended: Instant,
+    /// How long the loader took; `None` if it was not called.
+    pub duration: Option<Duration>,
+    /// The length of the value, `None` for "no such key", or the message of the failure.
+    pub result: Result<Option<usize>, Arc<str>>,
+    /// When its entry expires; or why there is none.
+    pub(crate) fate: Result<Option<Instant>, NotCached>,
+}
+
+/// A Remove or Flush that this node coordinated, and that failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FailedRemove {
+    /// When it failed.
+    pub at: Instant,
+    /// Its first key; `None` for a Flush.
+    pub key: Option<Key>,
+    /// The message of its error.
+    pub reason: String,
+}
+
+/// Generates the reasons with their codes and messages.
+macro_rules! reasons {
+    ($($reason:ident, $code:literal: $message:tt;)*) => {
+        /// Why a node has no fresh entry of a key.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+        #[non_exhaustive]
+        pub enum NotCached {
+            $(#[doc = $message] #[error($message)] $reason,)*
+        }
+
+        impl NotCached {
+            /// A name for programs, which does not change.
+            #[must_use]
+            pub const fn code(self) -> &'static str {
+                match self { $(NotCached::$reason => $code,)* }
+            }
+        }
+    };
+}
+
+reasons! {
+    NotServing, "not_serving": "the node keeps nothing while it is joining, or has no grants from the other nodes";
+    Loading, "loading": "it is being loaded or fetched now";
+    LoadFailed, "load_failed": "its last load failed, and failures are not cached";
+    NoSuchKey, "no_such_key": "the source has no such key; set the group's negativeTtlSeconds to cache that answer";
+    TooLarge, "too_large": "its value is over the group's maxValueBytes; raise that";
+    NoRoom, "no_room": "its value would take too much of the group's memory; raise maxBytes";
+    ZeroTtl, "zero_ttl": "the loader allowed no time to keep it: a ttl of 0, or a header such as Cache-Control: no-store";
+    SourceLag, "source_lag": "it was loaded within the group's sourceLagSeconds after a Remove, or after the node's start";
+    Overtaken, "overtaken": "its last load may be outdated: a Remove or Set came during it, or a higher source version is known";
+    Removed, "removed": "a Remove or Set dropped it after its last load";
+    Emptied, "emptied": "the whole group was dropped after its last load: by a Flush, a new maxBytes, or a loss of the grants";
+    Expired, "expired": "its ttl has run out; the next Get loads it again";
+    Evicted, "evicted": "it was evicted to make room for other keys; raise the group's maxBytes or maxKeys";
+    NotOwner, "not_owner": "the node does not own it, and keeps hot copies only of keys that it is asked for repeatedly";
+    NotLoaded, "not_loaded": "it was not asked for, or its last load is too long ago to be remembered";
+    NotSet, "not_set": "the group has no loader, and the key was never Set, or has expired, or was removed or evicted";
+}

@@ -1,0 +1,99 @@
+//! Answers the questions of people: which keys are used most, and what this node knows of one key.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use crate::activity::recent::{KeyRates, MAX_KEY_BYTES};
+use crate::explanation::{Explanation, FailedRemove, HotKey, LastLoad, NotCached};
+use crate::group::fetch::OWNERS_ASKED;
+use crate::group::{Group, is_mine};
+use crate::value::Key;
+use crate::view::{Place, View};
+
+impl Group {
+    /// The keys that were asked for, waited for and loaded most at this node in the last 30 to 60 seconds, in no order:
+    /// at least the first 32 by each of these rates.
+    #[must_use]
+    pub fn hot_keys(&self) -> Vec<HotKey> {
+        let describe = |KeyRates { key, gets, waits, loads }| {
+            let mut key = Bytes::from(key);
+            let is_cut = key.len() > MAX_KEY_BYTES;
+            let known = Key::new(key.clone(), MAX_KEY_BYTES).ok().map(|key| self.explain(&key));
+            let owner = known.as_ref().and_then(|known| known.owners.first().cloned());
+            let value_bytes = known.and_then(|known| match known.copy {
+                Some(entry) => entry.value().map(<[u8]>::len),
+                None => known.last_load?.result.ok()?,
+            });
+            key.truncate(MAX_KEY_BYTES);
+            HotKey { key, is_cut, gets, waits, loads, owner, value_bytes }
+        };
+        self.activity.hot_keys(self.grants.clock().now()).into_iter().map(describe).collect()
+    }
+
+    /// What this node knows of a key. This is no use of the key, and does not load it.
+    #[must_use]
+    pub fn explain(&self, key: &Key) -> Explanation {
+        let (state, now, hash) = (self.state.load(), self.grants.clock().now(), self.hasher.hash_one(key));
+        let main = state.caches.main.find(key.as_bytes(), now).map(|entry| (entry.entry(), false));
+        let hot = state.caches.hot.as_ref().and_then(|hot| hot.find(key.as_bytes(), now));
+        let copies = main.into_iter().chain(hot.map(|entry| (entry.entry(), true)));
+        let (copy, is_hot) = copies.min_by_key(|(entry, _)| entry.is_expired(now)).unzip();
+        let flights = [&self.loads, &self.fetches].map(|flights| flights.waiting_for(key, hash));
+        let (last_load, emptied) =
+            self.activity.with_notes(|notes| (notes.last_load(hash).cloned(), notes.emptied));
+        let not_cached = match (&copy, &last_load) {
+            _ if !state.serves(now) || !state.answers_whole(self) => Some(NotCached::NotServing),
+            (Some(entry), _) if !entry.is_expired(now) => None,
+            _ if self.has_no_loader() => Some(NotCached::NotSet),
+            // A key that is never kept is loaded most of the time, and the reason matters more than that.
+            (_, Some(LastLoad { fate: Err(reason), .. })) if *reason != NotCached::Removed => Some(*reason),
+            _ if flights.iter().any(Option::is_some) => Some(NotCached::Loading),
+            (Some(_), _) => Some(NotCached::Expired),
+            (None, Some(load)) => Some(why_gone(load, emptied, now)),
+            (None, None) if state.view().is_some_and(|view| is_mine(view, key)) => Some(NotCached::NotLoaded),
+            (None, None) => Some(NotCached::NotOwner),
+        };
+        Explanation {
+            owners: state.view().map(|view| owners(view, key)).unwrap_or_default(),
+            copy,
+            is_hot: is_hot.unwrap_or_default(),
+            last_load,
+            // A fetch that has fallen back to a load waits for it, and must not count again.
+            waiting: flights.into_iter().flatten().max().unwrap_or_default(),
+            not_cached,
+        }
+    }
+
+    /// How many loads of the last 30 to 60 seconds took each duration, the shortest first. Durations are rounded up by
+    /// at most an eighth.
+    #[must_use]
+    pub fn load_times(&self) -> Vec<(Duration, u64)> {
+        self.activity.load_times(self.grants.clock().now())
+    }
+
+    /// The last Remove or Flush that this node coordinated and that failed.
+    #[must_use]
+    pub fn last_failed_remove(&self) -> Option<FailedRemove> {
+        self.activity.with_notes(|notes| notes.failed_remove.clone())
+    }
+}
+
+/// Why the entry of a load is not in the cache any more. `emptied`: when all entries were last dropped.
+fn why_gone(load: &LastLoad, emptied: Option<Instant>, now: Instant) -> NotCached {
+    match load.fate {
+        Err(reason) => reason,
+        Ok(_) if emptied.is_some_and(|at| at >= load.ended) => NotCached::Emptied,
+        Ok(Some(expires)) if expires <= now => NotCached::Expired,
+        Ok(_) => NotCached::Evicted,
+    }
+}
+
+fn owners(view: &View, key: &Key) -> Vec<String> {
+    let name = |place| match place {
+        Place::Me => view.me().to_owned(),
+        Place::Peer(member) => member.name.clone(),
+    };
+    view.ranked(key.as_bytes(), OWNERS_ASKED).into_iter().map(name).collect()
+}

@@ -1,0 +1,171 @@
+//! What a node tells people of itself, of its most used keys, and of one key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use groupcache_group::explanation::HotKey;
+use groupcache_group::group::Group;
+use groupcache_group::value::Key;
+use groupcache_member::cluster::control::Control;
+use groupcache_process::process_metrics::resident_bytes;
+use groupcache_process::readiness::Readiness;
+use groupcache_proto::cluster::{LoaderReach, LoaderState};
+use groupcache_proto::inspect as wire;
+use http::HeaderMap;
+use tokio::time::Instant;
+
+use crate::access::rules::Verb;
+use crate::calls::Calls;
+use crate::program::NodeProgram;
+
+pub(crate) mod service;
+
+/// The keys that a node names for each of the three rates.
+const HOT_KEYS: usize = 32;
+
+/// Reads the state of a node. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Inspector {
+    calls: Calls,
+    control: Arc<dyn Control>,
+    program: Arc<NodeProgram>,
+    readiness: Readiness,
+    memory_limit: u64,
+    started: Instant,
+}
+
+impl Inspector {
+    pub(crate) fn new(
+        calls: &Calls,
+        control: Arc<dyn Control>,
+        program: &Arc<NodeProgram>,
+        readiness: &Readiness,
+        memory_limit: u64,
+    ) -> Self {
+        let (calls, program, readiness) = (calls.clone(), Arc::clone(program), readiness.clone());
+        Inspector { calls, control, program, readiness, memory_limit, started: Instant::now() }
+    }
+
+    /// The groups in which a caller with these headers may Get.
+    fn readable_groups(&self, headers: &HeaderMap) -> Vec<Arc<Group>> {
+        let mut groups = self.calls.groups().all();
+        groups
+            .retain(|group| self.calls.access().admits(headers, Verb::Get, &group.settings().name, || None));
+        groups
+    }
+
+    fn node_status(&self, groups: &[Arc<Group>]) -> wire::StatusResponse {
+        let (view, loaders) = (self.calls.groups().view(), self.program.loaders.states());
+        let members = view.iter().flat_map(|view| view.snapshot().members());
+        let missing = self.readiness.missing().into_iter();
+        wire::StatusResponse {
+            node: self.control.name().to_owned(),
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime_ms: millis(self.started.elapsed()),
+            not_ready: missing.map(|missing| format!("{}: {}", missing.name, missing.reason)).collect(),
+            version: view.as_ref().map(|view| view.version().to_string()).unwrap_or_default(),
+            ring_hash: view.as_ref().map_or(0, |view| view.ring_hash()),
+            members: members
+                .map(|member| wire::Member {
+                    name: member.name.clone(),
+                    state: member.state.as_str().to_owned(),
+                })
+                .collect(),
+            serves_copies: self.calls.groups().grants().serves_now(),
+            memory_bytes: resident_bytes().unwrap_or_default(),
+            memory_limit_bytes: self.memory_limit,
+            groups: groups.iter().map(|group| self.group_status(group, &loaders)).collect(),
+        }
+    }
+
+    fn group_status(&self, group: &Group, loaders: &[LoaderState]) -> wire::GroupStatus {
+        let (settings, stats, sizes) = (group.settings(), group.stats(), group.sizes());
+        let state = loaders.iter().find(|state| *state.group == *settings.name);
+        let bucket = |(time, loads)| wire::LoadTime { micros: micros(time), loads };
+        let loader = (!group.has_no_loader()).then(|| wire::LoaderStatus {
+            name: state.map(|state| state.loader.clone()).unwrap_or_default(),
+            failure: state
+                .filter(|state| state.reach() == LoaderReach::Fails)
+                .map(|state| state.failure.clone()),
+            timeout_ms: millis(settings.load_timeout),
+            recent_loads: group.load_times().into_iter().map(bucket).collect(),
+        });
+        wire::GroupStatus {
+            name: settings.name.to_string(),
+            gets: stats.gets,
+            peer_gets: stats.peer_gets,
+            hits: stats.main_hits + stats.hot_hits + stats.stale_hits,
+            loads: stats.loads + stats.load_failures,
+            load_failures: stats.load_failures + stats.loads_shed,
+            remove_failures: stats.removes_partial,
+            entries: sizes.main_entries + sizes.hot_entries,
+            bytes: sizes.main_bytes + sizes.hot_bytes,
+            max_bytes: settings.max_bytes,
+            loader,
+            last_failed_remove: group.last_failed_remove().map(|failed| wire::FailedRemove {
+                age_ms: self.age_ms(failed.at),
+                key: failed.key.as_ref().map(Key::to_bytes),
+                reason: failed.reason,
+            }),
+        }
+    }
+
+    fn explanation(&self, group: &Group, key: &Key) -> wire::ExplainResponse {
+        let known = group.explain(key);
+        wire::ExplainResponse {
+            node: self.control.name().to_owned(),
+            owners: known.owners,
+            copy: known.copy.map(|entry| wire::CachedCopy {
+                is_hot: known.is_hot,
+                value_bytes: entry.value().map(|value| value.len() as u64),
+                age_ms: self.age_ms(entry.loaded),
+                ttl_ms: entry.remaining(self.calls.now()).map(millis),
+            }),
+            last_load: known.last_load.map(|load| wire::LastLoad {
+                age_ms: self.age_ms(load.ended),
+                micros: load.duration.map(micros),
+                value_bytes: load.result.clone().ok().flatten().map(|bytes| bytes as u64),
+                failure: load.result.err().map(|message| message.to_string()),
+            }),
+            waiting: known.waiting as u64,
+            not_cached: known.not_cached.map(|reason| wire::NotCached {
+                code: reason.code().to_owned(),
+                message: reason.to_string(),
+            }),
+        }
+    }
+
+    fn age_ms(&self, at: Instant) -> u64 {
+        millis(self.calls.now().saturating_duration_since(at))
+    }
+}
+
+/// The first keys of these groups by each rate. No more than these and the keys of one group are held at a time.
+fn hot_keys(groups: &[Arc<Group>]) -> Vec<wire::HotKey> {
+    let rates: [fn(&wire::HotKey) -> f64; 3] = [|key| key.gets, |key| key.loads, |key| key.waits];
+    let mut first = Vec::new();
+    for group in groups {
+        let name = &group.settings().name;
+        let convert = |HotKey { key, is_cut, gets, waits, loads, owner, value_bytes, .. }| {
+            let (owner, value_bytes) = (owner.unwrap_or_default(), value_bytes.map(|bytes| bytes as u64));
+            wire::HotKey { group: name.to_string(), key, is_cut, gets, loads, waits, owner, value_bytes }
+        };
+        first.extend(group.hot_keys().into_iter().map(convert));
+        // Each rate moves its first keys to the front, behind those of the rates before it.
+        let mut kept = 0;
+        for rate in rates {
+            first[kept..].sort_by(|one, other| rate(other).total_cmp(&rate(one)));
+            kept += first[kept..].iter().take(HOT_KEYS).take_while(|key| rate(key) > 0.0).count();
+        }
+        first.truncate(kept);
+    }
+    first
+}
+
+fn millis(time: Duration) -> u64 {
+    micros(time).div_ceil(1000)
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}

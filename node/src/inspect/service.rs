@@ -1,0 +1,60 @@
+//! The gRPC service `groupcache.inspect.v1` on the data port. A caller sees the groups in which it may Get.
+
+use axum::Router;
+use axum::middleware::from_fn_with_state;
+use groupcache_group::value::Key;
+use groupcache_proto::inspect as wire;
+use groupcache_proto::inspect::inspect_service_server::{InspectService, InspectServiceServer, SERVICE_NAME};
+use tonic::{Request, Response, Status};
+
+use crate::calls::responses::status;
+use crate::data::endpoints::MAX_QUERY_BYTES;
+use crate::data::gate;
+use crate::grpc::server::caller_of;
+use crate::grpc::stream_body;
+use crate::inspect::{Inspector, hot_keys};
+
+/// The routes of the service, behind the check of tokens.
+pub(crate) fn routes(inspector: Inspector) -> Router {
+    let (incoming, access) = (inspector.calls.incoming().clone(), inspector.calls.access().clone());
+    let service = InspectServiceServer::new(inspector).max_decoding_message_size(MAX_QUERY_BYTES);
+    Router::new()
+        .route_service(&format!("/{SERVICE_NAME}/{{call}}"), service)
+        .route_layer(from_fn_with_state((incoming, MAX_QUERY_BYTES), stream_body::reserve_memory))
+        .route_layer(from_fn_with_state(access, gate::authenticate))
+}
+
+#[tonic::async_trait]
+impl InspectService for Inspector {
+    async fn status(
+        &self,
+        request: Request<wire::StatusRequest>,
+    ) -> Result<Response<wire::StatusResponse>, Status> {
+        Ok(Response::new(self.node_status(&self.readable_groups(request.metadata().as_ref()))))
+    }
+
+    async fn hot_keys(
+        &self,
+        request: Request<wire::HotKeysRequest>,
+    ) -> Result<Response<wire::HotKeysResponse>, Status> {
+        let groups = match &*request.get_ref().group {
+            "" => self.readable_groups(request.metadata().as_ref()),
+            name => vec![self.calls.of(caller_of(&request)).readable(name).map_err(|error| status(&error))?],
+        };
+        Ok(Response::new(wire::HotKeysResponse {
+            node: self.control.name().to_owned(),
+            keys: hot_keys(&groups),
+        }))
+    }
+
+    async fn explain(
+        &self,
+        request: Request<wire::ExplainRequest>,
+    ) -> Result<Response<wire::ExplainResponse>, Status> {
+        let wire::ExplainRequest { group, key } = request.get_ref();
+        let group = self.calls.of(caller_of(&request)).readable(group).map_err(|error| status(&error))?;
+        let key =
+            Key::new(key.clone(), group.settings().max_key_bytes).map_err(|error| status(&error.into()))?;
+        Ok(Response::new(self.explanation(&group, &key)))
+    }
+}

@@ -1,0 +1,72 @@
+//! What a node tells of itself and of its keys, and to which callers.
+
+use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
+use groupcache_proto::inspect::{ExplainRequest, HotKeysRequest, StatusRequest};
+use tonic::Code;
+
+use crate::support::{Cluster, Source, channel, client, get, http, users, value};
+use crate::tokens::{OTHER, READER, authorized, start_with_tokens};
+
+#[tokio::test]
+async fn a_node_tells_its_ring_its_hot_keys_and_why_a_key_is_not_cached() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(1, users(source.address)).await;
+    let node = &cluster.nodes[0];
+    for number in 0..100 {
+        value(node, &format!("rare-{number}")).await;
+        value(node, "popular").await;
+    }
+    for _ in 0..3 {
+        client(node).await.get(get("fail-secret")).await.unwrap_err();
+    }
+    let mut inspect = InspectServiceClient::new(channel(node.data).await);
+    let status = inspect.status(StatusRequest {}).await.unwrap().into_inner();
+    assert_eq!((&*status.node, &*status.version, &*status.members[0].state), ("a", "1.1", "Active"));
+    let (group, loader) = (&status.groups[0], status.groups[0].loader.as_ref().unwrap());
+    assert_eq!((group.gets, group.load_failures, group.hits + group.loads), (203, 3, 203));
+    assert!(loader.failure.as_ref().unwrap().contains("the disk is gone") && !loader.recent_loads.is_empty());
+
+    let keys =
+        inspect.hot_keys(HotKeysRequest { group: "old/users".into() }).await.unwrap().into_inner().keys;
+    let most_asked = keys.iter().max_by(|a, b| a.gets.total_cmp(&b.gets)).unwrap();
+    assert_eq!(
+        (&most_asked.key[..], &*most_asked.owner, most_asked.value_bytes),
+        (&b"popular"[..], "a", Some(7))
+    );
+    assert_eq!(keys.iter().max_by(|a, b| a.loads.total_cmp(&b.loads)).unwrap().key, "fail-secret");
+
+    let explain = |key: &'static str| ExplainRequest { group: "users".into(), key: key.into() };
+    let failed = inspect.explain(explain("fail-secret")).await.unwrap().into_inner();
+    assert_eq!(failed.not_cached.unwrap().code, "load_failed");
+    assert!(failed.last_load.unwrap().failure.unwrap().contains("the disk is gone"));
+    assert_eq!(inspect.explain(explain("")).await.unwrap_err().code(), Code::InvalidArgument);
+    assert!(!http(node.admin, "GET", "/metrics", "").await.contains("secret"));
+}
+
+#[tokio::test]
+async fn a_caller_sees_only_the_groups_that_its_token_may_read() {
+    let source = Source::start().await;
+    let (cluster, _folder) = start_with_tokens(&source).await;
+    let node = &cluster.nodes[0];
+    for group in ["users", "orders"] {
+        let request = groupcache_proto::cache::GetRequest { group: group.into(), ..get("k") };
+        client(node).await.get(authorized(OTHER, request)).await.unwrap();
+    }
+    let mut inspect = InspectServiceClient::new(channel(node.data).await);
+    for (token, readable) in [(READER, &["users"][..]), (OTHER, &["orders", "users"])] {
+        let status = inspect.status(authorized(token, StatusRequest {})).await.unwrap().into_inner();
+        assert_eq!(status.groups.iter().map(|group| &*group.name).collect::<Vec<_>>(), readable);
+        let hot = inspect.hot_keys(authorized(token, HotKeysRequest::default())).await.unwrap().into_inner();
+        let mut groups: Vec<_> = hot.keys.iter().map(|key| &*key.group).collect();
+        groups.sort_unstable();
+        assert_eq!(groups, readable);
+    }
+    assert_eq!(inspect.status(StatusRequest {}).await.unwrap_err().code(), Code::Unauthenticated);
+    for (token, code) in [("", Code::Unauthenticated), (READER, Code::PermissionDenied)] {
+        let hot = inspect.hot_keys(authorized(token, HotKeysRequest { group: "orders".into() })).await;
+        let explained = inspect
+            .explain(authorized(token, ExplainRequest { group: "orders".into(), key: "k".into() }))
+            .await;
+        assert_eq!([hot.unwrap_err().code(), explained.unwrap_err().code()], [code; 2]);
+    }
+}

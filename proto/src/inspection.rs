@@ -1,0 +1,60 @@
+//! Reads the answers of `groupcache.inspect.v1` for people, in the same way for the commands and for a node's page.
+
+use std::fmt::Write;
+use std::time::Duration;
+
+use crate::inspect::LoadTime;
+
+/// The duration that `percent` of the loads did not exceed; `None` without loads. The buckets may be those of several
+/// nodes, in any order.
+#[must_use]
+pub fn percentile(buckets: &[LoadTime], percent: u64) -> Option<Duration> {
+    let mut buckets = buckets.to_vec();
+    buckets.sort_unstable_by_key(|bucket| bucket.micros);
+    let all: u128 = buckets.iter().map(|bucket| u128::from(bucket.loads)).sum();
+    let mut seen = 0;
+    let is_reached = |bucket: &&LoadTime| {
+        seen += u128::from(bucket.loads);
+        seen * 100 >= all * u128::from(percent)
+    };
+    buckets.iter().find(is_reached).map(|bucket| Duration::from_micros(bucket.micros))
+}
+
+/// Bytes as one line of text that cannot control a terminal or reorder other text. Control characters and invisible
+/// ones are escaped as in Rust, and bytes that are not UTF-8 as `\xff`. Different bytes give different texts.
+#[must_use]
+pub fn printable(bytes: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '"' | '\'' => text.push(character),
+                _ => text.extend(character.escape_debug()),
+            }
+        }
+        // Writing to a string cannot fail.
+        let _ = write!(text, "{}", chunk.invalid().escape_ascii());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentiles_are_those_of_all_buckets_together() {
+        let buckets =
+            [(900, 2), (10, 49), (20, 48), (10, 1)].map(|(micros, loads)| LoadTime { micros, loads });
+        let micros = |percent| percentile(&buckets, percent).map(|time| time.as_micros());
+        assert_eq!([50, 51, 98, 99].map(micros), [10, 20, 20, 900].map(Some));
+        assert_eq!(percentile(&[], 50), None);
+    }
+
+    #[test]
+    fn control_characters_and_invalid_bytes_are_escaped() {
+        assert_eq!(printable("süß \"🦀\" <b>".as_bytes()), "süß \"🦀\" <b>");
+        assert_eq!(printable("\x1b[2J\n\u{202e}\u{9b}".as_bytes()), r"\u{1b}[2J\n\u{202e}\u{9b}");
+        assert_eq!(printable(b"\xff\\xff"), r"\xff\\xff");
+    }
+}
