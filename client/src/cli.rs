@@ -6,11 +6,16 @@
 pub mod args;
 mod call;
 mod change;
+pub mod check_list;
 mod describe;
 mod fill;
+pub mod found;
+pub mod inspect;
 mod load;
 pub mod output;
 mod update;
+mod screen;
+mod survey;
 
 use std::io::{self, ErrorKind, Write, stderr};
 use std::process::ExitCode;
@@ -42,6 +47,7 @@ pub async fn run(shared: &SharedArgs, command: &Command) -> anyhow::Result<Outco
         Command::Update(command) => update::run(shared, command).await,
         Command::Flush { group, yes } => change::flush(shared, group, *yes).await,
         Command::Describe => describe::describe(shared).await,
+        Command::Inspect(command) => inspect::run(shared, command).await,
         Command::Load(load) => load::load(shared, load).await,
     }
 }

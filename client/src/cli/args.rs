@@ -9,13 +9,15 @@ use anyhow::Context;
 use clap::{ArgGroup, Parser, Subcommand, ValueEnum};
 
 pub use crate::cli::args::update::{ConditionArgs, KeyArgs, UpdateCommand};
+use crate::cli::found::Found;
+use crate::cli::inspect::args::InspectCommand;
 use crate::cli::output::Output;
 use crate::client::{Client, ETag};
 use crate::config::Builder;
 use crate::tls::Tls;
 use crate::token::Token;
 
-/// A client of groupcache clusters: get, fill, set, remove, flush, describe, and a load generator.
+/// A client of groupcache clusters: it reads and changes keys, looks inside a cluster, and generates load.
 #[derive(Debug, Parser)]
 #[command(
     name = "groupcachectl",
@@ -62,6 +64,9 @@ pub struct SharedArgs {
     /// Output format.
     #[arg(long, value_enum, default_value_t = Output::Text, global = true)]
     pub(crate) output: Output,
+    /// What another program has found out about the cluster.
+    #[arg(skip)]
+    pub found: Found,
 }
 
 impl SharedArgs {
@@ -76,14 +81,18 @@ impl SharedArgs {
         }
         if let Some(file) = &self.token_file {
             builder = builder.token(Token::file(file).context("--token-file")?);
+        } else if let Some(token) = &self.found.token {
+            builder = builder.token(token.clone());
         }
         Ok(builder)
     }
 
     /// A hint if the nodes probably use TLS and the client does not.
     pub(crate) fn hint(&self, error: &str) -> Option<&'static str> {
-        let uses_tls =
-            self.address.contains("https://") || self.ca_file.is_some() || self.server_name.is_some();
+        let uses_tls = self.address.contains("https://")
+            || self.ca_file.is_some()
+            || self.server_name.is_some()
+            || self.found.tls.is_some();
         let is_closed = error.contains("connection closed") || error.contains("Connection reset");
         (is_closed && !uses_tls)
             .then_some("; if the nodes use TLS, write https:// in --address, or set --ca-file")
@@ -95,6 +104,7 @@ impl SharedArgs {
                 let pem = std::fs::read(file).with_context(|| format!("--ca-file {}", file.display()))?;
                 Tls::authorities(&pem).with_context(|| format!("--ca-file {}", file.display()))?
             }
+            None if self.found.tls.is_some() => return Ok(self.found.tls.clone()),
             None if self.server_name.is_some() => Tls::system()?,
             None => return Ok(None),
         };
@@ -185,6 +195,9 @@ pub enum Command {
     ///
     /// It calls every address behind --address: a headless Service has those of all its pods.
     Describe,
+    /// The commands that look inside a cluster.
+    #[command(flatten)]
+    Inspect(InspectCommand),
     /// Send Gets, and report counts, sources, failed attempts and latencies.
     ///
     /// Each caller sends a Get, waits for the answer and sends the next. With --batch a call asks for several keys, and

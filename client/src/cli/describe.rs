@@ -1,66 +1,32 @@
 //! The command describe: asks each node for its state.
 
 use std::io::{self, Write, stdout};
-use std::net::SocketAddr;
-use std::time::Duration;
 
-use anyhow::{Context, bail};
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::{DescribeRequest, DescribeResponse, MemberState};
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
 use crate::cli::args::SharedArgs;
 use crate::cli::output::{Outcome, Output};
-use crate::config::Builder;
-use crate::dial::dial;
-use crate::resolve::{Dns, Resolve};
-use crate::target::Target;
-
-/// The default time limit for the answer of a node.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::cli::survey::{Reply, Survey};
 
 pub(crate) async fn describe(shared: &SharedArgs) -> anyhow::Result<Outcome> {
-    let addresses = &shared.address;
-    let targets = addresses.split(',').map(|address| address.trim().parse());
-    let targets: Vec<Target> = targets.collect::<Result<_, _>>().context("--address")?;
-    let builder = shared.builder()?.for_targets(&targets).context("--address")?;
-    let mut nodes = Dns::new(targets).resolve().await?;
-    nodes.sort_unstable();
-    nodes.dedup();
-    if nodes.is_empty() {
-        bail!("{addresses} has no address");
-    }
-    let time_limit = shared.deadline.unwrap_or(DEFAULT_TIMEOUT);
-    let mut failed = false;
+    let call = async |channel, request| ClusterServiceClient::new(channel).describe(request).await;
+    let replies = Survey::new(shared).await?.ask(DescribeRequest {}, call).await;
+    let failed = replies.iter().any(|reply| reply.answer.is_err());
     let mut reports = Vec::new();
-    for node in nodes {
-        let answer = match timeout(time_limit, ask(&builder, node)).await {
-            Ok(answer) => answer,
-            Err(_) => Err(anyhow::anyhow!("no answer within {time_limit:?}")),
-        };
-        failed |= answer.is_err();
+    for Reply { address, answer } in replies {
         match (shared.output, answer) {
-            (Output::Text, Ok(answer)) => print_text(node, &answer)?,
-            (Output::Text, Err(error)) => writeln!(stdout(), "{node}\tfailed: {error:#}")?,
-            (Output::Json, Ok(answer)) => reports.push(as_json(node, &answer)),
-            (Output::Json, Err(error)) => {
-                reports.push(json!({ "address": node, "error": format!("{error:#}") }));
-            }
+            (Output::Text, Ok(answer)) => print_text(&address, &answer)?,
+            (Output::Text, Err(error)) => writeln!(stdout(), "{address}\tfailed: {}", error.message)?,
+            (Output::Json, Ok(answer)) => reports.push(as_json(&address, &answer)),
+            (Output::Json, Err(error)) => reports.push(json!({ "address": address, "error": error.message })),
         }
     }
     if shared.output == Output::Json {
         writeln!(stdout(), "{}", json!({ "nodes": reports }))?;
     }
     Ok(if failed { Outcome::Failed } else { Outcome::Done })
-}
-
-async fn ask(builder: &Builder, node: SocketAddr) -> anyhow::Result<DescribeResponse> {
-    let channel = dial(builder, node).await?;
-    let answer = ClusterServiceClient::new(channel).describe(builder.authorized(DescribeRequest {})).await;
-    answer
-        .map(tonic::Response::into_inner)
-        .map_err(|status| anyhow::anyhow!("{}: {}", status.code(), status.message()))
 }
 
 fn state(answer: &DescribeResponse) -> &'static str {
@@ -74,7 +40,7 @@ fn state(answer: &DescribeResponse) -> &'static str {
     }
 }
 
-fn print_text(address: SocketAddr, answer: &DescribeResponse) -> io::Result<()> {
+fn print_text(address: &str, answer: &DescribeResponse) -> io::Result<()> {
     let version = answer.version.unwrap_or_default();
     writeln!(
         stdout(),
@@ -103,7 +69,7 @@ fn print_text(address: SocketAddr, answer: &DescribeResponse) -> io::Result<()> 
 }
 
 /// Hashes and boot ids are strings, because many languages lose the last bits of large JSON numbers.
-fn as_json(address: SocketAddr, answer: &DescribeResponse) -> Value {
+fn as_json(address: &str, answer: &DescribeResponse) -> Value {
     let version = answer.version.unwrap_or_default();
     let groups = answer.groups.iter().map(|group| {
         json!({

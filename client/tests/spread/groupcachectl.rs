@@ -109,6 +109,8 @@ fn every_command_ends_quietly_when_its_reader_has_gone() {
         &["add", "pages", "/"],
         &["flush", "pages", "--yes"],
         &["describe"],
+        &["status"],
+        &["check"],
         &["load", "--group", "pages", "--gets", "1", "--quiet"],
     ] {
         for format in ["text", "json"] {

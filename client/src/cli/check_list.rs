@@ -1,0 +1,81 @@
+//! Checks with their results, and how a list of them is printed.
+
+use std::io::{self, Write, stdout};
+
+use serde::Serialize;
+use serde_json::json;
+
+use crate::cli::output::{Outcome, Output};
+use crate::cli::screen::Screen;
+
+/// The most findings of one check that a screen shows.
+const SHOWN_FINDINGS: usize = 5;
+
+/// The result of a check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Verdict {
+    /// Nothing is wrong.
+    Ok,
+    /// The cache works, but something needs attention.
+    Warning,
+    /// Callers are affected. The exit code of `check` is 1.
+    Failed,
+}
+
+/// One check.
+#[derive(Clone, Debug, Serialize)]
+pub struct Check {
+    /// What is true if the check passes.
+    pub name: &'static str,
+    /// The result.
+    pub result: Verdict,
+    /// What is wrong.
+    pub findings: Vec<String>,
+    /// What to do; `None` if the check passes.
+    pub remedy: Option<String>,
+}
+
+impl Check {
+    /// A check that passes without findings, and else has the result `otherwise`.
+    pub fn new(
+        name: &'static str,
+        otherwise: Verdict,
+        findings: impl IntoIterator<Item = String>,
+        remedy: impl Into<String>,
+    ) -> Self {
+        let findings: Vec<String> = findings.into_iter().collect();
+        let (result, remedy) =
+            if findings.is_empty() { (Verdict::Ok, None) } else { (otherwise, Some(remedy.into())) };
+        Check { name, result, findings, remedy }
+    }
+
+    pub(crate) fn show(&self, screen: &mut Screen) {
+        let mark = match self.result {
+            Verdict::Ok => "ok    ",
+            Verdict::Warning => "WARN  ",
+            Verdict::Failed => "FAIL  ",
+        };
+        screen.item(mark, self.name);
+        self.findings.iter().take(SHOWN_FINDINGS).for_each(|finding| screen.item("      - ", finding));
+        if self.findings.len() > SHOWN_FINDINGS {
+            screen.item("      - ", &format!("and {} more", self.findings.len() - SHOWN_FINDINGS));
+        }
+        self.remedy.iter().for_each(|remedy| screen.item("      > ", remedy));
+    }
+}
+
+/// Prints all checks. The outcome is a failure if one has failed.
+pub(crate) fn print(checks: &[Check], output: Output) -> io::Result<Outcome> {
+    let count = |result| checks.iter().filter(|check| check.result == result).count();
+    let (warnings, failed) = (count(Verdict::Warning), count(Verdict::Failed));
+    if output == Output::Json {
+        writeln!(stdout(), "{}", json!({ "passed": failed == 0, "checks": checks }))?;
+    } else {
+        let mut screen = Screen::new();
+        checks.iter().for_each(|check| check.show(&mut screen));
+        screen.heading(&format!("{} ok, {warnings} with a warning, {failed} failed", count(Verdict::Ok)));
+        screen.print()?;
+    }
+    Ok(if failed == 0 { Outcome::Done } else { Outcome::Failed })
+}

@@ -1,0 +1,39 @@
+//! The commands that look inside a cluster: status, top, hot, explain and check. Each asks every node.
+
+use crate::cli::args::SharedArgs;
+use crate::cli::check_list;
+use crate::cli::inspect::answers::Answers;
+use crate::cli::inspect::args::InspectCommand;
+use crate::cli::output::Outcome;
+use crate::cli::survey::Survey;
+
+mod answers;
+pub mod args;
+mod checks;
+mod explain;
+mod figures;
+mod hot;
+mod status;
+mod terminal;
+mod top;
+
+pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow::Result<Outcome> {
+    let (survey, output) = (Survey::new(shared).await?, shared.output);
+    match command {
+        InspectCommand::Status | InspectCommand::Check => {
+            let nodes = Answers::statuses(&survey).await;
+            let checks = [shared.found.checks.clone(), checks::of(&nodes)].concat();
+            Ok(match command {
+                InspectCommand::Check => check_list::print(&checks, output)?,
+                _ => status::print(&nodes, &checks, output)?,
+            })
+        }
+        InspectCommand::Top(top) => top::top(&survey, *top, output).await,
+        InspectCommand::Hot { group, by, limit } => {
+            hot::hot(&survey, group.as_deref(), *by, usize::from(*limit), output).await
+        }
+        InspectCommand::Explain { group, key } => {
+            explain::explain(&survey, group, key.as_encoded_bytes(), output).await
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The answers of all nodes to one question, and the nodes that gave none.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::bail;
+use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
+use groupcache_proto::inspect::{StatusRequest, StatusResponse};
+use serde_json::{Value, json};
+use tonic::transport::Channel;
+
+use crate::cli::output::Outcome;
+use crate::cli::screen::Screen;
+use crate::cli::survey::{NoAnswer, Reply, Survey};
+
+/// The largest answer: enough for the status of 10,000 groups with their histograms.
+const MAX_ANSWER_BYTES: usize = 64 << 20;
+
+pub(super) fn service(channel: Channel) -> InspectServiceClient<Channel> {
+    InspectServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES)
+}
+
+pub(super) struct Answers<T> {
+    /// In the order of the nodes' names. A node with several addresses counts once.
+    pub(super) answers: Vec<T>,
+    /// By address.
+    pub(super) failures: Vec<(String, NoAnswer)>,
+}
+
+impl<T> Answers<T> {
+    pub(super) fn new(replies: Vec<Reply<T>>, node: impl Fn(&T) -> &String) -> Self {
+        let (mut answers, mut failures) = (BTreeMap::new(), Vec::new());
+        for Reply { address, answer } in replies {
+            match answer {
+                Ok(answer) => drop(answers.insert(node(&answer).clone(), answer)),
+                Err(failure) => failures.push((address, failure)),
+            }
+        }
+        Answers { answers: answers.into_values().collect(), failures }
+    }
+
+    /// Fails if no node has answered. Each reason is named once.
+    pub(super) fn require_any(self) -> anyhow::Result<Self> {
+        if !self.answers.is_empty() {
+            return Ok(self);
+        }
+        let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+        self.failures
+            .iter()
+            .for_each(|(address, failure)| by_reason.entry(&failure.message).or_default().push(&**address));
+        let reasons =
+            by_reason.iter().map(|(reason, addresses)| format!("{}: {reason}", addresses.join(", ")));
+        bail!("{}", reasons.collect::<Vec<_>>().join("; "))
+    }
+
+    pub(super) fn show_failures(&self, screen: &mut Screen) {
+        for (address, failure) in &self.failures {
+            screen.item("! ", &format!("{address} is left out: {}", failure.message));
+        }
+    }
+
+    pub(super) fn failures_json(&self) -> Value {
+        self.failures
+            .iter()
+            .map(|(address, failure)| json!({ "address": address, "error": failure.message }))
+            .collect()
+    }
+
+    /// A failure unless all nodes have answered.
+    pub(super) fn outcome(&self) -> Outcome {
+        if self.failures.is_empty() && !self.answers.is_empty() { Outcome::Done } else { Outcome::Failed }
+    }
+}
+
+impl Answers<StatusResponse> {
+    pub(super) async fn statuses(survey: &Survey<'_>) -> Self {
+        let replies =
+            survey.ask(StatusRequest {}, async |channel, request| service(channel).status(request).await);
+        Answers::new(replies.await, |status| &status.node)
+    }
+
+    /// Members of the ring that were not asked, as a sentence. Addresses that gave no answer may be theirs.
+    pub(super) fn unasked(&self) -> Option<String> {
+        let members = self.answers.iter().flat_map(|node| &node.members).map(|member| &*member.name);
+        let mut members: BTreeSet<&str> = members.collect();
+        members.retain(|member| self.answers.iter().all(|node| node.node != *member));
+        let names = Vec::from_iter(members);
+        (names.len() > self.failures.len()).then(|| format!("the figures lack {}", names.join(", ")))
+    }
+
+    /// Says which nodes the figures lack.
+    pub(super) fn show_unasked(&self, screen: &mut Screen) {
+        self.unasked()
+            .iter()
+            .for_each(|unasked| screen.item("! ", &format!("{unasked}: list all nodes in --address")));
+    }
+}

@@ -1,0 +1,153 @@
+//! The checks of a running cluster, from the status of its nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use groupcache_proto::inspect::{GroupStatus, StatusResponse};
+use groupcache_proto::inspection::printable;
+
+use crate::cli::check_list::Check;
+use crate::cli::check_list::Verdict::{Failed, Warning};
+use crate::cli::inspect::answers::Answers;
+use crate::cli::inspect::figures::totals;
+use crate::cli::screen::{millis, size, time};
+
+/// A Remove that failed longer ago than this is no finding any more.
+const RECENT_REMOVE_MS: u64 = 15 * 60 * 1000;
+
+/// Above this share of its memory limit, a node is close to being killed.
+const MEMORY_PERCENT: u64 = 90;
+
+/// All checks that the answers allow.
+pub(super) fn of(nodes: &Answers<StatusResponse>) -> Vec<Check> {
+    if nodes.answers.is_empty() && nodes.failures.is_empty() {
+        return Vec::new();
+    }
+    let failures = |is_old: bool| {
+        let failures = nodes.failures.iter().filter(move |(_, failure)| failure.is_old == is_old);
+        failures.map(|(address, failure)| format!("{address}: {}", failure.message))
+    };
+    let releases = differences(&nodes.answers, |node| format!("release {}", node.release));
+    let mut checks = vec![Check::new(
+        "every node answers",
+        Failed,
+        failures(false),
+        "check the address and the token, and read the log of that node",
+    )];
+    if !nodes.answers.is_empty() || failures(true).next().is_some() {
+        checks.push(Check::new(
+            "all nodes run the same release",
+            Warning,
+            failures(true).chain(releases),
+            "finish the upgrade",
+        ));
+    }
+    if !nodes.answers.is_empty() {
+        let remedy = "list all nodes in --address, separated by commas, or use the Service NAME-members";
+        checks.push(Check::new("every member of the ring was asked", Warning, nodes.unasked(), remedy));
+        checks.extend(of_ring(&nodes.answers));
+        checks.extend(of_groups(&nodes.answers));
+    }
+    checks
+}
+
+fn of_ring(nodes: &[StatusResponse]) -> [Check; 5] {
+    let each = |finding: fn(&StatusResponse) -> Option<String>| {
+        nodes.iter().filter_map(move |node| Some(format!("{}: {}", node.node, finding(node)?)))
+    };
+    let members = nodes.iter().map(|node| node.members.len()).max().unwrap_or_default();
+    [
+        Check::new(
+            "every node is ready",
+            Failed,
+            each(|node| (!node.not_ready.is_empty()).then(|| node.not_ready.join("; "))),
+            "wait if it is starting or stopping; else read its log",
+        ),
+        Check::new(
+            "the nodes agree on the owners of keys",
+            Failed,
+            differences(nodes, |node| format!("ring {:016x}", node.ring_hash)),
+            "try again in some seconds; if it stays, check that the operator and the other nodes reach their cluster port",
+        ),
+        Check::new(
+            "every node may serve from its memory",
+            Failed,
+            each(|node| {
+                (!node.serves_copies).then(|| "it has no grants, so it loads for every Get".to_owned())
+            }),
+            "check that it reaches the cluster port of most other nodes",
+        ),
+        Check::new(
+            "the ring can lose a node",
+            Warning,
+            (members < 3).then(|| format!("it has only {members} of 3 members")),
+            "run three nodes or more",
+        ),
+        Check::new(
+            "every node has memory to spare",
+            Warning,
+            each(|node| {
+                let (used, limit) = (node.memory_bytes, node.memory_limit_bytes);
+                (used > limit / 100 * MEMORY_PERCENT)
+                    .then(|| format!("it uses {} of {}", size(used), size(limit)))
+            }),
+            "raise the memory limit, or lower the groups' maxBytes",
+        ),
+    ]
+}
+
+fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
+    let groups = || nodes.iter().flat_map(|node| node.groups.iter().map(move |group| (&*node.node, group)));
+    // One finding for each group: the nodes mostly have the same.
+    let failing: BTreeMap<&String, String> = groups()
+        .filter_map(|(node, group)| {
+            let failure = group.loader.as_ref()?.failure.as_ref()?;
+            Some((&group.name, format!("group {} at {node}: {failure}", group.name)))
+        })
+        .collect();
+    let slow = totals(nodes).into_iter().filter_map(|group| {
+        let p99 = group.load_time(99).filter(|p99| *p99 >= group.load_timeout / 2)?;
+        let (loader, name, limit) = (group.loader?, group.name, time(group.load_timeout));
+        Some(format!("loader {loader} of group {name}: p99 is {}, its time limit {limit}", time(p99)))
+    });
+    [
+        Check::new(
+            "every loader answers",
+            Failed,
+            failing.into_values(),
+            "check the loader's address and its log; `hot --by loads` names the keys",
+        ),
+        Check::new(
+            "loads take less than half of their time limit",
+            Warning,
+            slow,
+            "`hot --by waits` names the keys that callers wait for",
+        ),
+        Check::new(
+            "no Remove has failed in the last 15 minutes",
+            Warning,
+            groups().filter_map(|(node, group)| failed_remove(node, group)),
+            "the nodes that it names may serve the old value: repeat it once they answer, with a deadline of 8 s or more",
+        ),
+    ]
+}
+
+fn failed_remove(node: &str, group: &GroupStatus) -> Option<String> {
+    let failed = group.last_failed_remove.as_ref().filter(|failed| failed.age_ms <= RECENT_REMOVE_MS)?;
+    let call = failed.key.as_ref().map_or("Flush".to_owned(), |key| format!("Remove of {}", printable(key)));
+    Some(format!(
+        "{call} in group {}, {} ago at {node}: {}",
+        group.name,
+        millis(failed.age_ms),
+        failed.reason
+    ))
+}
+
+/// Each value of a property with the nodes that have it; nothing if all have the same.
+fn differences(nodes: &[StatusResponse], property: impl Fn(&StatusResponse) -> String) -> Vec<String> {
+    let values: BTreeSet<String> = nodes.iter().map(&property).collect();
+    let finding = |value: &String| {
+        let names = nodes.iter().filter(|node| property(node) == *value).map(|node| &*node.node);
+        format!("{}: {value}", names.collect::<Vec<_>>().join(", "))
+    };
+    if values.len() > 1 { values.iter().map(finding).collect() } else { Vec::new() }
+}

@@ -1,0 +1,139 @@
+//! The command explain: the owners of a key, its copies, its last load, and why it is not cached.
+
+use std::io::{Write, stdout};
+use std::time::Duration;
+
+use bytes::Bytes;
+use groupcache_proto::inspect::{ExplainRequest, ExplainResponse, LastLoad, NotCached};
+use groupcache_proto::inspection::printable;
+use serde_json::{Value, json};
+
+use crate::cli::inspect::answers::{Answers, service};
+use crate::cli::output::{Outcome, Output, bytes_field};
+use crate::cli::screen::{Screen, millis, size, time};
+use crate::cli::survey::Survey;
+
+/// What all nodes together know of a key.
+struct Summary<'a> {
+    owners: &'a [String],
+    /// `None` if a node has a fresh copy.
+    not_cached: Option<NotCached>,
+    /// The newest one, with the node that made it.
+    last_load: Option<(&'a str, &'a LastLoad)>,
+}
+
+impl<'a> Summary<'a> {
+    fn of(nodes: &'a [ExplainResponse]) -> Self {
+        let owners =
+            nodes.iter().map(|node| &node.owners[..]).find(|owners| !owners.is_empty()).unwrap_or_default();
+        let loads = nodes.iter().filter_map(|node| Some((&*node.node, node.last_load.as_ref()?)));
+        let last_load = loads.min_by_key(|(_, load)| load.age_ms);
+        // The owner knows the reason best. While it is away, another node loads the key.
+        let named = |name: &str| nodes.iter().find(|node| node.node == name);
+        let witness = owners.first().and_then(|owner| named(owner)).or_else(|| named(last_load?.0));
+        let not_cached = match (witness, owners.first()) {
+            _ if nodes.iter().any(|node| node.not_cached.is_none()) => None,
+            (Some(witness), _) => witness.not_cached.clone(),
+            (None, Some(owner)) => Some(NotCached {
+                code: "owner_unknown".to_owned(),
+                message: format!(
+                    "not at the nodes that answered; its owner {owner} is not among them (--address)"
+                ),
+            }),
+            (None, None) => nodes.first().and_then(|node| node.not_cached.clone()),
+        };
+        Summary { owners, not_cached, last_load }
+    }
+}
+
+pub(super) async fn explain(
+    survey: &Survey<'_>,
+    group: &str,
+    key: &[u8],
+    output: Output,
+) -> anyhow::Result<Outcome> {
+    let request = ExplainRequest { group: group.to_owned(), key: Bytes::copy_from_slice(key) };
+    let replies = survey.ask(request, async |channel, request| service(channel).explain(request).await);
+    let nodes = Answers::new(replies.await, |answer| &answer.node).require_any()?;
+    let Summary { owners, not_cached, last_load } = Summary::of(&nodes.answers);
+    if output == Output::Json {
+        let (field, text) = bytes_field("key", key);
+        let report = json!({
+            "group": group,
+            field: text,
+            "owners": owners,
+            "cached": not_cached.is_none(),
+            "reason": not_cached.as_ref().map(reason_json),
+            "nodes": nodes.answers.iter().map(node_json).collect::<Value>(),
+            "unanswered": nodes.failures_json(),
+        });
+        writeln!(stdout(), "{report}")?;
+        return Ok(nodes.outcome());
+    }
+    let mut screen = Screen::new();
+    nodes.show_failures(&mut screen);
+    screen.item("Key:        ", &format!("{} in group {group}", printable(key)));
+    screen.item(
+        "Cached:     ",
+        &not_cached.map_or("yes".to_owned(), |reason| format!("no: {}", reason.message)),
+    );
+    screen.item("Owner:      ", &if owners.is_empty() { "none".to_owned() } else { owners.join(", then ") });
+    screen.item("Last load:  ", &last_load.map_or("none is remembered".to_owned(), describe_load));
+    screen.space();
+    screen.table(["NODE", "COPY", ">AGE", ">TTL", ">WAITING", ">SIZE"], nodes.answers.iter().map(node_row));
+    screen.print()?;
+    Ok(nodes.outcome())
+}
+
+fn describe_load((node, load): (&str, &LastLoad)) -> String {
+    let took = load
+        .micros
+        .map_or("not sent".to_owned(), |micros| format!("took {}", time(Duration::from_micros(micros))));
+    let result = match (&load.failure, load.value_bytes) {
+        (Some(failure), _) => failure.clone(),
+        (None, Some(bytes)) => format!("a value of {}", size(bytes)),
+        (None, None) => "no such key".to_owned(),
+    };
+    format!("{} ago at {node}, {took}: {result}", millis(load.age_ms))
+}
+
+fn node_row(node: &ExplainResponse) -> [String; 6] {
+    let [kind, age, ttl, bytes] = node.copy.map_or_else(
+        || ["none", "-", "-", "-"].map(str::to_owned),
+        |copy| {
+            let ttl = copy
+                .ttl_ms
+                .map_or("never".to_owned(), |ttl| if ttl == 0 { "stale".to_owned() } else { millis(ttl) });
+            let kind = if copy.is_hot { "hot" } else { "main" };
+            [
+                kind.to_owned(),
+                millis(copy.age_ms),
+                ttl,
+                copy.value_bytes.map_or("no such key".to_owned(), size),
+            ]
+        },
+    );
+    [node.node.clone(), kind, age, ttl, node.waiting.to_string(), bytes]
+}
+
+fn reason_json(reason: &NotCached) -> Value {
+    json!({ "code": reason.code, "message": reason.message })
+}
+
+fn node_json(node: &ExplainResponse) -> Value {
+    let copy = node.copy.map(|copy| {
+        let cache = if copy.is_hot { "hot" } else { "main" };
+        json!({ "cache": cache, "value_bytes": copy.value_bytes, "age_ms": copy.age_ms, "ttl_ms": copy.ttl_ms })
+    });
+    let last_load = node.last_load.as_ref().map(|load| {
+        let took_ms = load.micros.map(|micros| micros as f64 / 1000.0);
+        json!({ "age_ms": load.age_ms, "took_ms": took_ms, "value_bytes": load.value_bytes, "failure": load.failure })
+    });
+    json!({
+        "node": node.node,
+        "copy": copy,
+        "last_load": last_load,
+        "waiting": node.waiting,
+        "reason": node.not_cached.as_ref().map(reason_json),
+    })
+}

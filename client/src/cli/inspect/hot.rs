@@ -1,0 +1,115 @@
+//! The command hot: the keys that are asked for, loaded and waited for most, summed over the nodes.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::io::{Write, stdout};
+
+use clap::ValueEnum;
+use groupcache_proto::inspect::{HotKey, HotKeysRequest, HotKeysResponse};
+use groupcache_proto::inspection::printable;
+use serde_json::{Value, json};
+
+use crate::cli::inspect::answers::{Answers, service};
+use crate::cli::inspect::args::Rate;
+use crate::cli::output::{Outcome, Output, bytes_field};
+use crate::cli::screen::{Screen, amount, or_dash, size};
+use crate::cli::survey::Survey;
+
+/// How a rate is shown and read.
+struct List {
+    heading: &'static str,
+    column: &'static str,
+    field: &'static str,
+    rate: fn(&HotKey) -> f64,
+}
+
+fn list(rate: Rate) -> List {
+    match rate {
+        Rate::Gets => {
+            List { heading: "Asked for most", column: ">GETS/S", field: "by_gets", rate: |key| key.gets }
+        }
+        Rate::Loads => {
+            List { heading: "Loaded most", column: ">LOADS/S", field: "by_loads", rate: |key| key.loads }
+        }
+        Rate::Waits => {
+            List { heading: "Waited for most", column: ">WAITS/S", field: "by_waits", rate: |key| key.waits }
+        }
+    }
+}
+
+pub(super) async fn hot(
+    survey: &Survey<'_>,
+    group: Option<&str>,
+    by: Option<Rate>,
+    limit: usize,
+    output: Output,
+) -> anyhow::Result<Outcome> {
+    let request = HotKeysRequest { group: group.unwrap_or_default().to_owned() };
+    let replies = survey.ask(request, async |channel, request| service(channel).hot_keys(request).await);
+    let (replies, statuses) = tokio::join!(replies, Answers::statuses(survey));
+    let nodes = Answers::new(replies, |answer| &answer.node).require_any()?;
+    let mut keys = summed(&nodes.answers);
+    let (mut screen, mut report) = (Screen::new(), json!({ "unanswered": nodes.failures_json() }));
+    nodes.show_failures(&mut screen);
+    statuses.show_unasked(&mut screen);
+    let rates = Rate::value_variants().iter().filter(|rate| by.is_none_or(|by| by == **rate));
+    for List { heading, column, field, rate } in rates.copied().map(list) {
+        keys.sort_by(|one, other| rate(other).total_cmp(&rate(one)));
+        let first: Vec<&HotKey> = keys.iter().take(limit).take_while(|key| rate(key) > 0.0).collect();
+        report[field] = first.iter().copied().map(as_json).collect();
+        if first.is_empty() {
+            screen.heading(&format!("{heading}: no key in the last 30 seconds"));
+            continue;
+        }
+        let row = |key: &HotKey| {
+            let text = printable(&key.key) + if key.is_cut { "…" } else { "" };
+            [
+                text,
+                amount(rate(key)),
+                key.group.clone(),
+                or_dash(key.value_bytes.map(size)),
+                key.owner.clone(),
+            ]
+        };
+        screen.heading(heading);
+        screen.table(["KEY", column, "GROUP", ">SIZE", "OWNER"], first.into_iter().map(row));
+    }
+    match output {
+        Output::Json => writeln!(stdout(), "{report}")?,
+        Output::Text => screen.print()?,
+    }
+    Ok(nodes.outcome())
+}
+
+/// Each key once, with the sums of its rates.
+fn summed(nodes: &[HotKeysResponse]) -> Vec<HotKey> {
+    let mut keys = BTreeMap::new();
+    for key in nodes.iter().flat_map(|node| &node.keys) {
+        match keys.entry((&key.group, &key.key, key.is_cut)) {
+            Entry::Vacant(first) => {
+                first.insert(key.clone());
+            }
+            Entry::Occupied(sum) => {
+                let sum = sum.into_mut();
+                (sum.gets, sum.loads, sum.waits) =
+                    (sum.gets + key.gets, sum.loads + key.loads, sum.waits + key.waits);
+                sum.value_bytes = sum.value_bytes.or(key.value_bytes);
+            }
+        }
+    }
+    keys.into_values().collect()
+}
+
+fn as_json(key: &HotKey) -> Value {
+    let (field, text) = bytes_field("key", &key.key);
+    json!({
+        "group": key.group,
+        field: text,
+        "key_is_cut": key.is_cut,
+        "gets_per_second": key.gets,
+        "loads_per_second": key.loads,
+        "waits_per_second": key.waits,
+        "owner": key.owner,
+        "value_bytes": key.value_bytes,
+    })
+}

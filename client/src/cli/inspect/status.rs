@@ -1,0 +1,119 @@
+//! The command status: what is wrong, then the nodes, the groups and their loaders.
+
+use std::cmp::Reverse;
+use std::io::{self, Write, stdout};
+
+use groupcache_proto::inspect::StatusResponse;
+use serde_json::{Value, json};
+
+use crate::cli::check_list::{Check, Verdict};
+use crate::cli::inspect::answers::Answers;
+use crate::cli::inspect::figures::{Figures, totals};
+use crate::cli::output::{Outcome, Output};
+use crate::cli::screen::{Screen, amount, millis, size, time};
+
+/// The most groups in a table, so that all fits on one screen.
+const SHOWN_GROUPS: usize = 10;
+
+pub(super) fn print(
+    nodes: &Answers<StatusResponse>,
+    checks: &[Check],
+    output: Output,
+) -> io::Result<Outcome> {
+    let problems: Vec<&Check> = checks.iter().filter(|check| check.result != Verdict::Ok).collect();
+    let groups = totals(&nodes.answers);
+    if output == Output::Json {
+        let report = json!({
+            "problems": problems,
+            "nodes": nodes.answers.iter().map(node_json).collect::<Value>(),
+            "groups": groups.iter().map(|group| group.as_json("")).collect::<Value>(),
+            "unanswered": nodes.failures_json(),
+        });
+        writeln!(stdout(), "{report}")?;
+        return Ok(nodes.outcome());
+    }
+    let mut screen = Screen::new();
+    if problems.is_empty() {
+        screen.line(&format!("All {} checks pass.", checks.len()));
+    }
+    problems.iter().for_each(|check| check.show(&mut screen));
+    if !nodes.answers.is_empty() {
+        screen.space();
+        screen.table(
+            ["NODE", "STATE", ">MEMORY", ">LIMIT", ">VERSION", "RELEASE", ">UP"],
+            nodes.answers.iter().map(node_row),
+        );
+        show_groups(&mut screen, groups);
+    }
+    screen.print()?;
+    Ok(nodes.outcome())
+}
+
+fn show_groups(screen: &mut Screen, mut groups: Vec<Figures>) {
+    groups.sort_by(|one, other| other.gets.total_cmp(&one.gets));
+    let row = |group: &Figures| {
+        let ([hits, ..], name) = (group.cells(), group.name.clone());
+        let [gets, loads, failures, entries] =
+            [group.gets, group.loads, group.failures, group.entries as f64].map(amount);
+        [name, gets, hits, loads, failures, entries, size(group.bytes), size(group.max_bytes)]
+    };
+    screen.space();
+    let titles = ["GROUP", ">GETS", ">HITS", ">LOADS", ">FAILED", ">ENTRIES", ">BYTES", ">LIMIT"];
+    screen.table(titles, groups.iter().take(SHOWN_GROUPS).map(row));
+    if groups.len() > SHOWN_GROUPS {
+        screen.line(&format!(
+            "and {} groups with fewer Gets; --output json has all",
+            groups.len() - SHOWN_GROUPS
+        ));
+    }
+    groups.sort_by_cached_key(|group| Reverse((group.failing_nodes, group.load_time(99))));
+    let row = |group: &Figures| {
+        let [_, p50, p99] = group.cells();
+        let state = match (group.failing_nodes, group.load_time(99)) {
+            (0, None) => "idle".to_owned(),
+            (0, Some(_)) => "answers".to_owned(),
+            (nodes, _) => format!("fails at {nodes}"),
+        };
+        Some([group.loader.clone()?, p50, p99, group.name.clone(), state, time(group.load_timeout)])
+    };
+    if groups.iter().any(|group| group.loader.is_some()) {
+        screen.space();
+        screen.table(
+            ["LOADER", ">P50", ">P99", "GROUP", "STATE", ">TIMEOUT"],
+            groups.iter().filter_map(row).take(SHOWN_GROUPS),
+        );
+    }
+}
+
+/// The node's state in its own membership.
+fn state(node: &StatusResponse) -> &str {
+    node.members.iter().find(|member| member.name == node.node).map_or("no member", |member| &member.state)
+}
+
+fn node_row(node: &StatusResponse) -> [String; 7] {
+    let [memory, limit] = [node.memory_bytes, node.memory_limit_bytes].map(size);
+    [
+        node.node.clone(),
+        state(node).to_owned(),
+        memory,
+        limit,
+        node.version.clone(),
+        node.release.clone(),
+        millis(node.uptime_ms),
+    ]
+}
+
+fn node_json(node: &StatusResponse) -> Value {
+    json!({
+        "node": node.node,
+        "state": state(node),
+        "ready": node.not_ready.is_empty(),
+        "serves_copies": node.serves_copies,
+        "version": node.version,
+        "ring_hash": format!("{:016x}", node.ring_hash),
+        "release": node.release,
+        "uptime_ms": node.uptime_ms,
+        "memory_bytes": node.memory_bytes,
+        "memory_limit_bytes": node.memory_limit_bytes,
+    })
+}

@@ -1,0 +1,55 @@
+//! A terminal that shows one screen at a time, and reports single key presses.
+
+use std::io::{self, Read, Write, stdin, stdout};
+
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use tokio::sync::mpsc;
+
+use crate::cli::screen::Screen;
+
+/// Switches to the second screen and hides the cursor; and back.
+const ENTER: &str = "\x1b[?1049h\x1b[?25l";
+const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
+
+/// The terminal of this process. It is restored when this is dropped.
+pub(super) struct Terminal {
+    former: Termios,
+    pub(super) keys: mpsc::Receiver<u8>,
+}
+
+impl Terminal {
+    pub(super) fn open() -> io::Result<Self> {
+        let former = tcgetattr(stdin())?;
+        let mut modes = former.clone();
+        // Ctrl-C becomes a key, because its signal would end the process before the terminal is restored.
+        modes.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
+        tcsetattr(stdin(), OptionalActions::Now, &modes)?;
+        let (sender, keys) = mpsc::channel(1);
+        let terminal = Terminal { former, keys };
+        // A thread, because a read from a terminal cannot be cancelled.
+        std::thread::spawn(move || {
+            stdin().lock().bytes().map_while(Result::ok).try_for_each(|key| sender.blocking_send(key))
+        });
+        write!(stdout(), "{ENTER}")?;
+        Ok(terminal)
+    }
+
+    /// Shows as many lines as fit, in place of the former ones.
+    pub(super) fn show(&self, screen: &Screen) -> io::Result<()> {
+        let height = usize::from(tcgetwinsize(stdout())?.ws_row);
+        let lines = screen.lines.iter().take(if height == 0 { usize::MAX } else { height });
+        let lines: Vec<String> = lines.map(|line| format!("\x1b[2K{line}")).collect();
+        // The rest is erased from the next line on: at the end of a full line that would take its last character.
+        let rest = if lines.len() == height { "" } else { "\n\x1b[J" };
+        write!(stdout(), "\x1b[H{}{rest}", lines.join("\n"))?;
+        stdout().flush()
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        // A terminal that is gone needs nothing.
+        let _ = write!(stdout(), "{LEAVE}").and_then(|()| stdout().flush());
+        let _ = tcsetattr(stdin(), OptionalActions::Now, &self.former);
+    }
+}

@@ -1,0 +1,100 @@
+//! Asks every node of a cluster the same question, all at the same time.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use futures::future::join_all;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Response, Status};
+
+use crate::cli::args::SharedArgs;
+use crate::config::Builder;
+use crate::dial::dial_later;
+use crate::error::root_cause;
+use crate::resolve::{Dns, Resolve};
+use crate::target::Target;
+
+/// The default time limit for the answer of a node.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The connections to all nodes. Each is made when it is used, and again after it broke.
+pub(crate) struct Survey<'a> {
+    shared: &'a SharedArgs,
+    builder: Builder,
+    nodes: Vec<(String, Channel)>,
+}
+
+/// The answer of one node.
+pub(crate) struct Reply<T> {
+    /// The node's address, or its name if another program has found it.
+    pub(crate) address: String,
+    pub(crate) answer: Result<T, NoAnswer>,
+}
+
+/// Why a node has no answer.
+pub(crate) struct NoAnswer {
+    pub(crate) message: String,
+    /// The node does not know the call.
+    pub(crate) is_old: bool,
+}
+
+impl<'a> Survey<'a> {
+    /// Finds the nodes.
+    pub(crate) async fn new(shared: &'a SharedArgs) -> anyhow::Result<Self> {
+        let (builder, nodes) = match &shared.found.nodes {
+            Some(nodes) => (shared.builder()?, nodes.clone()),
+            None => resolve(shared).await?,
+        };
+        let connect = |(address, name)| Ok((name, dial_later(&builder, address)?));
+        let nodes = nodes.into_iter().map(connect).collect::<anyhow::Result<_>>()?;
+        Ok(Survey { shared, builder, nodes })
+    }
+
+    /// Sends a message to every node.
+    pub(crate) async fn ask<Q: Clone, A>(
+        &self,
+        message: Q,
+        call: impl AsyncFn(Channel, Request<Q>) -> Result<Response<A>, Status>,
+    ) -> Vec<Reply<A>> {
+        let time_limit = self.shared.deadline.unwrap_or(DEFAULT_TIMEOUT);
+        let ask = async |(address, channel): &(String, Channel)| {
+            let answer =
+                match timeout(time_limit, call(channel.clone(), self.builder.authorized(message.clone())))
+                    .await
+                {
+                    Ok(answer) => answer.map(Response::into_inner).map_err(|status| self.no_answer(&status)),
+                    Err(_) => {
+                        Err(NoAnswer { message: format!("no answer within {time_limit:?}"), is_old: false })
+                    }
+                };
+            Reply { address: address.clone(), answer }
+        };
+        join_all(self.nodes.iter().map(ask)).await
+    }
+
+    fn no_answer(&self, status: &Status) -> NoAnswer {
+        let is_old = status.code() == Code::Unimplemented;
+        let message = match std::error::Error::source(status) {
+            Some(source) => root_cause(source),
+            None if is_old => "its release does not know this command; upgrade it".to_owned(),
+            None if status.code() == Code::Unauthenticated => format!("{} (--token-file)", status.message()),
+            None => status.message().to_owned(),
+        };
+        NoAnswer { message: format!("{message}{}", self.shared.hint(&message).unwrap_or_default()), is_old }
+    }
+}
+
+async fn resolve(shared: &SharedArgs) -> anyhow::Result<(Builder, BTreeMap<SocketAddr, String>)> {
+    let addresses = &shared.address;
+    let targets = addresses.split(',').map(|address| address.trim().parse());
+    let targets: Vec<Target> = targets.collect::<Result<_, _>>().context("--address")?;
+    let builder = shared.builder()?.for_targets(&targets).context("--address")?;
+    let nodes = Dns::new(targets).resolve().await?;
+    if nodes.is_empty() {
+        bail!("{addresses} has no address");
+    }
+    Ok((builder, nodes.into_iter().map(|address| (address, address.to_string())).collect()))
+}

@@ -1,0 +1,147 @@
+//! The commands of groupcachectl that look inside a cluster, with nodes that give prepared answers, or none.
+
+use std::process::Command;
+
+use groupcache_proto::inspect::inspect_service_server::{InspectService, InspectServiceServer};
+use groupcache_proto::inspect::*;
+use serde_json::{Value, json};
+use tokio::net::TcpListener;
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::{Request, Response, Status};
+
+use crate::stub::{Reply, Stub};
+
+/// A key that would clear a terminal.
+const HOSTILE: &str = "\x1b[2Jcart:\n0123456789012345678901234567890123456789";
+
+/// One of the nodes a, b and c. The node b owns every key.
+struct Prepared {
+    name: &'static str,
+    groups: Vec<GroupStatus>,
+}
+
+#[tonic::async_trait]
+impl InspectService for Prepared {
+    async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
+        let members =
+            ["a", "b", "c"].map(|name| Member { name: name.into(), state: "Active".into() }).to_vec();
+        let (node, groups) = (self.name.into(), self.groups.clone());
+        Ok(Response::new(StatusResponse { node, members, groups, serves_copies: true, ..Default::default() }))
+    }
+
+    async fn hot_keys(&self, _: Request<HotKeysRequest>) -> Result<Response<HotKeysResponse>, Status> {
+        let key = |key: &'static str, gets, loads| HotKey {
+            group: "g".into(),
+            key: key.into(),
+            gets,
+            loads,
+            ..Default::default()
+        };
+        let keys = vec![key("everywhere", 2.0, 0.0), key(self.name, 5.0, 0.0), key(HOSTILE, 1.0, 1.0)];
+        Ok(Response::new(HotKeysResponse { node: self.name.into(), keys }))
+    }
+
+    async fn explain(&self, _: Request<ExplainRequest>) -> Result<Response<ExplainResponse>, Status> {
+        let code = if self.name == "b" { "too_large" } else { "not_owner" };
+        let not_cached = Some(NotCached { code: code.into(), message: format!("{code} \x1b[2J") });
+        let (node, owners) = (self.name.into(), vec!["b".into(), "c".into()]);
+        Ok(Response::new(ExplainResponse { node, owners, not_cached, ..Default::default() }))
+    }
+}
+
+fn group(name: &str, load_micros: u64) -> GroupStatus {
+    let recent_loads = vec![LoadTime { micros: load_micros, loads: 10 }];
+    let loader = LoaderStatus { name: format!("{name}-db"), failure: None, timeout_ms: 1_000, recent_loads };
+    GroupStatus {
+        name: name.into(),
+        gets: 100,
+        hits: 90,
+        loads: 10,
+        loader: Some(loader),
+        ..Default::default()
+    }
+}
+
+/// Starts the three nodes, and returns their addresses.
+async fn cluster(groups: &[GroupStatus]) -> Vec<String> {
+    let mut addresses = Vec::new();
+    for name in ["a", "b", "c"] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        addresses.push(listener.local_addr().unwrap().to_string());
+        let node = InspectServiceServer::new(Prepared { name, groups: groups.to_vec() });
+        tokio::spawn(
+            tonic::transport::Server::builder().serve_with_incoming(node, TcpListenerStream::new(listener)),
+        );
+    }
+    addresses
+}
+
+/// The exit code, and both outputs.
+fn run(addresses: &[String], columns: &str, arguments: &str) -> (i32, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_groupcachectl"));
+    command.env("GROUPCACHE_ADDRESS", addresses.join(",")).env("COLUMNS", columns).args(arguments.split(' '));
+    let output = command.output().unwrap();
+    (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+fn report(addresses: &[String], arguments: &str) -> Value {
+    serde_json::from_str(&run(addresses, "", &format!("{arguments} --deadline 60s --output json")).1).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_answers_of_all_nodes_are_summed_and_the_owner_gives_the_reason() {
+    let nodes = cluster(&[group("fast", 2_000), group("slow", 90_000)]).await;
+    let hot = report(&nodes, "hot --limit 1");
+    assert_eq!(
+        (&hot["by_gets"][0]["key"], &hot["by_gets"][0]["gets_per_second"]),
+        (&json!("everywhere"), &json!(6.0))
+    );
+    assert_eq!((&hot["by_loads"][0]["key"], &hot["by_waits"]), (&json!(HOSTILE), &json!([])));
+    assert_eq!(report(&nodes, "explain g k")["reason"]["code"], "too_large");
+    assert_eq!(report(&nodes[..1], "explain g k")["reason"]["code"], "owner_unknown");
+    let status = report(&nodes, "status");
+    assert_eq!((&status["problems"], &status["groups"][1]["hit_ratio"]), (&json!([]), &json!(0.9)));
+    assert_eq!(report(&nodes, "top --sort p99 --interval 100ms")["groups"][0]["load_p99_ms"], 90.0);
+    assert!(run(&nodes[..1], "", "hot").1.starts_with("! the figures lack b, c"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn check_fails_for_a_failing_loader_and_warns_of_a_slow_one_and_of_a_failed_remove() {
+    let failed = FailedRemove { age_ms: 3_000, key: Some("k".into()), reason: "c: no answer".into() };
+    let mut troubled = GroupStatus { last_failed_remove: Some(failed), ..group("g", 600_000) };
+    let (code, text) = run(&cluster(&[troubled.clone()]).await, "", "check");
+    assert!(code == 0 && text.contains("- Remove of k in group g, 3s ago at a: c: no answer"), "{text}");
+    assert!(text.contains("- loader g-db of group g: p99 is 600ms, its time limit 1s"), "{text}");
+    troubled.loader.as_mut().unwrap().failure = Some("connection refused".into());
+    let (code, text) = run(&cluster(&[troubled]).await, "", "check");
+    assert!(
+        code == 1 && text.contains("FAIL  every loader answers\n      - group g at c: connection refused"),
+        "{text}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn silent_nodes_and_those_of_an_earlier_release_are_named() {
+    let (listener, stub) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Stub::start(Reply::Value));
+    let (silent, old) = ([listener.local_addr().unwrap().to_string()], [stub.address().to_string()]);
+    let nodes = [&cluster(&[group("g", 1)]).await[..2], &old].concat();
+    for command in ["status", "check", "top --interval 100ms", "hot", "explain g k"] {
+        let (code, text) = run(&silent, "", &format!("{command} --deadline 100ms"));
+        assert!(code == 1 && text.contains(&format!("{}: no answer within 100ms", silent[0])), "{text}");
+        let (code, text) = run(&nodes, "", &format!("{command} --deadline 60s"));
+        assert!(text.contains(&old[0]) && text.contains("its release does not know this command"), "{text}");
+        assert_eq!(code, i32::from(command != "check"), "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn ten_thousand_groups_and_hostile_keys_fit_forty_columns() {
+    let nodes = cluster(&(0..10_000).map(|n| group(&format!("{n:063}"), 900_000)).collect::<Vec<_>>()).await;
+    for command in ["status", "check", "top --interval 100ms", "hot", &format!("explain g {HOSTILE}")] {
+        let (code, text) = run(&nodes, "40", &format!("{command} --deadline 60s"));
+        assert!(code == 0 && !text.contains('\x1b'), "{command}: {text}");
+        assert_eq!(text.lines().find(|line| line.chars().count() > 40), None);
+        assert!(command.starts_with("top") || text.lines().count() < 70, "{text}");
+    }
+    assert!(run(&nodes, "", "hot --by loads --deadline 60s").1.contains(r"\u{1b}[2Jcart:\n0123"));
+}
