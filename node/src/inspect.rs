@@ -1,4 +1,6 @@
 //! What a node tells people of itself, of its most used keys, and of one key.
+//!
+//! `service` serves it on the data port, and `page` on the admin port. Both decide which groups a caller may see.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +20,7 @@ use crate::access::rules::Verb;
 use crate::calls::Calls;
 use crate::program::NodeProgram;
 
+pub(crate) mod page;
 pub(crate) mod service;
 
 /// The keys that a node names for each of the three rates.

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use futures::future::join_all;
 use groupcache_group::groups::Groups;
 use groupcache_member::cluster::control::Control;
@@ -26,6 +27,7 @@ use tokio::time::Instant;
 use crate::calls::Calls;
 use crate::data::{encrypted, endpoints};
 use crate::exporter::Exporter;
+use crate::inspect::page::Page;
 use crate::inspect::{self, Inspector};
 use crate::program::NodeProgram;
 use crate::redis::RedisServer;
@@ -86,7 +88,7 @@ impl Node {
         let control = Arc::clone(&parts.control) as Arc<dyn Control>;
         let (mut endpoints, health) = endpoints::data(&calls, Arc::clone(&control), &program.go)?;
         let inspector = Inspector::new(&calls, control, &program, &readiness, config.member.memory.limit);
-        endpoints.router = endpoints.router.merge(inspect::service::routes(inspector));
+        endpoints.router = endpoints.router.merge(inspect::service::routes(inspector.clone()));
         let certificate = program.data_certificate.as_ref();
         let acceptor = encrypted::acceptor(data, certificate);
         let data_port = parts.serve(acceptor, endpoints, data_limits(&config));
@@ -106,7 +108,8 @@ impl Node {
         program.watch_files(&config, &mut member.background);
         let (follower, groups) = (Arc::clone(&program), Arc::clone(&member.parts.groups));
         member.background.spawn(async move { follower.feeds.follow(groups).await });
-        let admin_port = serve_admin(admin, registry(parts, program, &readiness), &readiness, log);
+        let page = Page::start(inspector, config.page_shows_keys, &mut member.background);
+        let admin_port = serve_admin(admin, registry(parts, program, &readiness), &readiness, log, page);
         accepting.met();
         member.background.spawn(endpoints::report(health, readiness.clone()));
 
@@ -202,8 +205,9 @@ fn serve_admin(
     registry: Registry,
     readiness: &Readiness,
     log: Option<LogFilter>,
+    page: Router,
 ) -> Port {
-    let mut admin = Admin::new(Arc::new(registry), readiness.clone());
+    let mut admin = Admin::new(Arc::new(registry), readiness.clone()).with_routes(page);
     if let Some(log) = log {
         admin = admin.with_log_filter(log);
     }

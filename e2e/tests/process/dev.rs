@@ -67,6 +67,8 @@ fn dev_runs_a_file_and_follows_its_changes() {
     for node in wait_serving(&dev, 3).unwrap() {
         assert_eq!(get_crab(node, "unicode").body, "CRAB");
     }
+    let page = http::send("GET", SocketAddr::from(([127, 0, 0, 1], first_port + 4)), "/debug/state").unwrap();
+    assert!(page.body.contains("U+1F980"), "the page shows no keys: {page:?}");
     let mut second = Command::new(&node);
     let mut second = ChildProcess::start("dev-second", second.args(["dev", &port_flag]).arg(&file)).unwrap();
     assert_eq!(second.wait(LIMIT).unwrap().code(), Some(1));

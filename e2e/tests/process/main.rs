@@ -1,6 +1,7 @@
 //! The promises of the system, each tested by a scenario with real programs on loopback: `cargo xtask test process`.
 
 mod alerts;
+mod browser;
 mod changes_stay;
 mod connections;
 mod cut_off;

@@ -150,11 +150,14 @@ impl Output {
         }
         text += &format!(
             "  curl -X DELETE {scheme}://{}{path}    # remove it from every node\n  \
-               curl http://{}/metrics\n\n\
+               curl http://{admin}/metrics\n  \
+               groupcachectl --address {} status    # or top, hot, explain\n\n\
+             Open http://{admin}/ to see the ring, the rates and the hot keys.\n\
              Type `kill {}` to end a node as a crash would. Ctrl-C ends everything.",
             first.data,
-            first.admin,
-            nodes.len() - 1
+            nodes.iter().map(|node| node.data.to_string()).collect::<Vec<_>>().join(","),
+            nodes.len() - 1,
+            admin = first.admin
         );
         text
     }

@@ -123,6 +123,7 @@ impl Slot {
             token_dir: self.settings.tokens.clone(),
             secret_dir: self.settings.secrets.clone(),
             feed_slots_stay: false,
+            page_shows_keys: true,
             ..local
         };
         let node = Node::start(config, Shutdown::new(), Some(log)).await?;

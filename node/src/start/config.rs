@@ -50,6 +50,8 @@ pub struct Config {
     /// Whether the database keeps the position of a change feed while no node reads it. Otherwise the next reader
     /// begins anew, and nothing is left when the cluster has ended.
     pub feed_slots_stay: bool,
+    /// Whether the page of the admin port shows keys without a token: for trials on one machine.
+    pub page_shows_keys: bool,
 }
 
 impl Config {
@@ -71,6 +73,7 @@ impl Config {
             token_dir: None,
             secret_dir: PathBuf::from(DEFAULT_SECRET_DIR),
             feed_slots_stay: true,
+            page_shows_keys: false,
         }
     }
 }

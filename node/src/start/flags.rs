@@ -258,6 +258,7 @@ impl Args {
             token_dir: self.token_dir,
             secret_dir: self.secret_dir,
             feed_slots_stay: true,
+            page_shows_keys: false,
         })
     }
 }

@@ -70,3 +70,35 @@ async fn a_caller_sees_only_the_groups_that_its_token_may_read() {
         assert_eq!([hot.unwrap_err().code(), explained.unwrap_err().code()], [code; 2]);
     }
 }
+
+#[tokio::test]
+async fn the_admin_port_shows_keys_only_for_a_token_that_may_read_them() {
+    let source = Source::start().await;
+    let (with_tokens, _folder) = start_with_tokens(&source).await;
+    let open = Cluster::start(1, users(source.address)).await;
+    let (node, open) = (&with_tokens.nodes[0], &open.nodes[0]);
+    for (node, group) in [(node, "users"), (node, "orders"), (open, "users")] {
+        let request = groupcache_proto::cache::GetRequest {
+            group: group.into(),
+            ..get(format!("fail-key-of-{group}"))
+        };
+        client(node).await.get(authorized(OTHER, request)).await.unwrap_err();
+    }
+    for (node, token, shown) in [
+        (node, "", [false; 3]),
+        (node, "a-token-that-is-not-known", [false; 3]),
+        (open, OTHER, [false; 3]),
+        (node, READER, [true, true, false]),
+        (node, OTHER, [true; 3]),
+    ] {
+        let header =
+            if token.is_empty() { String::new() } else { format!("authorization: Bearer {token}\r\n") };
+        let state = http(node.admin, "GET", "/debug/state", &header).await;
+        assert!(state.contains(r#""fails":true"#), "{state}");
+        assert_eq!(
+            ["the disk is gone", "key-of-users", "key-of-orders"].map(|text| state.contains(text)),
+            shown,
+            "{state}"
+        );
+    }
+}

@@ -161,6 +161,16 @@ pub fn ensure_valgrind(progress: &Progress) -> Result<()> {
     apt::ensure(&[package], progress)
 }
 
+/// Installs Chromium and its driver, unless they are installed.
+///
+/// # Errors
+/// When they cannot be installed.
+pub fn ensure_chromium(progress: &Progress) -> Result<()> {
+    let package =
+        Package { name: "chromium-driver", probe: "chromedriver", why: "opens a node's page in Chromium" };
+    apt::ensure(&[package], progress)
+}
+
 /// Installs the programs for network namespaces and packet filters, unless they are installed.
 ///
 /// # Errors

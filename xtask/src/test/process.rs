@@ -24,6 +24,9 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if ["alerts", "dashboard", "metrics"].iter().any(|module| scenarios.has(module)) {
         tools::ensure_promtool(world.progress)?;
     }
+    if scenarios.has("browser") {
+        tools::ensure_chromium(world.progress)?;
+    }
     if scenarios.has("connections") {
         scenarios.set("LANGUAGES", tools::ensure_languages(world.progress)?);
     }

@@ -50,6 +50,7 @@ impl Entry {
 
 const PROCESS: &[Entry] = &[
     always("alerts", Behaviour, "every alert fires when it should").waits(),
+    with_all("browser", Behaviour, "a node's page works in Chromium, on a phone, and with markup in keys"),
     always(
         "changes_stay",
         Promise,

@@ -1,0 +1,181 @@
+//! The page at `/` of the admin port, and the state that it shows.
+//!
+//! The admin port asks for no token, and is often open to more callers than the data port. So keys, and messages that
+//! may contain keys, are only sent for a token that may read their group.
+
+use std::collections::{HashSet, VecDeque};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::{Html, IntoResponse};
+use axum::routing::get;
+use axum::{Json, Router};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use groupcache_group::group::Group;
+use groupcache_proto::inspect::{GroupStatus, HotKey};
+use groupcache_proto::inspection::{percentile, printable};
+use http::HeaderMap;
+use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use tokio::task::JoinSet;
+
+use crate::access::rules::Verb;
+use crate::inspect::{Inspector, hot_keys, millis};
+
+const STYLE: &str = include_str!("page/page.css");
+const SCRIPT: &str = include_str!("page/page.js");
+
+static HTML: LazyLock<String> = LazyLock::new(|| {
+    let html = include_str!("page/page.html").replace("<style></style>", &format!("<style>{STYLE}</style>"));
+    html.replace("<script></script>", &format!("<script>{SCRIPT}</script>"))
+});
+
+/// Allows the page's own style and script, and nothing else: even a key that became markup could not run.
+static POLICY: LazyLock<String> = LazyLock::new(|| {
+    let [style, script] = [STYLE, SCRIPT].map(|text| BASE64_STANDARD.encode(Sha256::digest(text)));
+    format!(
+        "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; connect-src 'self'; \
+         img-src data:; form-action 'none'; frame-ancestors 'none'"
+    )
+});
+
+/// The page's charts have so many readings, with this time between them: five minutes.
+const READINGS: usize = 61;
+const READING_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The page of one node. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Page {
+    inspector: Inspector,
+    /// Every caller may see keys.
+    shows_keys: bool,
+    /// The node's uptime in milliseconds, and the Gets, loads and failed loads of all groups until then.
+    readings: Arc<Mutex<VecDeque<[u64; 4]>>>,
+}
+
+impl Page {
+    /// Starts the readings for the charts, and returns the routes.
+    pub(crate) fn start(inspector: Inspector, shows_keys: bool, background: &mut JoinSet<()>) -> Router {
+        let page = Page { inspector, shows_keys, readings: Arc::default() };
+        background.spawn(page.clone().keep_readings());
+        let html = async || ([(CONTENT_SECURITY_POLICY, &**POLICY)], Html(&**HTML));
+        Router::new().route("/", get(html)).route("/debug/state", get(state)).with_state(page)
+    }
+
+    async fn keep_readings(self) {
+        loop {
+            let reading = self.reading();
+            {
+                let mut readings = self.readings.lock();
+                readings.push_front(reading);
+                readings.truncate(READINGS);
+            }
+            tokio::time::sleep(READING_INTERVAL).await;
+        }
+    }
+
+    fn reading(&self) -> [u64; 4] {
+        let add = |[uptime, gets, loads, failures]: [u64; 4], group: &Arc<Group>| {
+            let stats = group.stats();
+            let failed = stats.load_failures;
+            [uptime, gets + stats.gets, loads + stats.loads + failed, failures + failed + stats.loads_shed]
+        };
+        self.inspector
+            .calls
+            .groups()
+            .all()
+            .iter()
+            .fold([millis(self.inspector.started.elapsed()), 0, 0, 0], add)
+    }
+
+    /// The groups whose keys a caller may see; or whether a token would help, and a sentence for the caller.
+    fn groups_with_keys(&self, headers: &HeaderMap) -> Result<Vec<Arc<Group>>, (bool, String)> {
+        let access = self.inspector.calls.access();
+        if self.shows_keys {
+            return Ok(self.inspector.calls.groups().all());
+        }
+        if access.admits(&HeaderMap::new(), Verb::Get, "", || None) {
+            let advice =
+                "This cluster has no tokens, so this page shows no keys. `groupcachectl hot` shows them.";
+            return Err((false, advice.to_owned()));
+        }
+        if !headers.contains_key(AUTHORIZATION) {
+            return Err((true, "Keys are shown for a token that may read their group.".to_owned()));
+        }
+        match access.identify(headers) {
+            Ok(_) => Some(self.inspector.readable_groups(headers))
+                .filter(|groups| !groups.is_empty())
+                .ok_or_else(|| (true, "This token may read no group.".to_owned())),
+            Err(denied) => Err((true, format!("Refused: {denied}."))),
+        }
+    }
+}
+
+async fn state(State(page): State<Page>, headers: HeaderMap) -> impl IntoResponse {
+    let status = page.inspector.node_status(&page.inspector.calls.groups().all());
+    let (with_keys, locked) = match page.groups_with_keys(&headers) {
+        Ok(groups) => (groups, None),
+        Err((wants_token, text)) => (Vec::new(), Some(json!({ "wants_token": wants_token, "text": text }))),
+    };
+    let readable: HashSet<Arc<str>> =
+        with_keys.iter().map(|group| Arc::clone(&group.settings().name)).collect();
+    let groups = status.groups.iter().map(|group| group_json(group, readable.contains(&*group.name)));
+    let members = status.members.iter().map(|member| json!({ "name": member.name, "state": member.state }));
+    let state = json!({
+        "node": status.node,
+        "release": status.release,
+        "uptime_ms": status.uptime_ms,
+        "not_ready": status.not_ready,
+        "version": status.version,
+        "members": members.collect::<Value>(),
+        "serves_copies": status.serves_copies,
+        "memory_bytes": status.memory_bytes,
+        "memory_limit_bytes": status.memory_limit_bytes,
+        "groups": groups.collect::<Value>(),
+        "readings": page.readings.lock().iter().rev().collect::<Vec<_>>(),
+        "locked": locked,
+        "hot_keys": hot_keys(&with_keys).iter().map(key_json).collect::<Value>(),
+    });
+    ([(CACHE_CONTROL, "no-store")], Json(state))
+}
+
+fn group_json(group: &GroupStatus, is_readable: bool) -> Value {
+    let loader = group.loader.as_ref().map(|loader| {
+        let load_ms =
+            |percent| percentile(&loader.recent_loads, percent).map(|time| time.as_secs_f64() * 1000.0);
+        json!({
+            "name": loader.name,
+            "fails": loader.failure.is_some(),
+            "failure": loader.failure.as_ref().filter(|_| is_readable),
+            "p50_ms": load_ms(50),
+            "p99_ms": load_ms(99),
+            "timeout_ms": loader.timeout_ms,
+        })
+    });
+    let failed_remove = group.last_failed_remove.as_ref().map(|failed| {
+        let key = failed.key.as_ref().filter(|_| is_readable).map(|key| printable(key));
+        json!({ "age_ms": failed.age_ms, "key": key, "reason": is_readable.then_some(&failed.reason) })
+    });
+    json!({
+        "name": group.name,
+        "gets": group.gets,
+        "peer_gets": group.peer_gets,
+        "hits": group.hits,
+        "loads": group.loads,
+        "entries": group.entries,
+        "bytes": group.bytes,
+        "max_bytes": group.max_bytes,
+        "loader": loader,
+        "failed_remove": failed_remove,
+    })
+}
+
+fn key_json(key: &HotKey) -> Value {
+    let HotKey { group, gets, loads, waits, owner, value_bytes, .. } = key;
+    let text = printable(&key.key) + if key.is_cut { "…" } else { "" };
+    json!({ "key": text, "group": group, "gets": gets, "loads": loads, "waits": waits, "owner": owner, "bytes": value_bytes })
+}
