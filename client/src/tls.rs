@@ -4,14 +4,19 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use rustls::client::WantsClientCert;
 use rustls::crypto::ring as provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
 use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+
+use crate::tls::pinned::Pinned;
+
+mod pinned;
 
 /// The ALPN name of HTTP/2.
 const PROTOCOL: &[u8] = b"h2";
@@ -63,6 +68,21 @@ impl Tls {
         Self::trusting(roots, "there is no PEM certificate in it".to_owned())
     }
 
+    /// Trusts only the first certificate in a PEM text, whatever its authority, names and dates are. Use it for a
+    /// certificate that was just read from where the nodes read it.
+    ///
+    /// # Errors
+    /// If there is none.
+    pub fn pinned(pem: &[u8]) -> Result<Self, TlsError> {
+        let certificate =
+            CertificateDer::from_pem_slice(pem).map_err(|error| TlsError::Authorities(error.to_string()))?;
+        let verifier =
+            Arc::new(Pinned(certificate, provider::default_provider().signature_verification_algorithms));
+        // A connection needs a name, although none is checked.
+        Self::verifying(|builder| builder.dangerous().with_custom_certificate_verifier(verifier))?
+            .server_name("localhost")
+    }
+
     /// Sets the name that the nodes' certificates must have. Default: the host of the address.
     ///
     /// # Errors
@@ -77,11 +97,18 @@ impl Tls {
         if roots.is_empty() {
             return Err(TlsError::Authorities(reason_if_empty));
         }
-        let mut config = ClientConfig::builder_with_provider(Arc::new(provider::default_provider()))
+        Self::verifying(|builder| builder.with_root_certificates(roots))
+    }
+
+    fn verifying(
+        verify: impl FnOnce(
+            ConfigBuilder<ClientConfig, WantsVerifier>,
+        ) -> ConfigBuilder<ClientConfig, WantsClientCert>,
+    ) -> Result<Self, TlsError> {
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider::default_provider()))
             .with_safe_default_protocol_versions()
-            .map_err(|error| TlsError::Authorities(error.to_string()))?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+            .map_err(|error| TlsError::Authorities(error.to_string()))?;
+        let mut config = verify(builder).with_no_client_auth();
         config.alpn_protocols = vec![PROTOCOL.to_vec()];
         Ok(Tls { config: Arc::new(config), name: None })
     }

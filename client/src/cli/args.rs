@@ -46,21 +46,21 @@ pub struct SharedArgs {
     /// Address of the cluster's data port: dns:///HOST:PORT, https://HOST:PORT or HOST:PORT; separate several with
     /// commas. All addresses of a name are used.
     #[arg(long, env = "GROUPCACHE_ADDRESS", default_value = "127.0.0.1:8080", global = true)]
-    pub(crate) address: String,
+    pub address: String,
     /// Time limit of a call, retry included. The default is 5s, and 10s for changes, which take longer
     /// while a node is away.
     #[arg(long, value_parser = humantime::parse_duration, global = true)]
-    pub(crate) deadline: Option<Duration>,
+    pub deadline: Option<Duration>,
     /// PEM file with the authorities to trust. It turns on TLS for every address. With https:// and without this
     /// option, the system's authorities are trusted.
     #[arg(long, value_name = "FILE", env = "GROUPCACHE_CA_FILE", global = true)]
-    pub(crate) ca_file: Option<PathBuf>,
+    pub ca_file: Option<PathBuf>,
     /// Name in the nodes' certificates. The default is the host in --address.
     #[arg(long, value_name = "NAME", env = "GROUPCACHE_SERVER_NAME", global = true)]
-    pub(crate) server_name: Option<String>,
+    pub server_name: Option<String>,
     /// File with the token, if the nodes require one.
     #[arg(long, value_name = "FILE", env = "GROUPCACHE_TOKEN_FILE", global = true)]
-    pub(crate) token_file: Option<PathBuf>,
+    pub token_file: Option<PathBuf>,
     /// Output format.
     #[arg(long, value_enum, default_value_t = Output::Text, global = true)]
     pub(crate) output: Output,

@@ -14,7 +14,10 @@ use crate::error::GetError;
 /// Connects with the shared arguments.
 pub(crate) async fn connect(shared: &SharedArgs) -> anyhow::Result<Client> {
     let client = shared.builder()?.connect(&shared.address).await;
-    client.with_context(|| format!("cannot reach {} (--address or GROUPCACHE_ADDRESS)", shared.address))
+    client.with_context(|| match shared.found.nodes {
+        Some(_) => "cannot reach the nodes".to_owned(),
+        None => format!("cannot reach {} (--address or GROUPCACHE_ADDRESS)", shared.address),
+    })
 }
 
 pub(crate) async fn get(shared: &SharedArgs, group: &str, key: &str) -> anyhow::Result<Outcome> {

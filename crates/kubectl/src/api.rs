@@ -1,0 +1,57 @@
+//! The connection to the API server, its errors in plain words, and the rights of the caller.
+
+use anyhow::{Context, anyhow};
+use k8s_openapi::api::authorization::v1::{
+    ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
+};
+use kube::api::PostParams;
+use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::{Api, Client, Config};
+
+use crate::args::KubernetesArgs;
+
+/// A client as kubectl would have it. Its default namespace is the one to look in.
+pub(crate) async fn connect(args: &KubernetesArgs) -> anyhow::Result<Client> {
+    let options = KubeConfigOptions { context: args.context.clone(), ..KubeConfigOptions::default() };
+    let config = async {
+        anyhow::Ok(match &args.kubeconfig {
+            Some(file) => Config::from_custom_kubeconfig(Kubeconfig::read_from(file)?, &options).await?,
+            None if args.context.is_some() => Config::from_kubeconfig(&options).await?,
+            None => Config::infer().await?,
+        })
+    };
+    // The errors of kube repeat their causes in their own messages.
+    let mut config =
+        config.await.map_err(|error| anyhow!("the kubeconfig cannot be used: {}", error.root_cause()))?;
+    config.default_namespace = args.namespace.clone().unwrap_or(config.default_namespace);
+    Client::try_from(config).map_err(plain).context("the kubeconfig cannot be used")
+}
+
+/// The API server's own message, or the cause why there is none.
+pub(crate) fn plain(error: kube::Error) -> anyhow::Error {
+    match error {
+        kube::Error::Api(status) => anyhow!("{}", status.message.trim()),
+        error => anyhow!("no answer from the API server: {}", anyhow::Error::from(error).root_cause()),
+    }
+}
+
+/// True if the object, or its kind, does not exist.
+pub(crate) fn is_missing(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.code == 404)
+}
+
+/// Whether the caller may create this: `resource.group/subresource`, as `kubectl auth can-i` writes it.
+pub(crate) async fn may_create(client: &Client, what: &str, namespace: Option<&str>) -> anyhow::Result<bool> {
+    let (kind, subresource) = what.split_once('/').unwrap_or((what, ""));
+    let (resource, group) = kind.split_once('.').unwrap_or((kind, ""));
+    let [verb, resource, group, subresource] =
+        ["create", resource, group, subresource].map(|text| Some(text.to_owned()));
+    let namespace = namespace.map(str::to_owned);
+    let attributes =
+        ResourceAttributes { verb, resource, group, subresource, namespace, ..ResourceAttributes::default() };
+    let spec =
+        SelfSubjectAccessReviewSpec { resource_attributes: Some(attributes), non_resource_attributes: None };
+    let review = SelfSubjectAccessReview { spec, ..SelfSubjectAccessReview::default() };
+    let review = Api::all(client.clone()).create(&PostParams::default(), &review).await.map_err(plain)?;
+    Ok(review.status.is_some_and(|status| status.allowed))
+}

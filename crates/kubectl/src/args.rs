@@ -1,0 +1,115 @@
+//! The command line: that of `groupcachectl`, and the arguments that choose a CacheCluster.
+
+use std::path::PathBuf;
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser};
+use groupcache_client::cli::args::{Command, SharedArgs};
+use groupcache_client::cli::inspect::args::InspectCommand;
+use groupcache_settings::access::Verb;
+
+/// Looks inside a CacheCluster, and reads and changes its keys. It connects through port-forwards of its own, with the
+/// token and the certificate from the cluster's Secrets.
+#[derive(Debug, Parser)]
+#[command(
+    name = "kubectl-groupcache",
+    bin_name = "kubectl groupcache",
+    version,
+    after_help = "Examples:\n  \
+        kubectl groupcache status --namespace shop --cache orders\n  \
+        kubectl groupcache hot --by loads\n  \
+        kubectl groupcache explain unicode U+1F980\n  \
+        kubectl groupcache check --pre"
+)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    pub(crate) kubernetes: KubernetesArgs,
+    #[command(flatten)]
+    pub(crate) shared: SharedArgs,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+    /// True if `--address` names the nodes, so that Kubernetes is not asked.
+    #[arg(skip)]
+    pub(crate) has_address: bool,
+    /// True for `check --pre`.
+    #[arg(skip)]
+    pub(crate) is_before_installation: bool,
+    /// The group that the command names.
+    #[arg(skip)]
+    pub(crate) group: Option<String>,
+}
+
+/// The arguments that choose a CacheCluster.
+#[derive(Debug, clap::Args)]
+pub(crate) struct KubernetesArgs {
+    /// Name of the CacheCluster. The default is the only one in the namespace.
+    #[arg(long, short, value_name = "NAME", global = true, value_parser = object_name)]
+    pub(crate) cache: Option<String>,
+    /// Its namespace. The default is that of the context.
+    #[arg(long, short, global = true, value_parser = object_name)]
+    pub(crate) namespace: Option<String>,
+    /// Context of the kubeconfig. The default is the current one.
+    #[arg(long, global = true)]
+    pub(crate) context: Option<String>,
+    /// The kubeconfig. The default is that of kubectl.
+    #[arg(long, value_name = "FILE", global = true)]
+    pub(crate) kubeconfig: Option<PathBuf>,
+}
+
+impl Args {
+    /// Reads the command line of this process, and exits if it is invalid.
+    pub(crate) fn read() -> Self {
+        let pre = Arg::new("pre")
+            .long("pre")
+            .action(ArgAction::SetTrue)
+            .help("Check whether the operator can be installed");
+        let address = "Addresses of the nodes, as for groupcachectl. With them Kubernetes is not asked";
+        let matches = Args::command()
+            .mut_subcommand("check", |check| check.arg(pre))
+            .mut_arg("address", |arg| arg.help(address).hide_default_value(true))
+            .get_matches();
+        let mut args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        // A name on the command line counts more than an address in the environment.
+        args.has_address = match matches.value_source("address") {
+            Some(ValueSource::EnvVariable) => {
+                args.kubernetes.cache.is_none() && args.kubernetes.namespace.is_none()
+            }
+            source => source == Some(ValueSource::CommandLine),
+        };
+        if let Some((name, command)) = matches.subcommand() {
+            args.is_before_installation = name == "check" && command.get_flag("pre");
+            args.group = command.try_get_one("group").ok().flatten().cloned();
+        }
+        args
+    }
+
+    pub(crate) fn is_check(&self) -> bool {
+        matches!(self.command, Command::Inspect(InspectCommand::Check))
+    }
+
+    pub(crate) fn shows_checks(&self) -> bool {
+        self.is_check() || matches!(self.command, Command::Inspect(InspectCommand::Status))
+    }
+
+    /// What the token must allow.
+    pub(crate) fn verbs(&self) -> &'static [Verb] {
+        match self.command {
+            Command::Get { .. }
+            | Command::GetMany { .. }
+            | Command::Describe
+            | Command::Inspect(_)
+            | Command::Load(_) => &[Verb::Get],
+            Command::Set { .. } => &[Verb::Set],
+            Command::Remove { .. } | Command::Flush { .. } => &[Verb::Remove],
+            // The other commands read and write.
+            _ => &[Verb::Get, Verb::Set],
+        }
+    }
+}
+
+/// A name becomes part of a path of the API.
+fn object_name(text: &str) -> Result<String, &'static str> {
+    let is_valid =
+        !text.is_empty() && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    is_valid.then(|| text.to_owned()).ok_or("a name has only lowercase letters, digits and '-'")
+}

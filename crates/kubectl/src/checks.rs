@@ -1,0 +1,169 @@
+//! The checks of Kubernetes: before the operator is installed, afterwards, and of one CacheCluster.
+
+use groupcache_client::cli::check_list::Check;
+use groupcache_client::cli::check_list::Verdict::{Failed, Warning};
+use groupcache_crds::CacheCluster;
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::api::ListParams;
+use kube::{Api, Client, Resource, ResourceExt};
+
+use crate::api::{is_missing, may_create, plain};
+
+/// The oldest Kubernetes that the chart accepts is 1.33.
+const OLDEST_MINOR: u32 = 33;
+
+/// The labels of the chart's Deployment.
+const OPERATOR: &str = "app.kubernetes.io/part-of=groupcache,app.kubernetes.io/component=operator";
+
+/// What the chart creates with its default values.
+const INSTALLED: [&str; 6] = [
+    "namespaces",
+    "customresourcedefinitions.apiextensions.k8s.io",
+    "clusterroles.rbac.authorization.k8s.io",
+    "clusterrolebindings.rbac.authorization.k8s.io",
+    "serviceaccounts",
+    "deployments.apps",
+];
+
+pub(crate) async fn before_installation(client: &Client) -> anyhow::Result<Vec<Check>> {
+    let version = version(client).await?;
+    let mut forbidden = Vec::new();
+    for what in INSTALLED {
+        if !may_create(client, what, None).await? {
+            forbidden.push(format!("you may not create {what}"));
+        }
+    }
+    let installed = match operators(client).await {
+        Ok(operators) => {
+            operators.iter().map(|operator| format!("{} is installed", full_name(operator))).collect()
+        }
+        Err(error) => vec![format!("this is unknown: {error}")],
+    };
+    Ok(vec![
+        version,
+        Check::new(
+            "you may create the objects of the chart",
+            Failed,
+            forbidden,
+            "ask an administrator for these rights, or to install the chart",
+        ),
+        Check::new(
+            "no operator is installed yet",
+            Warning,
+            installed,
+            "upgrade that release: two operators must not manage the same namespace",
+        ),
+    ])
+}
+
+pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check>> {
+    let (version, api_version) = (version(client).await?, CacheCluster::api_version(&()));
+    let unknown = match client.list_api_group_resources(&api_version).await {
+        Err(error) if is_missing(&error) => Some(format!("the API server does not serve {api_version}")),
+        served => served.map(|_| None).map_err(plain)?,
+    };
+    let is_down = |operator: &&Deployment| {
+        operator.status.as_ref().and_then(|status| status.available_replicas).unwrap_or(0) == 0
+    };
+    let name = "the operator runs";
+    let operator = match operators(client).await {
+        Ok(operators) if operators.is_empty() => Check::new(
+            name,
+            Failed,
+            ["no namespace has its Deployment".to_owned()],
+            "install the chart groupcache-operator",
+        ),
+        Ok(operators) => {
+            let down = operators
+                .iter()
+                .filter(is_down)
+                .map(|operator| format!("{} has no available pod", full_name(operator)));
+            Check::new(name, Failed, down, "see `kubectl describe pods` and the log in its namespace")
+        }
+        Err(error) => Check::new(
+            name,
+            Warning,
+            [format!("this is unknown: {error}")],
+            "ask an administrator to run this check",
+        ),
+    };
+    let remedy = "install the chart groupcache-operator; `check --pre` tells whether you can";
+    Ok(vec![version, Check::new("CacheClusters are defined", Failed, unknown, remedy), operator])
+}
+
+/// `waiting`: the pods that do not run, each with its state.
+pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check; 3] {
+    let status = cluster.status.clone().unwrap_or_default();
+    let is_behind = status.observed_generation < cluster.metadata.generation;
+    let behind = is_behind.then(|| "the operator has not seen the newest spec".to_owned());
+    let having = |wanted: &[(&str, &str)]| -> Vec<String> {
+        let conditions = status
+            .conditions
+            .iter()
+            .filter(|condition| wanted.contains(&(&condition.type_, &condition.status)));
+        conditions
+            .map(|it| format!("{} is {} ({}): {}", it.type_, it.status, it.reason, it.message))
+            .collect()
+    };
+    let faults = [
+        ("Degraded", "True"),
+        ("CertificatesReady", "False"),
+        ("ChangesFollowed", "False"),
+        ("Paused", "True"),
+    ];
+    let describe = format!(
+        "kubectl describe gcache {} --namespace {}",
+        cluster.name_any(),
+        cluster.namespace().unwrap_or_default()
+    );
+    [
+        Check::new(
+            "the CacheCluster is ready",
+            Failed,
+            behind.into_iter().chain(having(&[("Ready", "False")])),
+            format!("wait if it was just changed; else see `{describe}`"),
+        ),
+        Check::new(
+            "the operator reports no other fault",
+            Warning,
+            having(&faults),
+            format!("see `{describe}`"),
+        ),
+        Check::new(
+            "every pod runs",
+            Failed,
+            waiting,
+            "see `kubectl describe pod NAME` and `kubectl logs NAME --previous`",
+        ),
+    ]
+}
+
+async fn version(client: &Client) -> anyhow::Result<Check> {
+    let version = client.apiserver_version().await.map_err(plain)?;
+    // Some providers write `33+`.
+    let is_old = version.minor.trim_end_matches('+').parse().is_ok_and(|minor: u32| minor < OLDEST_MINOR);
+    let found = is_old.then(|| format!("the API server is {}", version.git_version));
+    Ok(Check::new(
+        "Kubernetes is recent enough",
+        Failed,
+        found,
+        format!("upgrade it to 1.{OLDEST_MINOR} or newer"),
+    ))
+}
+
+async fn operators(client: &Client) -> anyhow::Result<Vec<Deployment>> {
+    Ok(Api::all(client.clone()).list(&ListParams::default().labels(OPERATOR)).await.map_err(plain)?.items)
+}
+
+fn full_name(operator: &Deployment) -> String {
+    format!("{}/{}", operator.namespace().unwrap_or_default(), operator.name_any())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_oldest_version_is_that_of_the_chart() {
+        let chart = include_str!("../../../charts/groupcache-operator/Chart.yaml");
+        assert!(chart.contains(&format!("kubeVersion: \">=1.{}.0-0\"", super::OLDEST_MINOR)));
+    }
+}

@@ -1,0 +1,84 @@
+//! Port-forwards: a port on loopback for each pod, whose connections the API server carries to the data port.
+
+use std::collections::BTreeMap;
+use std::io::{Write, stderr};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, OnceLock};
+
+use anyhow::{Context, bail, ensure};
+use groupcache_client::target::DATA_PORT;
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Api, Client};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::api::may_create;
+
+/// The port-forwards of one command. They end with the process.
+#[derive(Default)]
+pub(crate) struct Forwards {
+    /// The pod behind each port.
+    pub(crate) nodes: BTreeMap<SocketAddr, String>,
+    /// The first failure. The command itself sees only that its connection was closed.
+    failure: Arc<OnceLock<String>>,
+}
+
+impl Forwards {
+    /// Opens a port for each pod.
+    pub(crate) async fn open(&mut self, client: &Client, pods: Vec<String>) -> anyhow::Result<()> {
+        let namespace = client.default_namespace();
+        ensure!(
+            may_create(client, "pods/portforward", Some(namespace)).await?,
+            "you may not create pods/portforward in the namespace {namespace}; ask for that right, or use --address"
+        );
+        for pod in pods {
+            let listener =
+                TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("opening a port on loopback")?;
+            self.nodes.insert(listener.local_addr()?, pod.clone());
+            tokio::spawn(serve(
+                listener,
+                Api::default_namespaced(client.clone()),
+                pod,
+                Arc::clone(&self.failure),
+            ));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn report_failures(&self) {
+        if let Some(failure) = self.failure.get() {
+            // Without a reader there is only the exit code.
+            let _ = writeln!(stderr(), "kubectl groupcache: {failure}");
+        }
+    }
+}
+
+/// Gives each connection a port-forward of its own, so that a pod is reached again after it was replaced.
+async fn serve(listener: TcpListener, pods: Api<Pod>, pod: String, failure: Arc<OnceLock<String>>) {
+    while let Ok((mut local, _)) = listener.accept().await {
+        let (pods, pod, failure) = (pods.clone(), pod.clone(), Arc::clone(&failure));
+        tokio::spawn(async move {
+            if let Err(error) = carry(&mut local, &pods, &pod).await {
+                failure.get_or_init(|| format!("the port-forward to {pod} failed: {}", error.root_cause()));
+            }
+        });
+    }
+}
+
+async fn carry(local: &mut TcpStream, pods: &Api<Pod>, pod: &str) -> anyhow::Result<()> {
+    local.set_nodelay(true)?;
+    let mut forward = pods.portforward(pod, &[DATA_PORT]).await?;
+    let (mut remote, refusal) =
+        forward.take_stream(DATA_PORT).zip(forward.take_error(DATA_PORT)).context("it has no stream")?;
+    let refusal = tokio::select! {
+        biased;
+        Some(refusal) = refusal => Some(refusal),
+        // The command reports a connection that ends.
+        _ = copy_bidirectional(local, &mut remote) => None,
+    };
+    forward.abort();
+    if let Some(refusal) = refusal {
+        bail!(refusal);
+    }
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! Takes a token and the nodes' certificate from the Secrets of a cluster, unless the command line has them.
+
+use std::collections::BTreeMap;
+
+use anyhow::Context;
+use groupcache_client::tls::Tls;
+use groupcache_client::token::Token;
+use groupcache_crds::CacheCluster;
+use groupcache_settings::access::{Token as Rule, Verb};
+use k8s_openapi::ByteString;
+use k8s_openapi::api::core::v1::Secret;
+use kube::{Api, Client, ResourceExt};
+
+use crate::api::plain;
+use crate::args::Args;
+
+/// Adds to the arguments what the cluster's data port requires.
+pub(crate) async fn add(client: &Client, cluster: &CacheCluster, args: &mut Args) -> anyhow::Result<()> {
+    if let Some(access) = cluster.spec.access.as_ref().filter(|_| args.shared.token_file.is_none()) {
+        let (name, verbs) = (&access.secret_name, args.verbs());
+        // The rules have the name of a group, and the command may have an alias.
+        let aliased = |alias| cluster.spec.groups.iter().find(|group| group.aliases.contains(alias));
+        let group = args.group.as_ref().map(|name| aliased(name).map_or(name, |group| &group.name));
+        let token = async {
+            let tokens = read(client, name).await?;
+            let rules = access.tokens.iter().filter(|rule| tokens.contains_key(&rule.name));
+            let rule = choose(rules, verbs, group).context("it has none of the tokens of spec.access")?;
+            anyhow::Ok(Token::new(&String::from_utf8_lossy(&tokens[&rule.name].0))?)
+        };
+        let token = token
+            .await
+            .with_context(|| format!("no token from the Secret {name}; give one with --token-file"))?;
+        args.shared.found.token = Some(token);
+    }
+    let Some(tls) = &cluster.spec.tls.data else { return Ok(()) };
+    if args.shared.ca_file.is_some() || args.shared.server_name.is_some() {
+        let service = || format!("{}.{}.svc", cluster.name_any(), client.default_namespace());
+        args.shared.server_name.get_or_insert_with(service);
+        return Ok(());
+    }
+    // Many such Secrets do not have the authority, and the names in the certificate are unknown.
+    let pinned = async {
+        let files = read(client, &tls.secret_name).await?;
+        anyhow::Ok(Tls::pinned(&files.get("tls.crt").context("it has no tls.crt")?.0)?)
+    };
+    let remedy =
+        || format!("no certificate from the Secret {}; give its authority with --ca-file", tls.secret_name);
+    args.shared.found.tls = Some(pinned.await.with_context(remedy)?);
+    Ok(())
+}
+
+async fn read(client: &Client, name: &str) -> anyhow::Result<BTreeMap<String, ByteString>> {
+    let secret: Secret = Api::default_namespaced(client.clone()).get(name).await.map_err(plain)?;
+    Ok(secret.data.unwrap_or_default())
+}
+
+/// The token that allows most of what a command needs, and least besides. If none allows all, the node's refusal says
+/// what is missing.
+fn choose<'a>(
+    rules: impl Iterator<Item = &'a Rule>,
+    verbs: &[Verb],
+    group: Option<&String>,
+) -> Option<&'a Rule> {
+    rules.min_by_key(|rule| {
+        let lacks_verbs = verbs.iter().any(|verb| !rule.verbs.contains(verb));
+        let lacks_groups = match (&rule.groups, group) {
+            (None, _) => 0,
+            (Some(groups), Some(group)) => usize::from(!groups.contains(group)),
+            (Some(groups), None) => usize::MAX - groups.len(),
+        };
+        (lacks_verbs, lacks_groups, rule.verbs.len())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_weakest_token_that_suffices_is_chosen() {
+        let rule = |name: &str, groups: Option<&str>, verbs: &[Verb]| Rule {
+            name: name.to_owned(),
+            groups: groups.map(|group| vec![group.to_owned()]),
+            verbs: verbs.to_vec(),
+        };
+        let rules = [
+            rule("all", None, &[Verb::Get, Verb::Set, Verb::Remove]),
+            rule("reads-users", Some("users"), &[Verb::Get]),
+            rule("removes", None, &[Verb::Remove]),
+        ];
+        let chosen = |verb, group: Option<&str>| {
+            &*choose(rules.iter(), &[verb], group.map(str::to_owned).as_ref()).unwrap().name
+        };
+        assert_eq!(chosen(Verb::Get, Some("users")), "reads-users");
+        assert_eq!([Some("orders"), None].map(|group| chosen(Verb::Get, group)), ["all"; 2]);
+        assert_eq!(chosen(Verb::Remove, Some("users")), "removes");
+    }
+}
