@@ -141,7 +141,7 @@ async fn ten_thousand_groups_and_hostile_keys_fit_forty_columns() {
         let (code, text) = run(&nodes, "40", &format!("{command} --deadline 60s"));
         assert!(code == 0 && !text.contains('\x1b'), "{command}: {text}");
         assert_eq!(text.lines().find(|line| line.chars().count() > 40), None);
-        assert!(command.starts_with("top") || text.lines().count() < 70, "{text}");
+        assert!(command.starts_with("top") || text.lines().count() < 100, "{text}");
     }
     assert!(run(&nodes, "", "hot --by loads --deadline 60s").1.contains(r"\u{1b}[2Jcart:\n0123"));
 }

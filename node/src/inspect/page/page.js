@@ -89,7 +89,8 @@ function showKeys() {
   byId("hot").hidden = now.locked !== null;
   const order = byId("order").value;
   const keys = now.hot_keys.filter((key) => key[order] > 0).sort((one, other) => other[order] - one[order]);
-  const row = (key) => [key.key, ...[key.gets, key.loads, key.waits].map(amount), key.group, size(key.bytes), key.owner];
+  const row = (key) =>
+    [key.key, ...[key.gets, key.loads, key.waits].map(amount), key.group, size(key.bytes), key.owner];
   const titles = ["Key", "Gets/s", "Loads/s", "Waits/s", "Group", "Size", "Owner"];
   table("keys", titles, keys.slice(0, SHOWN_KEYS).map(row), "No key in the last 30 seconds.");
 }
@@ -102,7 +103,8 @@ function show() {
     `Release ${now.release} · up ${time(now.uptime_ms)} · memory ${memory} · membership ${now.version || "none"}`;
   byId("problems").replaceChildren(...problems().map((problem) => element("li", problem)));
   byId("charts").replaceChildren(chart("Gets/s", 1), chart("Loads/s", 2), chart("Failed/s", 3));
-  byId("ring").replaceChildren(...now.members.map(({ name, state }) => element("li", name, " ", element("small", state))));
+  const member = ({ name, state }) => element("li", name, " ", element("small", state));
+  byId("ring").replaceChildren(...now.members.map(member));
   const groups = now.groups.toSorted((one, other) => other.gets - one.gets).slice(0, SHOWN_GROUPS);
   table("groups", ["Group", "Gets/s", "Hits", "Loads/s", "Entries", "Memory"], groups.map(groupRow), "No groups.");
   const loaders = groups.filter(({ loader }) => loader).sort((one, other) => other.loader.p99_ms - one.loader.p99_ms);
