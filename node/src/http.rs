@@ -5,19 +5,17 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
-use bytes::Bytes;
 use groupcache_member::ports::connection::Connection;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::deadlines::is_grpc;
 use groupcache_member::ports::outgoing::AttachedPermits;
 use http::header::ALLOW;
 use http::{HeaderValue, Method, Request, StatusCode};
-use tokio::time::Instant;
 
 use crate::calls::responses::truncate;
 use crate::calls::{CallError, Calls};
 use crate::http::key_response::KeyResponse;
-use crate::http::problem::{error_response, new_response, problem};
+use crate::http::problem::{error_response, problem};
 use crate::http::request::{KeyRequest, What, parse};
 use crate::owner_headers;
 

@@ -128,13 +128,13 @@ async fn respond(kind: Kind, effect: Effect, head: &Parts, deadline: Instant) ->
         _ => return Ok(no_content()),
     };
     let permit = Connection::of(&head.extensions).unsent.reserve(body.len(), deadline).await?;
-    let content_type = Some(HeaderValue::from_static(content_type));
-    let mut response = new_response(StatusCode::OK, body, [(CONTENT_TYPE, content_type)]);
+    let mut response = new_response(StatusCode::OK, body);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     AttachedPermits::attach(response.extensions_mut(), permit);
     Ok(response)
 }
 
 /// The response to a change that has no result.
 pub(super) fn no_content() -> Response {
-    new_response(StatusCode::NO_CONTENT, Bytes::new(), [])
+    new_response(StatusCode::NO_CONTENT, Bytes::new())
 }

@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use tokio::time::Instant;
 
 use crate::http::conditions::{self, put_tag};
-use crate::http::problem::{new_response, problem};
+use crate::http::problem::{new_response, no_such_key};
 
 /// Enough memory for the headers that are formatted for most responses.
 const HEADER_BYTES: usize = 64;
@@ -23,8 +23,7 @@ const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
-static NO_SUCH_KEY: LazyLock<Response<Bytes>> =
-    LazyLock::new(|| problem(StatusCode::NOT_FOUND, "no-such-key", "No such key", "there is no such key"));
+static NO_SUCH_KEY: LazyLock<Response<Bytes>> = LazyLock::new(no_such_key);
 static NO_BODY: Bytes = Bytes::new();
 
 /// The value, 304 if the client has it, or 404 if there is no such key.
