@@ -13,9 +13,9 @@ pub mod found;
 pub mod inspect;
 mod load;
 pub mod output;
-mod update;
 mod screen;
 mod survey;
+mod update;
 
 use std::io::{self, ErrorKind, Write, stderr};
 use std::process::ExitCode;

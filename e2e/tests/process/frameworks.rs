@@ -35,7 +35,7 @@ fn run() -> Result<()> {
     let (libraries, sources) = (settings::path("FRAMEWORKS")?, workspace().join("e2e/frameworks"));
     let configuration = json!({
         "resources": {"limits": {"memory": "512Mi"}},
-        "groups": [{"name": "cache", "mode": "Replicated", "maxBytes": "64Mi"}],
+        "groups": [{"name": "cache", "loader": "None", "copies": 2, "maxBytes": "64Mi"}],
     });
     let nodes = Nodes::start_with("frameworks", 3, &configuration)?;
     let folder = tempfile::tempdir()?;

@@ -46,6 +46,7 @@ impl Group {
         let not_cached = match (&copy, &last_load) {
             _ if !state.serves(now) || !state.answers_whole(self) => Some(NotCached::NotServing),
             (Some(entry), _) if !entry.is_expired(now) => None,
+            _ if self.is_held_elsewhere(key) => Some(NotCached::NotOwner),
             _ if self.has_no_loader() => Some(NotCached::NotSet),
             // A key that is never kept is loaded most of the time, and the reason matters more than that.
             (_, Some(LastLoad { fate: Err(reason), .. })) if *reason != NotCached::Removed => Some(*reason),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_group::explanation::NotCached;
 use groupcache_group::grants::DEFAULT_BOUND;
 use groupcache_group::group::{Expiry, GetError, Origin, Settings, Source, Update};
 use groupcache_group::loader::Loaded;
@@ -115,6 +116,8 @@ async fn a_missing_key_costs_one_call_to_its_owner() {
     let questions = calls(Message::ReplicaRequest);
     assert_eq!(cluster.value(0, &cluster.key_owned_by(&[1])).await, None);
     assert_eq!((calls(Message::Fetch), calls(Message::ReplicaRequest)), (1, questions));
+    let reasons = [0, 1].map(|at| cluster.group(at).explain(&cluster.key_owned_by(&[1])).not_cached);
+    assert_eq!(reasons, [Some(NotCached::NotOwner), Some(NotCached::NotSet)]);
 }
 
 #[tokio::test(start_paused = true)]

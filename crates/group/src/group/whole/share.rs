@@ -187,6 +187,11 @@ impl Group {
         self.share().map(|share| share.copies)
     }
 
+    /// True if the group is an Owned one without a loader, and only other nodes have to hold the key.
+    pub(in crate::group) fn is_held_elsewhere(&self, key: &Key) -> bool {
+        self.share().zip(self.view()).is_some_and(|(share, view)| !share.is_holder(&view, key))
+    }
+
     /// True while this node copies its share, or drops its surplus.
     pub(in crate::group) fn is_moving_share(&self) -> bool {
         self.share().map(|share| share.progress.lock()).is_some_and(|it| it.is_copying || it.is_sweeping)
