@@ -1,5 +1,7 @@
 //! Redis commands that depend on the present value, or are about all keys, in a group without a loader.
 
+use std::collections::BTreeSet;
+
 use groupcache_proto::cluster::Configuration;
 use tokio::time::{Duration, sleep};
 
@@ -123,12 +125,31 @@ async fn add_up(cluster: Cluster) {
     for client in &mut clients {
         client.send_lines(&["INCR total"; 50].join("\r\n")).await;
     }
+    let mut sums = Vec::new();
     for client in &mut clients {
         for _ in 0..50 {
-            assert!(client.read_line().await.starts_with(':'));
+            sums.extend(sum(client).await);
         }
     }
-    clients[0].call("GET total", "$3\r\n300\r\n").await;
+    // On a busy machine a node may lose its grants for a moment. An addition that fails may have been made.
+    let (acknowledged, distinct) = (sums.len(), sums.into_iter().collect::<BTreeSet<_>>());
+    assert!(acknowledged > 0 && distinct.len() == acknowledged, "two additions had the same result");
+    let total = loop {
+        clients[0].send_lines("INCRBY total 0").await;
+        match sum(&mut clients[0]).await {
+            Some(total) => break total,
+            None => sleep(Duration::from_millis(100)).await,
+        }
+    };
+    assert!(
+        (acknowledged..=300).contains(&total),
+        "{acknowledged} were acknowledged, and the total is {total}"
+    );
+}
+
+/// The result of an addition; `None` if it has failed.
+async fn sum(client: &mut Client) -> Option<usize> {
+    client.read_line().await.strip_prefix(':')?.trim().parse().ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -121,7 +121,10 @@ pub(crate) async fn outgoing_bytes(node: &Node) -> u64 {
 /// Starts a node with this memory limit.
 pub(crate) async fn start_with_memory(source: &Source, memory: u64) -> Cluster {
     let node = start(changed("a", |member| member.memory = Memory::detect(Some(memory), 75))).await;
-    let cluster = Cluster { nodes: vec![node], configuration: users(source.address) };
+    let mut configuration = users(source.address);
+    // On a busy machine many loads at once wait longer than the default allows.
+    configuration.loaders[0].queue_timeout_ms = 10_000;
+    let cluster = Cluster { nodes: vec![node], configuration };
     let pushed = cluster.snapshot(groupcache_ring::Version::new(1, 1));
     assert_eq!(crate::support::apply(&cluster.nodes[0], pushed).await.faults, Vec::<String>::new());
     cluster.wait_until_serving().await;
