@@ -234,11 +234,15 @@ impl Group {
     #[inline(always)]
     fn cached_at(&self, state: &State, key: &[u8], origin: Origin, at: LookupTime) -> Option<Answer> {
         let (mut hit, source) = state.look_up(key, origin, at)?;
-        let keep = match &self.whole {
-            Some(_) if !state.answers_whole(self) => return None,
-            Some(whole) => whole.prepare_answer(&mut hit.source_version, origin),
-            None => true,
-        };
+        let mut keep = true;
+        if let Some(whole) = &self.whole {
+            if !state.answers_whole(self) {
+                return None;
+            }
+            keep = whole.may_be_copied(hit.source_version, origin);
+            // The version is the number of a change. Only another node needs it, for a copy.
+            hit.source_version = hit.source_version.filter(|_| origin == Origin::Peer && whole.has_shares());
+        }
         self.counters.add(match (source, origin) {
             (Source::Hot, _) => Count::HotHits,
             (_, Origin::Peer) => Count::PeerMainHits,

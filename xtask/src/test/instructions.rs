@@ -28,14 +28,14 @@ struct Way {
 
 /// `Group::get`, optimised as in a release.
 const IN_THE_PROCESS: Way =
-    Way { name: "in the process", arguments: &[], runs: [10_000, 110_000], expected: 616 };
+    Way { name: "in the process", arguments: &[], runs: [10_000, 110_000], expected: 634 };
 
 /// Gets over the protocols of a node, through a connection in memory. The program is the one that was compiled with the
 /// tests: an optimised node takes minutes to build. So these numbers are only comparable with each other.
 const OVER_PROTOCOLS: [Way; 3] = [
     Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 47_500 },
-    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 200_200 },
-    Way { name: "over the protocol of Redis", arguments: &["redis"], runs: [100, 1_100], expected: 51_900 },
+    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 204_300 },
+    Way { name: "over the protocol of Redis", arguments: &["redis"], runs: [100, 1_100], expected: 55_700 },
 ];
 
 const TOLERANCE_PERCENT: u64 = 5;

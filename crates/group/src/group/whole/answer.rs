@@ -26,16 +26,17 @@ impl State {
 }
 
 impl WholeGroup {
-    /// Prepares an entry's version for an answer, and returns whether the asker may keep a copy.
-    ///
-    /// The version is the number of a change. Only another node needs it, for a copy in an Owned group. That node would
-    /// not complete a change whose coordinator has died, so it gets no copy before the change is at every node.
-    #[inline(never)]
-    pub(in crate::group) fn prepare_answer(&self, version: &mut Option<u64>, origin: Origin) -> bool {
-        if origin == Origin::Client || self.share.is_none() {
-            *version = None;
-        }
-        version.is_none_or(|number| !self.unfinished.contains(number))
+    /// True in an Owned group, where nodes keep copies of each other's entries.
+    #[inline]
+    pub(in crate::group) fn has_shares(&self) -> bool {
+        self.share.is_some()
+    }
+
+    /// Whether the asker may keep a copy of the entry with this number. Another node would not complete a change whose
+    /// coordinator has died, so it gets no copy before the change is at every node.
+    #[inline]
+    pub(in crate::group) fn may_be_copied(&self, number: Option<u64>, origin: Origin) -> bool {
+        origin == Origin::Client || number.is_none_or(|number| !self.unfinished.contains(number))
     }
 }
 

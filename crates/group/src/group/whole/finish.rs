@@ -84,6 +84,7 @@ impl UnfinishedChanges {
     }
 
     /// True if a change was made here, and may not be at every node yet.
+    #[inline(never)]
     pub(super) fn contains(&self, number: u64) -> bool {
         self.applied.lock().contains_key(&number)
     }
