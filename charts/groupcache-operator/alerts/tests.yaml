@@ -65,7 +65,6 @@ tests:
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="turns", type="CertificatesReady", status="True", reason="Rotating"}', values: "1x60" }
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="fed", type="ChangesFollowed", status="False", reason="ChangesMissed"}', values: "1x60" }
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="risky", type="ChangesFollowed", status="True", reason="SetupIncomplete"}', values: "1x60" }
-      - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="whole", type="ChangesFollowed", status="True", reason="SetupIncomplete"}', values: "1x60" }
     alert_rule_test:
       - eval_time: 4m
         alertname: GroupcacheClusterUnavailable
