@@ -2124,8 +2124,8 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Ask is about a group without a loader, of which every node holds all entries: whether the receiver has all of them,
-        /// a part of them, or the turn to compute a missing value.
+        /// Ask is about a group without a loader: whether the receiver has missed changes, its entries, keys or latest
+        /// changes, or the turn to compute a missing value.
         pub async fn ask(
             &mut self,
             request: impl tonic::IntoRequest<super::AskRequest>,
@@ -2277,8 +2277,8 @@ pub mod cluster_service_server {
             &self,
             request: tonic::Request<super::FollowRequest>,
         ) -> std::result::Result<tonic::Response<super::FollowResponse>, tonic::Status>;
-        /// Ask is about a group without a loader, of which every node holds all entries: whether the receiver has all of them,
-        /// a part of them, or the turn to compute a missing value.
+        /// Ask is about a group without a loader: whether the receiver has missed changes, its entries, keys or latest
+        /// changes, or the turn to compute a missing value.
         async fn ask(
             &self,
             request: tonic::Request<super::AskRequest>,
