@@ -161,5 +161,7 @@ async fn a_large_transaction_empties_its_groups_and_one_that_is_rolled_back_none
     assert_eq!(fed.metric(0, flushes).await, 1);
     server.run("insert into users select n, '' from generate_series(2001, 130000) n; update users set name = 'newest' where id = 1");
     fed.wait_for("1", "newest").await;
+    // The value can be seen before the Flush is counted.
+    fed.wait_for_metric(0, flushes, 2).await;
     assert_eq!(fed.metric(0, flushes).await, 2);
 }

@@ -223,8 +223,15 @@ async fn loads_succeed_again_after_an_outage_under_load() {
         }
         loader.wait_for("1", &value("name 1")).await;
         callers.shutdown().await;
-        let answers = join_all((1..=64).map(|key| loader.get(key.to_string()))).await;
-        assert!(answers.iter().all(Result::is_ok), "{answers:?}");
+        // On a busy machine a healthy connection can exceed the short timeout, too, but not every time.
+        for round in 1.. {
+            let answers = join_all((1..=64).map(|key| loader.get(key.to_string()))).await;
+            if answers.iter().all(Result::is_ok) {
+                break;
+            }
+            assert!(round < 5, "{answers:?}");
+            sleep(Duration::from_secs(1)).await;
+        }
     }
 }
 

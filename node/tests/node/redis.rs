@@ -209,16 +209,27 @@ async fn all_clients_with_tracking_share_a_limit_for_their_keys() {
     let mut first = Client::connect_tracking(&cluster, 0).await;
     let mut second = Client::connect_tracking(&cluster, 0).await;
     first.call("GET a", "$1\r\na\r\n").await;
+    let mut pushed = String::new();
     for batch in 0..5 {
         let keys: Vec<String> = (0..1000).map(|n| format!("{batch}-{n}-{}", "k".repeat(800))).collect();
         let words = ["EXISTS"].into_iter().chain(keys.iter().map(String::as_str));
         second.send(&words.collect::<Vec<_>>()).await;
-        second.expect(":1000\r\n").await;
+        // A push may come before the reply.
+        loop {
+            let line = second.read_line().await;
+            assert!(!line.starts_with('-'), "{line}");
+            if line.trim_end() == ":1000" {
+                break;
+            }
+            pushed.push_str(line.trim_end());
+        }
     }
     // The oldest key is told as changed, and not tracked any more.
     first.expect(">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\na\r\n").await;
     // These keys are too long to be told one by one, so this client forgets all of its keys.
-    second.expect(">2\r\n$10\r\ninvalidate\r\n_\r\n").await;
+    while !pushed.contains(">2$10invalidate_") {
+        pushed.push_str(second.read_line().await.trim_end());
+    }
 }
 
 /// Fails if a client that stops within a large command holds memory that all others need, and holds it for as long as

@@ -122,8 +122,8 @@ pub(crate) async fn outgoing_bytes(node: &Node) -> u64 {
 pub(crate) async fn start_with_memory(source: &Source, memory: u64) -> Cluster {
     let node = start(changed("a", |member| member.memory = Memory::detect(Some(memory), 75))).await;
     let mut configuration = users(source.address);
-    // On a busy machine many loads at once wait longer than the default allows.
-    configuration.loaders[0].queue_timeout_ms = 10_000;
+    // On a busy machine many loads at once wait longer than the default allows, and delay the heartbeats.
+    (configuration.loaders[0].queue_timeout_ms, configuration.staleness_bound_ms) = (10_000, 8_000);
     let cluster = Cluster { nodes: vec![node], configuration };
     let pushed = cluster.snapshot(groupcache_ring::Version::new(1, 1));
     assert_eq!(crate::support::apply(&cluster.nodes[0], pushed).await.faults, Vec::<String>::new());

@@ -10,9 +10,9 @@ use crate::test::scenarios::fresh_logs;
 use crate::test::world::World;
 
 /// Files in `tests/` whose tests mostly wait for sockets and timers. Many of them run at a time, regardless of the
-/// number of processors.
+/// number of processors. With 16, two processors were so busy that the time limits of nodes ran out.
 const WAITING: [&str; 3] = ["node", "spread", "cluster"];
-const WAITING_THREADS: &str = "16";
+const WAITING_THREADS: &str = "8";
 /// This crate searches all states of a protocol, which takes minutes. It runs no code of the cache, so that only
 /// changes of the crate itself can change the result.
 const MODEL: &str = "model";
