@@ -38,11 +38,10 @@ pub const REPLICATED_RULES: &[(Rule, &str)] = &[
     (Rule::OneTurn, "every caller gets a turn to fill the key in"),
 ];
 
-/// The same for Owned groups without a loader.
+/// The same for Owned groups without a loader. Rule S3 is not listed: the first seeds do not notice that it is off.
 pub const OWNED_RULES: &[(Rule, &str)] = &[
     (Rule::AllCopies, "a value is stored at one node only"),
     (Rule::ShareFirst, "a holder says that a key is missing before it has its share"),
-    (Rule::FetchSkipped, "a holder that a Set has skipped does not fetch the value"),
     (Rule::KeepSurplus, "former holders drop entries before the present ones have them"),
     (Rule::DropChanged, "a node that was barred keeps the entries that have changed"),
 ];

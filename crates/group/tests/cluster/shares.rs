@@ -155,7 +155,7 @@ async fn a_copy_that_arrives_after_a_change_is_not_kept() {
     assert_eq!(cluster.value(0, &key).await, None);
 }
 
-/// Fails without rule S2 or S4.
+/// Rules S2 and S4.
 #[tokio::test(start_paused = true)]
 async fn entries_move_with_the_ring_and_are_found_all_the_time() {
     for copies in [1, 2] {
@@ -179,7 +179,7 @@ async fn entries_move_with_the_ring_and_are_found_all_the_time() {
     }
 }
 
-/// Fails without rule S3.
+/// Rule S3.
 #[tokio::test(start_paused = true)]
 async fn a_holder_fetches_a_value_that_a_coordinator_with_another_ring_has_stored_elsewhere() {
     let cluster = Cluster::without_loader(4, owned(1)).await;
@@ -217,7 +217,7 @@ async fn with_two_copies_no_value_is_lost_with_one_node_after_the_other() {
     cluster.assert_values(&[0, 1, 2], &keys[3..], Some("one")).await;
 }
 
-/// Fails without rule S6.
+/// Rule S6.
 #[tokio::test(start_paused = true)]
 async fn a_node_that_was_cut_off_keeps_its_entries_except_those_that_have_changed() {
     let cluster = Cluster::without_loader(3, owned(1)).await;
@@ -249,7 +249,7 @@ async fn a_node_that_cannot_tell_how_long_it_was_paused_drops_all_its_entries() 
     cluster.assert_values(&[0, 1, 2], &keys, None).await;
 }
 
-/// Fails without rule S5.
+/// Rule S5.
 #[tokio::test(start_paused = true)]
 async fn an_update_does_not_begin_anew_because_the_owner_was_slow_to_answer() {
     let cluster = Cluster::without_loader(3, owned(1)).await;
