@@ -69,7 +69,7 @@ impl Group {
         let state = self.state.load();
         let entry = state.caches.peek(key.as_bytes(), now);
         let basis = changes.basis(self.change_hash(key.as_bytes()), state.caches.version(key.as_bytes()));
-        let basis = Basis { is_missing: entry.is_none() && whole.share.is_some(), ..basis };
+        let basis = Basis { is_missing: entry.is_none() && whole.has_shares(), ..basis };
         let is_certain = whole.share.as_ref().is_none_or(|share| share.is_certain_of(state.view(), key));
         self.may_change().then_some(Reading { entry, basis, is_certain })
     }
@@ -81,7 +81,7 @@ impl Group {
         origin: Origin,
         deadline: Instant,
     ) -> (FlightResult, Count) {
-        if let Some(whole) = self.whole.as_ref().filter(|whole| whole.share.is_some()) {
+        if let Some(whole) = self.whole.as_ref().filter(|whole| whole.has_shares()) {
             return self.answer_from_shares(whole, key, origin, deadline).await;
         }
         if let Some(answer) = self.answer_from_whole(key, origin) {

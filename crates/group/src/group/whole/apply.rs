@@ -50,10 +50,10 @@ impl Group {
             return 0;
         }
         // The holders of a value get the last step, too.
-        if whole.share.is_none() || !matches!(change.step, Step::Store(_)) {
+        if !whole.has_shares() || !matches!(change.step, Step::Store(_)) {
             self.counters.add_many(Count::PurgedKeys, keys);
             // Only a Get that another node answers may still bring the former value.
-            self.notify_listeners(what, if whole.share.is_some() { self.window() } else { Duration::ZERO });
+            self.notify_listeners(what, if whole.has_shares() { self.window() } else { Duration::ZERO });
         }
         // Without other nodes, there is no coordinator that could die and leave a change unfinished.
         if !self.grants.is_standalone() {
@@ -133,14 +133,14 @@ impl Group {
                 return false;
             }
             match changes.compare(hash, present, number, as_of) {
-                Verdict::Superseded if whole.share.is_none() => return true,
+                Verdict::Superseded if !whole.has_shares() => return true,
                 // Other nodes may ask for it (S6), and the later change may never reach them.
                 Verdict::Superseded => {
                     changes.note(hash, number, now, state.settings.purge_timeout);
                     return true;
                 }
                 // A node that holds the whole group, but not this key, has nothing to remove.
-                Verdict::TooLate if whole.share.is_none() => return entry.is_none() && whole.may_answer(),
+                Verdict::TooLate if !whole.has_shares() => return entry.is_none() && whole.may_answer(),
                 Verdict::TooLate if entry.is_some() => return false,
                 // There is nothing to remove, but an older entry may be on its way from another node.
                 Verdict::TooLate => changes.note_unremembered(now),

@@ -266,7 +266,7 @@ impl Group {
     pub(super) fn copy_fence(&self, whole: &WholeGroup) -> Option<CopyFence> {
         let fence =
             CopyFence { lapses: whole.lapses.load(Ordering::Acquire), asked: self.grants.clock().now() };
-        (whole.share.is_none() || whole.may_answer()).then_some(fence)
+        (!whole.has_shares() || whole.may_answer()).then_some(fence)
     }
 
     /// Stores an entry from another node, unless a later change of its key is known. Returns whether it is stored;

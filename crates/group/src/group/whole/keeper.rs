@@ -48,6 +48,10 @@ pub(super) const GAP_MARGIN: Duration = Duration::from_secs(1);
 /// How long a node that may have missed changes waits for one that has not, before its own entries count.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
+/// How long new processes that are a majority wait for a member that does not answer, before they begin with an empty
+/// group. That member may have the only entries, and would then drop them.
+const WAIT_FOR_SILENT: Duration = Duration::from_secs(3);
+
 /// What this node does next.
 #[derive(Debug, PartialEq, Eq)]
 enum NextStep {
@@ -84,7 +88,7 @@ pub(super) async fn keep(group: Weak<Group>) {
             }
         } else if serves {
             let since = *alone_since.get_or_insert(now);
-            group.become_whole(whole, now.saturating_duration_since(since) >= MAX_WAIT).await;
+            group.become_whole(whole, now.saturating_duration_since(since)).await;
         }
         looks = looks.wrapping_add(1);
         drop(group);
@@ -116,8 +120,8 @@ impl Group {
         reply.unwrap_or(Err(PeerError::DeadlineExceeded)).map(|reply| reply.answer)
     }
 
-    /// Tries once to get the whole group. `waited_long`: no other node has held it for a long time.
-    async fn become_whole(self: &Arc<Self>, whole: &WholeGroup, waited_long: bool) {
+    /// Tries once to get the whole group. `waited`: how long it has tried.
+    async fn become_whole(self: &Arc<Self>, whole: &WholeGroup, waited: Duration) {
         let lapses = whole.lapses.load(Ordering::Acquire);
         let Some(view) = self.view() else { return };
         let members: BTreeMap<&str, &Member> = view
@@ -140,8 +144,8 @@ impl Group {
             .into_iter()
             .filter_map(|(name, standing)| Some((name, standing?)))
             .collect();
-        if whole.share.is_some() {
-            if self.catch_up(whole, &view, &standings, waited_long).await {
+        if whole.has_shares() {
+            if self.catch_up(whole, &view, &standings, waited >= MAX_WAIT).await {
                 return self.mark_whole(whole, lapses);
             }
             whole.memory.lock().waits_for =
@@ -152,7 +156,7 @@ impl Group {
             let memory = whole.memory.lock();
             let now = self.grants.clock().now();
             let gap = memory.complete_at.map(|complete_at| now.saturating_duration_since(complete_at));
-            decide_next_step(&view, &standings, gap, memory.remembers, waited_long)
+            decide_next_step(&view, &standings, gap, memory.remembers, waited)
         };
         match next {
             NextStep::IsWhole => self.mark_whole(whole, lapses),
@@ -236,14 +240,14 @@ pub(super) fn may_have_missed(view: &View, standings: &BTreeMap<String, Standing
     rules::must_copy_anew(barred || !is_majority(view, knows))
 }
 
-/// Decides what this node does next. `gap`: for how long it may have missed changes; `None`: forever. `waited_long`: no
-/// other node has held the whole group for a long time.
+/// Decides what this node does next. `gap`: for how long it may have missed changes; `None`: forever. `waited`: how
+/// long it has tried to become whole.
 fn decide_next_step(
     view: &View,
     standings: &BTreeMap<String, Standing>,
     gap: Option<Duration>,
     remembers: bool,
-    waited_long: bool,
+    waited: Duration,
 ) -> NextStep {
     if gap.is_some_and(|gap| remembers && !may_have_missed(view, standings, gap)) {
         return NextStep::IsWhole;
@@ -261,8 +265,9 @@ fn decide_next_step(
         if is_me(name) { !remembers } else { standings.get(name).is_some_and(|standing| !standing.remembers) }
     };
     let all_answer = view.others().all(|member| standings.contains_key(&member.name));
-    let nothing_is_promised = is_majority(view, forgets) || (all_answer && waited_long);
-    if nothing_is_promised && (remembers || !others_remember) {
+    let nothing_is_promised = is_majority(view, forgets) || (all_answer && waited >= MAX_WAIT);
+    let none_remembers = !others_remember && (all_answer || waited >= WAIT_FOR_SILENT);
+    if nothing_is_promised && (remembers || none_remembers) {
         return NextStep::IsWhole;
     }
     NextStep::Wait("a node that holds the whole group, or a majority of the nodes".to_owned())
@@ -289,6 +294,15 @@ mod tests {
 
     /// What the first of three nodes does, which are all grantors, given the answers of the others.
     fn decide(others: [Option<Standing>; 2], gap: Option<Duration>, remembers: bool) -> NextStep {
+        decide_after(WAIT_FOR_SILENT, others, gap, remembers)
+    }
+
+    fn decide_after(
+        waited: Duration,
+        others: [Option<Standing>; 2],
+        gap: Option<Duration>,
+        remembers: bool,
+    ) -> NextStep {
         let names = ["a", "b", "c"];
         let members = names.iter().map(|name| Member::active(*name, format!("{name}:1"))).collect();
         let grantors = names.map(ToOwned::to_owned).to_vec();
@@ -297,7 +311,7 @@ mod tests {
         let standings = names[1..].iter().zip(others);
         let standings =
             standings.filter_map(|(name, standing)| Some(((*name).to_owned(), standing?))).collect();
-        decide_next_step(&view, &standings, gap, remembers, false)
+        decide_next_step(&view, &standings, gap, remembers, waited)
     }
 
     fn waits(next: &NextStep) -> bool {
@@ -323,6 +337,12 @@ mod tests {
             let next = decide([Some(NEW), Some(WHOLE)], gap, remembers);
             assert!(matches!(&next, NextStep::Copy(members) if members[0].name == "c"), "{next:?}");
         }
+    }
+
+    #[test]
+    fn one_missed_answer_of_the_last_node_with_entries_does_not_empty_the_group() {
+        assert!(waits(&decide_after(SECOND, [Some(NEW), None], None, false)));
+        assert_eq!(decide_after(Duration::ZERO, [Some(NEW), Some(NEW)], None, false), NextStep::IsWhole);
     }
 
     #[test]
