@@ -2,14 +2,18 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{GetError, Origin};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_group::group::GetError;
+use groupcache_group::value::Key;
 use tokio::time::Instant;
 
 use crate::access::rules::Verb;
 use crate::calls::{CallError, CallerCalls};
+
+/// How long keys are counted before they are removed. A node that does not answer must not hold the Remove up.
+const COUNTING_TIME: Duration = Duration::from_secs(2);
 
 /// The names of keys, with their hashes.
 pub(crate) type ListedKeys = Vec<(u64, Bytes)>;
@@ -47,25 +51,11 @@ impl CallerCalls<'_> {
     }
 
     /// How many of these keys exist; `None` if the group has a loader, whose keys nodes do not know.
-    pub(crate) async fn count_present(
-        &self,
-        group: &str,
-        keys: &[Bytes],
-        deadline: Instant,
-    ) -> Option<usize> {
+    pub(crate) async fn count_present(&self, group: &str, keys: &[Bytes]) -> Option<usize> {
         let group = self.calls.groups.get(group).filter(|group| group.has_no_loader())?;
         let distinct: HashSet<&Bytes> = keys.iter().collect();
-        let (held, others): (Vec<&Bytes>, Vec<&Bytes>) =
-            distinct.into_iter().partition(|key| group.held(key).is_some());
-        let mut count = held.len();
-        if group.copies().is_some() {
-            // One by one, so that only one value is in memory.
-            for key in others.into_iter().filter_map(|key| Key::new(key.clone(), usize::MAX).ok()) {
-                let answer = group.get(key, Origin::Client, deadline).await;
-                count += usize::from(answer.is_ok_and(|answer| answer.entry.outcome != Outcome::NotFound));
-            }
-        }
-        Some(count)
+        let keys = distinct.into_iter().filter_map(|key| Key::new(key.clone(), usize::MAX).ok());
+        group.count_present(keys.collect(), Instant::now() + COUNTING_TIME).await
     }
 }
 

@@ -38,7 +38,8 @@ pub const REPLICATED_RULES: &[(Rule, &str)] = &[
     (Rule::OneTurn, "every caller gets a turn to fill the key in"),
 ];
 
-/// The same for Owned groups without a loader. Rule S3 is not listed: the first seeds do not notice that it is off.
+/// The same for Owned groups without a loader. The first seeds do not notice that rule S3 is off: its
+/// test is in `crates/group/tests/cluster/shares.rs`.
 pub const OWNED_RULES: &[(Rule, &str)] = &[
     (Rule::AllCopies, "a value is stored at one node only"),
     (Rule::ShareFirst, "a holder says that a key is missing before it has its share"),

@@ -1,17 +1,44 @@
-//! Lists the keys of a group without a loader.
+//! Lists and counts the keys of a group without a loader.
 
 use std::collections::BinaryHeap;
+use std::future::ready;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::{StreamExt, stream};
 use groupcache_ring::hash::xxh64;
+use tokio::time::{Instant, sleep_until};
 
 use crate::cache::StoredEntry;
 use crate::group::{Group, Origin};
 use crate::simulation::WORKS_ASIDE;
 use crate::value::Key;
 
+/// The values that are read at the same time while keys are counted may have this size together.
+const COUNTING_BYTES: usize = 8 << 20;
+
+/// Most keys that are read at the same time for that.
+const COUNTING_KEYS: usize = 32;
+
 impl Group {
+    /// How many of these keys have a value; `None` if the group has a loader, whose keys nodes do not know. A key whose
+    /// holders have not answered by `deadline` is not counted. These reads are no Gets in the statistics.
+    pub async fn count_present(&self, keys: Vec<Key>, deadline: Instant) -> Option<usize> {
+        let whole = self.whole.as_ref()?;
+        let (held, others): (Vec<Key>, Vec<Key>) =
+            keys.into_iter().partition(|key| self.held(key.as_bytes()).is_some());
+        if !whole.has_shares() {
+            return Some(held.len());
+        }
+        let at_once = (COUNTING_BYTES / self.settings().max_value_bytes.max(1)).clamp(1, COUNTING_KEYS);
+        let is_present = |key: Key| async move {
+            self.read_from_holders(whole, &key, false).await.is_some_and(|reading| reading.entry.is_some())
+        };
+        let answers =
+            stream::iter(others).map(is_present).buffer_unordered(at_once).take_until(sleep_until(deadline));
+        Some(answers.fold(held.len(), |count, is_present| ready(count + usize::from(is_present))).await)
+    }
+
     /// At most `limit` keys that `is_wanted` accepts, in the order of their hashes, beginning with the hash `from`. The
     /// order is the same at every node, and does not change, so that a list can be continued anywhere.
     /// Each wanted key begins with one of the `prefixes`, so that other nodes need not send the rest.

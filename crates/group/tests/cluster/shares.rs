@@ -8,11 +8,13 @@ use groupcache_group::explanation::NotCached;
 use groupcache_group::grants::DEFAULT_BOUND;
 use groupcache_group::group::{Expiry, GetError, Origin, Settings, Source, Update};
 use groupcache_group::loader::Loaded;
+use groupcache_group::peer::{Ask, Call, PurgeRequest, PurgeTarget, RemoveId};
+use groupcache_group::replica::{Change, Step};
 use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_ring::State;
 use tokio::time::{Instant, sleep};
 
-use crate::network::{Cluster, Message, WINDOW, default_deadline, key, member, settings, view};
+use crate::network::{Cluster, Message, WINDOW, default_deadline, key, member, settings};
 use crate::whole::wait_until_whole;
 
 /// The alias that makes [`Cluster::start_process`] leave the loader out.
@@ -121,6 +123,18 @@ async fn a_missing_key_costs_one_call_to_its_owner() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn keys_are_counted_by_the_deadline_without_gets_also_if_an_owner_is_silent() {
+    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let keys = [0, 1, 2].map(|owner| cluster.keys_owned_by(&[owner], 100)).concat();
+    cluster.put_all(&keys[1..], "one").await;
+    assert_eq!(cluster.group(0).count_present(keys.clone(), default_deadline()).await, Some(299));
+    cluster.network.hold(Message::ReplicaRequest, "n2");
+    let deadline = Instant::now() + Duration::from_millis(500);
+    assert_eq!(cluster.group(0).count_present(keys, deadline).await, Some(199));
+    assert_eq!((Instant::now(), cluster.group(0).stats().gets), (deadline, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_popular_key_is_copied_and_every_change_reaches_the_copy() {
     let cluster = Cluster::without_loader(3, owned(1)).await;
     let key = cluster.key_owned_by(&[1]);
@@ -184,16 +198,36 @@ async fn entries_move_with_the_ring_and_are_found_all_the_time() {
 async fn a_holder_fetches_a_value_that_a_coordinator_with_another_ring_has_stored_elsewhere() {
     let cluster = Cluster::without_loader(4, owned(1)).await;
     let key = cluster.key_owned_by(&[3, 1]);
-    let mut members = cluster.members.clone();
-    members[3] = member(3, State::Draining);
-    // The owner does not learn of the new membership.
-    cluster.network.hold_heartbeats();
-    for at in 0..3 {
-        cluster.nodes[at].adopt(view(&format!("n{at}"), 2, &members));
-        cluster.network.release(Message::Heartbeat, &format!("n{at}"));
+    // The steps of that coordinator. Real ones would learn of each other's rings before the Set.
+    let send = async |at: usize, number, step| {
+        let request = PurgeRequest {
+            what: PurgeTarget::Keys([key.clone()].into()),
+            window: WINDOW,
+            source_version: None,
+            id: RemoveId(1),
+            round: 2,
+            store_follows: false,
+            change: Some(Change { number, as_of: 0, step, basis: None }),
+        };
+        let (group, version) = (cluster.group(at).named(), cluster.nodes[at].version());
+        let call = Call { group, version, deadline: default_deadline(), request: request.into_request() };
+        let reply = cluster.nodes[at].answer("n0", call, usize::MAX).await.unwrap();
+        PurgeRequest::answer(reply.answer).unwrap().highest
+    };
+    let number = send(0, 1, Step::Announce).await + 1;
+    let entry = Entry {
+        outcome: Outcome::Value("one".into()),
+        loaded: Instant::now(),
+        expires: None,
+        source_version: None,
+    };
+    assert_eq!(send(1, number, Step::Store(entry)).await, number);
+    for at in 0..4 {
+        assert_eq!(send(at, number, Step::Stored).await, number);
     }
-    assert!(cluster.put(0, &key, "one").await);
+
     assert_eq!(cluster.value(3, &key).await, Some("one".into()));
+    cluster.wait_until(|| cluster.entries() == [0, 0, 0, 1]).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -61,7 +61,7 @@ async fn remove(call: Call) -> CallResult {
     let (mut removed, deadline) = (0, deadlines::deadline(None));
     for (group, _, keys) in call.by_group(&call.words[1..])? {
         let calls = call.calls();
-        removed += calls.count_present(&group, &keys, deadline).await.unwrap_or(keys.len());
+        removed += calls.count_present(&group, &keys).await.unwrap_or(keys.len());
         calls.remove(&group, keys, None, deadline).await?;
     }
     Ok(Reply::Integer(removed as i64).into())

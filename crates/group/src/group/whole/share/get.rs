@@ -74,9 +74,9 @@ impl Group {
         None
     }
 
-    /// Reads a key for an atomic change: here or at its first holder, unless another node has refused such a reading
-    /// before. `None` if too few nodes answer.
-    pub(in crate::group::whole) async fn read_from_holders(
+    /// Reads a key for an atomic change or a count: here or at its first holder, unless another node has refused such a
+    /// reading before. `None` if too few nodes answer.
+    pub(in crate::group) async fn read_from_holders(
         &self,
         whole: &WholeGroup,
         key: &Key,
