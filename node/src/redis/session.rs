@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt;
 use futures::future::Either;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
@@ -190,7 +191,16 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         if let Some(tracking) = self.client.tracking.as_ref().filter(|_| !is_change) {
             tracking.note_reads(command.keys.of(&call.words));
         }
-        match run(&call) {
+        let mut running = run(&call);
+        // A read of cached keys is ready at once. In the queue it would pay for the hash of each key.
+        if let Either::Right(result) = &mut running
+            && !is_change
+            && queue.is_empty()
+            && let Some(result) = result.now_or_never()
+        {
+            running = Either::Left(result);
+        }
+        match running {
             Either::Left(result) => self.finish(result).await,
             Either::Right(result) => {
                 let keys = keys.unwrap_or_else(|| call.key_hashes(command.keys));
