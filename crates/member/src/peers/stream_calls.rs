@@ -62,8 +62,9 @@ impl StreamCalls {
         let mut state = self.state.lock();
         let queue = state.queue.clone()?;
         state.pending.insert(id, PendingCall { answer: to_caller, last_sign_of_life: None });
+        let is_alone = state.pending.len() == 1;
         drop(state);
-        Some(RegisteredCall { guard: CallGuard { calls: Arc::clone(self), id }, queue, answer })
+        Some(RegisteredCall { guard: CallGuard { calls: Arc::clone(self), id, is_alone }, queue, answer })
     }
 
     /// From now on callers write their calls themselves.
@@ -147,13 +148,19 @@ impl StreamCalls {
 pub(super) struct CallGuard {
     calls: Arc<StreamCalls>,
     id: u64,
+    /// True if no other call of the stream was waiting for its answer when this one began.
+    is_alone: bool,
 }
 
 impl CallGuard {
-    /// Writes the call, together with those that other tasks queue meanwhile.
+    /// Writes the call: on a busy stream together with those that other tasks queue meanwhile, else at once. To wait
+    /// for others costs a poll of the sockets, and wakes another thread.
     pub(super) async fn write(&self) {
-        if let Some(writer) = self.calls.writer() {
-            writer.write_soon().await;
+        match self.calls.writer() {
+            // After an error the reader fails the call.
+            Some(writer) if self.is_alone => drop(writer.write()),
+            Some(writer) => writer.write_soon().await,
+            None => {}
         }
     }
 
