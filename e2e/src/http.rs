@@ -75,11 +75,34 @@ pub fn send(method: &str, address: SocketAddr, target: &str) -> Result<Response>
 /// When there is no connection or no HTTP answer.
 pub fn send_body(method: &str, address: SocketAddr, target: &str, body: &str) -> Result<Response> {
     let what = || format!("{method} {address}{target}");
-    let mut stream = start(method, address, target, body, LIMIT).with_context(what)?;
-    let mut answer = Vec::new();
-    // The bytes before a reset count as the answer.
-    stream.read_to_end(&mut answer).ok();
-    parse(&answer).with_context(what)
+    start(method, address, target, ("", body), LIMIT)
+        .and_then(|stream| Call(stream).finish())
+        .with_context(what)
+}
+
+/// A request whose response is not read yet.
+#[derive(Debug)]
+pub struct Call(TcpStream);
+
+impl Call {
+    /// Sends a request without a body. `headers` are whole lines.
+    ///
+    /// # Errors
+    /// When there is no connection.
+    pub fn begin(method: &str, address: SocketAddr, target: &str, headers: &str) -> Result<Self> {
+        start(method, address, target, (headers, ""), LIMIT).map(Call)
+    }
+
+    /// Waits for the response.
+    ///
+    /// # Errors
+    /// When there is no HTTP answer.
+    pub fn finish(mut self) -> Result<Response> {
+        let mut answer = Vec::new();
+        // The bytes before a reset count as the answer.
+        self.0.read_to_end(&mut answer).ok();
+        parse(&answer)
+    }
 }
 
 /// Sends a GET that must be answered within `limit`.
@@ -102,7 +125,7 @@ pub fn send_within(
     limit: Duration,
 ) -> Result<Response> {
     let mut answer = Vec::new();
-    start(method, address, target, body, limit)?.read_to_end(&mut answer)?;
+    start(method, address, target, ("", body), limit)?.read_to_end(&mut answer)?;
     parse(&answer).with_context(|| format!("{method} {address}{target}"))
 }
 
@@ -127,11 +150,18 @@ fn connect(address: SocketAddr, limit: Duration) -> Result<TcpStream> {
 }
 
 /// Sends a request on a new connection. With HTTP/1.0 the answer is not chunked, and ends with the connection.
-fn start(method: &str, address: SocketAddr, target: &str, body: &str, limit: Duration) -> Result<TcpStream> {
+fn start(
+    method: &str,
+    address: SocketAddr,
+    target: &str,
+    (headers, body): (&str, &str),
+    limit: Duration,
+) -> Result<TcpStream> {
     let mut stream = connect(address, limit)?;
     let length = body.len();
-    let request =
-        format!("{method} {target} HTTP/1.0\r\nHost: {address}\r\nContent-Length: {length}\r\n\r\n{body}");
+    let request = format!(
+        "{method} {target} HTTP/1.0\r\nHost: {address}\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
+    );
     stream.write_all(request.as_bytes())?;
     Ok(stream)
 }

@@ -73,6 +73,14 @@ impl Language {
         Ok(command)
     }
 
+    /// The command of a role on this machine.
+    ///
+    /// # Errors
+    /// When the libraries are not installed.
+    pub fn local_command(self, role: &str, protocol: Protocol, address: &str) -> Result<Command> {
+        self.command(|program| Command::new(program), role, protocol, address)
+    }
+
     /// Starts a loader that returns each key as its value, in a namespace or on this machine, and waits until it
     /// listens.
     ///
@@ -106,7 +114,7 @@ impl Language {
     pub fn clients(self, scenario: &str, protocol: Protocol, addresses: &str) -> Result<Clients> {
         let name = format!("{self:?} over {protocol:?}");
         let log = settings::path("LOGS")?.join(format!("{scenario}-{self:?}-{protocol:?}-clients.log"));
-        let mut command = self.command(|program| Command::new(program), "call", protocol, addresses)?;
+        let mut command = self.local_command("call", protocol, addresses)?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(File::create(&log)?);
         let child = command.spawn().with_context(|| format!("could not start {name}"))?;
         Ok(Clients { name, child: Some(child), log })

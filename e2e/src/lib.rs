@@ -10,6 +10,7 @@ pub mod caller;
 pub mod causes;
 pub mod checker;
 pub mod child_process;
+pub mod collector;
 pub mod counting;
 pub mod delayed_write;
 pub mod diagnostics;

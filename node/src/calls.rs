@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::access::rules::Verb;
 use crate::access::{Access, Caller};
 use crate::calls::incoming::Incoming;
+use crate::traces;
 
 mod error;
 mod filling;
@@ -123,10 +124,11 @@ impl CallerCalls<'_> {
     ) -> Result<(Answer, Option<SendPermit>), CallError> {
         let ask = || self.answer(group, key.clone(), deadline);
         let first = match hit {
-            Some(LargeHit(answer)) => answer,
-            None => ask().await?,
+            Some(LargeHit(answer)) => Ok(answer),
+            None => ask().await,
         };
-        unsent.reserve_for(first, deadline, ask).await
+        traces::note_get(group, first.as_ref().ok());
+        unsent.reserve_for(first?, deadline, ask).await
     }
 
     /// Gets one key, without a permit to send the answer.

@@ -27,6 +27,8 @@ use crate::dev::output::{Output, OutputFormat};
 use crate::dev::ring::Ring;
 use crate::dev::slot::Ports;
 use crate::dev::watched_file::WatchedFile;
+use crate::traces::export::Export;
+use crate::traces::flags::TraceArgs;
 
 /// The cluster that runs without a file, and the output of `--example`.
 const EXAMPLE: &str = include_str!("dev/unicode.yaml");
@@ -80,6 +82,9 @@ pub struct DevArgs {
     /// The log level of the nodes, or a filter such as `warn,groupcache_node=debug`.
     #[arg(long, value_name = "FILTER", default_value = "error", env = "GROUPCACHE_LOG")]
     log: String,
+
+    #[command(flatten)]
+    traces: TraceArgs,
 }
 
 fn loader_address(text: &str) -> Result<(String, String), String> {
@@ -119,6 +124,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<()> {
 
     let log = TelemetryArgs { filter: args.log.clone(), format: LogFormat::Text };
     let log = telemetry::init(&log)?;
+    let traces = Export::start(&args.traces, "dev");
     let shutdown = Shutdown::new();
     shutdown.listen_to_signals()?;
     let mut output = Output::new(args.output, names);
@@ -135,6 +141,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<()> {
         () = shutdown.draining() => Ok(()),
     };
     ring.stop().await;
+    traces.end().await;
     result
 }
 

@@ -14,6 +14,7 @@
 //! * [`dev`]: runs the cluster that a file describes in one process.
 //! * [`metrics`]: what the parts count. [`exporter`]: what is read at each scrape.
 //! * `inspect`: what a node tells people of itself and of its keys.
+//! * [`traces`]: spans for the calls of applications, and their way to a collector.
 //! * [`heap`]: makes the allocator return large blocks to the system when they are freed.
 //!
 //! The node does not know Kubernetes: the operator pushes the members of the ring to it.
@@ -37,3 +38,4 @@ mod program;
 pub mod redis;
 pub mod secrets;
 pub mod start;
+pub mod traces;

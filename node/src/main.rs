@@ -9,6 +9,7 @@ use groupcache_node::exporter;
 use groupcache_node::heap;
 use groupcache_node::node::Node;
 use groupcache_node::start::flags::{Args, Command};
+use groupcache_node::traces::export::Export;
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};
 use groupcache_process::telemetry;
 
@@ -36,10 +37,13 @@ async fn run() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let log = telemetry::init(&args.telemetry)?;
+    let traces = Export::start(&args.traces, args.name.as_deref().unwrap_or_default());
     let shutdown = Shutdown::new();
     shutdown.listen_to_signals()?;
     let node = Node::start(args.into_config()?, shutdown, Some(log)).await?;
-    match node.run().await {
+    let result = node.run().await;
+    traces.end().await;
+    match result {
         ShutdownResult::Clean => Ok(ExitCode::SUCCESS),
         ShutdownResult::Forced => Ok(ExitCode::FAILURE),
     }

@@ -18,18 +18,21 @@
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
 
 use futures::task::AtomicWaker;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::generation::{Generation, PurgeState};
 use crate::simulation::{self, FlightInfo, watch};
 use crate::sync::{self, AtomicBool, AtomicUsize, Mutex, MutexGuard, shards};
+use crate::trace::{self, KeyValue, Span, SpanLink};
 use crate::value::Key;
 
 mod waiting;
+
+pub(crate) use waiting::Waiter;
 
 /// Shards of the table, each with a lock of its own.
 const SHARDS: usize = shards(64);
@@ -60,6 +63,8 @@ struct Flight<T> {
     result: watch::Receiver<Option<T>>,
     /// Wakes the task when the flight is stopped.
     run: AtomicWaker,
+    /// The span of the load or fetch, to which the Gets that have joined refer.
+    span: OnceLock<SpanLink>,
     /// The fields from here on change only under the shard's lock.
     waiters: AtomicUsize,
     sent: AtomicBool,
@@ -171,11 +176,6 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
         self.running.load(Ordering::Relaxed)
     }
 
-    fn waiter(self: &Arc<Self>, flight: Arc<Flight<T>>, joined: bool) -> Waiter<T> {
-        let result = flight.result.clone();
-        Waiter { flights: self.clone(), flight, result, joined }
-    }
-
     fn lock(&self, flight: &Flight<T>) -> MutexGuard<'_, Tables<T>> {
         self.shards[flight.shard].0.lock()
     }
@@ -210,6 +210,7 @@ impl<T> Flight<T> {
             predecessor,
             result,
             run: AtomicWaker::new(),
+            span: OnceLock::new(),
             waiters: AtomicUsize::new(1),
             sent: AtomicBool::new(false),
             runs_to_end: AtomicBool::new(false),
@@ -326,10 +327,25 @@ impl<T: Clone + Send + Sync + 'static> Drop for FlightLeader<T> {
 /// Runs flights that started together in a task that none of their callers can cancel.
 pub(crate) fn spawn_flights(run: impl Future<Output = ()> + Send + 'static) {
     // Boxed first: each future that wraps another one would reserve space for it twice.
-    let run = simulation::limit_to_leader(Box::pin(run));
+    let run = trace::inherit(simulation::limit_to_leader(Box::pin(run)));
     sync::spawn(async move {
         run.await;
     });
+}
+
+/// Starts the one span of flights that share a call, however many Gets wait for them.
+pub(crate) fn start_span<'a, T: Clone + Send + Sync + 'static>(
+    name: &'static str,
+    group: &Arc<str>,
+    leaders: impl ExactSizeIterator<Item = &'a FlightLeader<T>>,
+) -> Span {
+    let span = Span::internal(name);
+    let keys = i64::try_from(leaders.len()).unwrap_or(i64::MAX);
+    span.note(|| [KeyValue::new(trace::GROUP, Arc::clone(group)), KeyValue::new("groupcache.keys", keys)]);
+    for (leader, link) in leaders.zip(std::iter::from_fn(|| span.link())) {
+        leader.flight.span.get_or_init(|| link);
+    }
+    span
 }
 
 /// Runs a step while any of the flights is active. Drops the step and returns `None` once all were stopped.
@@ -350,45 +366,6 @@ where
         biased;
         done = step => Some(done),
         () = stopped => None,
-    }
-}
-
-/// A Get that waits for a flight. Dropping it leaves the flight.
-pub(crate) struct Waiter<T: Clone + Send + Sync + 'static> {
-    flights: Arc<Flights<T>>,
-    flight: Arc<Flight<T>>,
-    result: watch::Receiver<Option<T>>,
-    /// True if another Get started the flight.
-    pub(crate) joined: bool,
-}
-
-impl<T: Clone + Send + Sync + 'static> Waiter<T> {
-    /// Waits for the flight's result until `deadline`.
-    pub(crate) async fn wait(mut self, deadline: Instant) -> Result<T, WaitError> {
-        match timeout_at(deadline, self.result.wait_for(Option::is_some)).await {
-            Err(_) => Err(WaitError::Deadline),
-            Ok(Err(_)) => Err(WaitError::FlightLost),
-            Ok(Ok(result)) => result.clone().ok_or(WaitError::FlightLost),
-        }
-    }
-}
-
-impl<T: Clone + Send + Sync + 'static> Drop for Waiter<T> {
-    fn drop(&mut self) {
-        let mut shard = self.flights.lock(&self.flight);
-        let flight = &self.flight;
-        let last = flight.waiters.fetch_sub(1, Ordering::Relaxed) == 1;
-        if !last || flight.runs_to_end.load(Ordering::Relaxed) || flight.finished.load(Ordering::Relaxed) {
-            return;
-        }
-        flight.stopped.store(true, Ordering::Relaxed);
-        // The flight is removed here, under the same lock, and not when its task ends, which may take a moment: no Get
-        // may join a flight that is being stopped.
-        let removed = flight.remove_from(&mut shard);
-        drop(shard);
-        drop(removed);
-        self.flights.running.fetch_sub(1, Ordering::Relaxed);
-        flight.run.wake();
     }
 }
 

@@ -44,6 +44,7 @@
 //!   right to serve copies.
 //! * [`operation`]: conditions, additions and the other atomic operations.
 //! * `activity`: the most used keys and the last loads. [`explanation`]: what a group tells of them.
+//! * [`trace`]: spans for OpenTelemetry.
 //! * [`purges`]: tells listeners of purges, for clients that keep copies.
 //! * [`replica`]: messages about a group without a loader.
 //! * `sync`: locks and tasks, which a model checker can replace. [`simulation`]: switches for the simulation.
@@ -76,5 +77,6 @@ mod rules;
 pub mod simulation;
 pub mod stats;
 mod sync;
+pub mod trace;
 pub mod value;
 pub mod view;

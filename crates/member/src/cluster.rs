@@ -10,6 +10,7 @@ use groupcache_group::group::{Group, ValueRoom};
 use groupcache_group::groups::Groups;
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{Ask, Call, PeerError, Reply};
+use groupcache_group::trace::{Headers, Span};
 use groupcache_proto::cluster::cluster_service_server::ClusterService;
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use groupcache_proto::convert;
@@ -24,7 +25,7 @@ use crate::ports::connection::Connection;
 use crate::ports::deadlines::{self, call_deadline};
 use crate::ports::outgoing::buffered::Sendable;
 use crate::ports::outgoing::{AttachedPermits, SendPermit, UnsentResponses, response_with};
-use crate::wire::{Head, RequestMessage, error_status};
+use crate::wire::{Head, RequestMessage, error_status, span_name};
 
 pub mod control;
 pub mod endpoints;
@@ -123,7 +124,11 @@ impl ClusterServer {
             let recognised = self.control.recognise(caller, "").await;
             recognised.map_err(|why| PeerError::Refused(why.into()))?;
         }
-        self.groups.answer(&caller.node, call, room).await
+        let headers = Headers { parent: &*caller.traceparent, state: &*caller.tracestate };
+        let span = Span::serve(&headers, None, || span_name(&call.request));
+        let reply = span.around(self.groups.answer(&caller.node, call, room)).await;
+        span.note_result(&reply);
+        reply
     }
 
     /// Answers a call, with the permit to send the answer.

@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use groupcache_group::clock::Clock;
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{Call, PeerError, Peers, Reply, Request};
+use groupcache_group::trace::{self, Headers, KeyValue, Span, SpanKind};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::convert;
@@ -30,7 +31,7 @@ use crate::metrics::PeerMetrics;
 use crate::peers::breaker::Breaker;
 use crate::peers::exchange::Exchange;
 use crate::ports::dialing::{CONNECT_TIMEOUT, Dialer, uri};
-use crate::wire::peer_error;
+use crate::wire::{peer_error, span_name};
 
 pub mod breaker;
 mod call_writer;
@@ -221,6 +222,7 @@ impl TonicPeers {
     }
 
     fn caller(&self, peer: &Member, version: Version) -> wire::Caller {
+        let Headers { parent: traceparent, state: tracestate } = Headers::current();
         wire::Caller {
             known_as: 0,
             content: self.agreement.number(),
@@ -229,6 +231,8 @@ impl TonicPeers {
             version: Some(convert::version_to_wire(version)),
             expected_boot: peer.boot,
             expected_node: peer.name.clone(),
+            traceparent,
+            tracestate,
         }
     }
 
@@ -254,6 +258,26 @@ pub fn code<T>(answer: &Result<T, PeerError>) -> &'static str {
 
 impl Peers for TonicPeers {
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
+        let span = Span::start(SpanKind::Client, || span_name(&call.request));
+        if !span.is_in_trace() {
+            return self.start_call(peer, call);
+        }
+        span.note(|| {
+            [
+                KeyValue::new("groupcache.peer", peer.name.clone()),
+                KeyValue::new(trace::GROUP, call.group.to_string()),
+            ]
+        });
+        Box::pin(async move {
+            let reply = span.around(async { self.start_call(peer, call).await }).await;
+            span.note_result(&reply);
+            reply
+        })
+    }
+}
+
+impl TonicPeers {
+    fn start_call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
         let Call { group, version, deadline, request } = call;
         let peer = self.current(peer);
         let caller = wire::Caller { known_as: group.known_as(), ..self.caller(&peer, version) };

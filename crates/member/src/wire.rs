@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::named::GroupRef;
-use groupcache_group::peer::{Ask, PeerError, Reply};
+use groupcache_group::peer::{Ask, PeerError, Reply, Request};
 use groupcache_group::value::{Entry, Outcome};
 use groupcache_process::causes::causes;
 use groupcache_proto::cluster as wire;
@@ -150,6 +150,11 @@ streamed! {
     Store(wire::StoreRequest);
     Peek(wire::PeekRequest);
     Beat(wire::BeatRequest);
+}
+
+/// The name of a call in traces, at both nodes.
+pub(crate) fn span_name(request: &Request) -> String {
+    format!("groupcache.cluster/{}", request.label())
 }
 
 /// Converts the reason why this node does not answer a call.

@@ -4,6 +4,8 @@
 //	languages load-grpc ADDRESS    the same over gRPC
 //	languages call-http ADDRESS    calls nodes until standard input ends, then prints how many calls failed
 //	languages call-grpc ADDRESSES  the same over gRPC, at all of the nodes: host:port,host:port
+//	languages trace-http ADDRESS   gets the key KEY within a trace of OpenTelemetry, and prints the id of the trace
+//	languages trace-grpc ADDRESS   the same over gRPC
 //
 // DESCRIPTORS is the path of the protocol's descriptors, SERVICE_CONFIG that of the documented service config.
 package main
@@ -47,10 +49,11 @@ const (
 
 func main() {
 	if len(os.Args) != 3 {
-		log.Fatal("usage: languages load-http|load-grpc|call-http|call-grpc ADDRESS")
+		log.Fatal("usage: languages load-http|load-grpc|call-http|call-grpc|trace-http|trace-grpc ADDRESS")
 	}
 	roles := map[string]func(string) error{
 		"load-http": loadHTTP, "load-grpc": loadGRPC, "call-http": callHTTP, "call-grpc": callGRPC,
+		"trace-http": traceHTTP, "trace-grpc": traceGRPC,
 	}
 	role, known := roles[os.Args[1]]
 	if !known {
@@ -107,19 +110,26 @@ func loadGRPC(address string) error {
 }
 
 func callHTTP(address string) error {
-	client := &http.Client{Timeout: deadline, Transport: &http.Transport{MaxIdleConnsPerHost: busy + idle}}
-	return call(func(key string) error {
-		answer, err := client.Get("http://" + address + "/v1/groups/counters/keys/" + url.PathEscape(key))
-		if err != nil {
-			return err
-		}
-		defer answer.Body.Close()
-		text, err := io.ReadAll(answer.Body)
-		if err == nil && answer.StatusCode != http.StatusOK {
-			err = fmt.Errorf("%s: %s", answer.Status, text)
-		}
+	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: busy + idle}}
+	return call(func(ctx context.Context, key string) error { return getHTTP(ctx, client, address, key) })
+}
+
+func getHTTP(ctx context.Context, client *http.Client, address, key string) error {
+	target := "http://" + address + "/v1/groups/counters/keys/" + url.PathEscape(key)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
+	if err != nil {
 		return err
-	})
+	}
+	answer, err := client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer answer.Body.Close()
+	text, err := io.ReadAll(answer.Body)
+	if err == nil && answer.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s", answer.Status, text)
+	}
+	return err
 }
 
 func callGRPC(addresses string) error {
@@ -143,25 +153,25 @@ func callGRPC(addresses string) error {
 		return err
 	}
 	defer connection.Close()
-	return call(func(key string) error {
-		ctx, cancel := context.WithTimeout(context.Background(), deadline)
-		defer cancel()
-		request := messages.make("groupcache.v1.GetRequest")
-		request.Set(field(request, "group"), protoreflect.ValueOfString("counters"))
-		request.Set(field(request, "key"), protoreflect.ValueOfBytes([]byte(key)))
-		answer := messages.make("groupcache.v1.GetResponse")
-		if err := connection.Invoke(ctx, "/groupcache.v1.CacheService/Get", request, answer); err != nil {
-			return err
-		}
-		if !answer.Has(field(answer, "value")) {
-			return fmt.Errorf("no value for %s", key)
-		}
-		return nil
-	})
+	return call(func(ctx context.Context, key string) error { return getGRPC(ctx, connection, messages, key) })
+}
+
+func getGRPC(ctx context.Context, connection *grpc.ClientConn, messages messages, key string) error {
+	request := messages.make("groupcache.v1.GetRequest")
+	request.Set(field(request, "group"), protoreflect.ValueOfString("counters"))
+	request.Set(field(request, "key"), protoreflect.ValueOfBytes([]byte(key)))
+	answer := messages.make("groupcache.v1.GetResponse")
+	if err := connection.Invoke(ctx, "/groupcache.v1.CacheService/Get", request, answer); err != nil {
+		return err
+	}
+	if !answer.Has(field(answer, "value")) {
+		return fmt.Errorf("no value for %s", key)
+	}
+	return nil
 }
 
 // call gets keys until standard input ends, and prints the numbers of calls and failures.
-func call(get func(key string) error) error {
+func call(get func(ctx context.Context, key string) error) error {
 	stop := make(chan struct{})
 	var (
 		callers sync.WaitGroup
@@ -184,7 +194,9 @@ func call(get func(key string) error) error {
 					return
 				case <-time.After(pause):
 				}
-				err := get(fmt.Sprintf("key-%d", rand.N(keys)))
+				ctx, cancel := context.WithTimeout(context.Background(), deadline)
+				err := get(ctx, fmt.Sprintf("key-%d", rand.N(keys)))
+				cancel()
 				lock.Lock()
 				result.Calls++
 				if err != nil {

@@ -26,4 +26,5 @@ mod rails_and_laravel;
 mod redis_clients;
 mod removes_hold;
 mod replicated;
+mod traces;
 mod upgrade;

@@ -11,18 +11,20 @@ use crate::access::Access;
 use crate::calls::CallError;
 use crate::calls::responses::status;
 use crate::http::refuse;
+use crate::traces;
 
-/// Adds the caller to the request, or refuses the request before its body is read into memory.
+/// Adds the caller to the request, or refuses the request before its body is read into memory. A
+/// refused request gets no span, so that strangers cannot fill the collector.
 pub(crate) async fn authenticate(
     State(access): State<Access>,
     mut request: Request<Body>,
     next: Next,
 ) -> Response {
     match access.identify(request.headers()) {
-        Ok(None) => next.run(request).await,
+        Ok(None) => traces::follow(request, next).await,
         Ok(Some(caller)) => {
             request.extensions_mut().insert(caller);
-            next.run(request).await
+            traces::follow(request, next).await
         }
         Err(denied) => {
             let error = CallError::from(denied);

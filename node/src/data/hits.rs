@@ -5,6 +5,7 @@
 //! way.
 
 use std::task::{Poll, ready};
+use std::time::SystemTime;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use groupcache_group::group::Answer;
@@ -23,6 +24,7 @@ use crate::calls::{Calls, LargeHit};
 use crate::grpc::unary_body::PREFIX_BYTES;
 use crate::http::key_response::KeyResponse;
 use crate::http::request::{self, KeyPath, TIMEOUT_HEADER};
+use crate::traces;
 
 /// The path of a Get over gRPC.
 const GRPC_GET: &str = "/groupcache.v1.CacheService/Get";
@@ -40,13 +42,14 @@ pub struct CachedKeys {
 impl Hits for CachedKeys {
     /// Answers the request if it is a Get of a small cached value.
     fn answer(&self, request: &mut Request<PeekedBody>) -> Poll<Option<Response<SmallBody>>> {
+        let since = traces::sampled_since(|name| request.headers().get(name).map(HeaderValue::as_bytes));
         let path = request.uri().path();
         let hit = if request.method() == Method::GET {
-            self.http_hit(request.uri(), request.headers())
+            self.http_hit(request.uri(), request.headers(), since)
         } else if request.method() == Method::POST && path == GRPC_GET && is_grpc(request.headers()) {
             // Usually the message arrives together with its head, or right after it.
             let message = ready!(request.body_mut().peek(SMALL_BYTES)).cloned();
-            message.and_then(|message| self.grpc_hit(request.headers(), &message))
+            message.and_then(|message| self.grpc_hit(request.headers(), &message, since))
         } else {
             None
         };
@@ -62,8 +65,12 @@ impl Hits for CachedKeys {
     }
 
     fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions> {
-        let headers = request.headers(&HTTP_HEADERS).ok_or_else(Extensions::new)?;
-        let hit = self.http_hit(&request.uri, &headers).ok_or_else(Extensions::new)?;
+        let since = traces::sampled_since(|name| request.header(name));
+        let mut headers = request.headers(&HTTP_HEADERS).ok_or_else(Extensions::new)?;
+        if since.is_some() {
+            headers.extend(request.headers(&traces::HEADERS).ok_or_else(Extensions::new)?);
+        }
+        let hit = self.http_hit(&request.uri, &headers, since).ok_or_else(Extensions::new)?;
         if hit.entry.value_bytes() >= SMALL_BYTES {
             let mut extensions = Extensions::new();
             extensions.insert(LargeHit(hit));
@@ -82,11 +89,11 @@ impl CachedKeys {
     }
 
     /// Looks up the key of an HTTP request. `None` also if the request is invalid.
-    fn http_hit(&self, uri: &Uri, headers: &HeaderMap) -> Option<Answer> {
+    fn http_hit(&self, uri: &Uri, headers: &HeaderMap, since: Option<SystemTime>) -> Option<Answer> {
         let KeyPath { group, key } = request::parse_path(uri).ok()?;
         request::requested_timeout(headers).ok()?;
         deadlines::grpc_timeout(headers).ok()?;
-        self.calls.hit(headers, &group, &key?)
+        self.hit(headers, &group, &key?, since.map(|since| (since, "GET")))
     }
 
     fn http_response(&self, hit: &Answer, headers: &HeaderMap) -> Response<SmallBody> {
@@ -95,7 +102,7 @@ impl CachedKeys {
     }
 
     /// Looks up the key of a gRPC request. `None` also if the message is invalid or asks for more than a value.
-    fn grpc_hit(&self, headers: &HeaderMap, message: &Bytes) -> Option<Answer> {
+    fn grpc_hit(&self, headers: &HeaderMap, message: &Bytes, since: Option<SystemTime>) -> Option<Answer> {
         let (&[compressed, ref length @ ..], _) = message.split_first_chunk::<PREFIX_BYTES>()?;
         let length = u32::from_be_bytes(*length) as usize;
         if compressed != 0 || length != message.len() - PREFIX_BYTES {
@@ -104,7 +111,27 @@ impl CachedKeys {
         deadlines::grpc_timeout(headers).ok()?;
         let GetRequest { group, key, fill_token_wanted } =
             GetRequest::decode(message.slice(PREFIX_BYTES..)).ok()?;
-        if fill_token_wanted { None } else { self.calls.hit(headers, &group, &key) }
+        let span = since.map(|since| (since, &GRPC_GET[1..]));
+        if fill_token_wanted { None } else { self.hit(headers, &group, &key, span) }
+    }
+
+    /// Looks up a key. `span`: the start and the name of the call's span, if it is sampled.
+    #[inline(always)]
+    fn hit(
+        &self,
+        headers: &HeaderMap,
+        group: &str,
+        key: &[u8],
+        span: Option<(SystemTime, &str)>,
+    ) -> Option<Answer> {
+        let hit = self.calls.hit(headers, group, key);
+        // A large value goes on to the router, and gets its span there.
+        if let Some(span) = span
+            && let Some(hit) = hit.as_ref().filter(|hit| hit.entry.value_bytes() < SMALL_BYTES)
+        {
+            traces::hit(headers, span, group, hit);
+        }
+        hit
     }
 
     /// The same response as tonic would send.

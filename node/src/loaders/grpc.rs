@@ -29,6 +29,7 @@ use crate::loaders::metered::{MeteredConnection, TooLarge};
 use crate::loaders::resolver::Resolver;
 use crate::loaders::room::GroupRoom;
 use crate::loaders::source::{KeyResults, Source};
+use crate::traces;
 
 /// Space in a message for everything but the values.
 const FRAMING_BYTES: usize = 64 << 10;
@@ -135,9 +136,12 @@ impl GrpcLoader {
         }
     }
 
-    /// The user's headers of the next call.
+    /// The user's headers of the next call, and those of its trace.
     fn headers(&self) -> Result<HeaderMap, Failure> {
-        self.credentials.headers().map_err(|reason| failure(&self.name, UNAVAILABLE, reason))
+        let mut headers =
+            self.credentials.headers().map_err(|reason| failure(&self.name, UNAVAILABLE, reason))?;
+        traces::pass_on(&mut headers);
+        Ok(headers)
     }
 
     /// Calls the loader, and again if it has certainly not processed the call. A failure is returned with its code.

@@ -15,6 +15,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use groupcache_group::loader::{Admission, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
+use groupcache_group::trace::{self, KeyValue, Span, SpanKind};
 use groupcache_group::value::Outcome;
 use groupcache_member::configuration::LoaderSettings;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -137,6 +138,7 @@ impl Guard {
         if let Ok(place) = Arc::clone(&self.places).try_acquire_owned() {
             return Ok(place);
         }
+        let _span = Span::internal("queue");
         let Ok(_queued) = self.queue.try_acquire() else {
             return Err(self.overloaded("its queue is full"));
         };
@@ -157,6 +159,7 @@ impl Guard {
 
     fn breaker_open(&self, BreakerOpen { retry_after }: BreakerOpen) -> LoadError {
         self.metrics.refused.inc();
+        trace::event("circuit breaker open");
         let next_try = match retry_after {
             Some(after) => format!("the next one is tried in {} ms", after.as_millis().max(1)),
             None => "one is being tried now".to_owned(),
@@ -187,7 +190,7 @@ impl Guard {
     ) -> Result<T, Failure> {
         self.retry_budget.pay_in();
         for attempts in 1.. {
-            let failure = match self.call_once(deadline, &call).await {
+            let failure = match self.call_once(attempts, deadline, &call).await {
                 Err(failure) if is_retryable(&failure.error) => failure,
                 result => return result.map_err(|failure| with_attempts(attempts, failure)),
             };
@@ -204,6 +207,7 @@ impl Guard {
 
     async fn call_once<'a, T>(
         &'a self,
+        attempt: u32,
         deadline: Instant,
         call: impl Fn(Instant) -> BoxFuture<'a, Result<T, Failure>>,
     ) -> Result<T, Failure> {
@@ -212,7 +216,11 @@ impl Guard {
             return Err(self.timeout_failure());
         }
         let margin = (left / MARGIN_DIVISOR).min(MAX_MARGIN);
-        timeout_at(deadline, call(deadline - margin)).await.unwrap_or_else(|_| Err(self.timeout_failure()))
+        let span = Span::start(SpanKind::Client, || format!("loader {}", self.source.name()));
+        span.note(|| [KeyValue::new("groupcache.attempt", i64::from(attempt))]);
+        let result = span.around(timeout_at(deadline, call(deadline - margin))).await;
+        let result = result.unwrap_or_else(|_| Err(self.timeout_failure()));
+        result.inspect_err(|failure| span.fail(&failure.error))
     }
 
     fn timeout_failure(&self) -> Failure {

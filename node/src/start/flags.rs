@@ -1,4 +1,5 @@
-//! Converts flags and environment variables into a [`Config`]. Nothing else reads the environment.
+//! Converts flags and environment variables into a [`Config`]. Beyond that only the libraries of
+//! OpenTelemetry read the environment.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use crate::start::config::{self, Config};
 use crate::start::file_text;
 use crate::start::members;
 use crate::start::own_file::{self, PortFlags};
+use crate::traces::flags::TraceArgs;
 
 /// A node of groupcache, a read-through cache that applications call with gRPC or HTTP.
 ///
@@ -185,6 +187,10 @@ pub struct Args {
     /// Options of the log.
     #[command(flatten)]
     pub telemetry: TelemetryArgs,
+
+    /// Options of traces.
+    #[command(flatten)]
+    pub traces: TraceArgs,
 }
 
 /// Commands other than running one node.

@@ -495,6 +495,11 @@ pub struct Caller {
     /// with another hash refuses the call. 0: unknown.
     #[prost(fixed64, tag = "7")]
     pub content: u64,
+    /// If the call belongs to a trace: the headers of W3C Trace Context with these names. Empty otherwise.
+    #[prost(string, tag = "8")]
+    pub traceparent: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub tracestate: ::prost::alloc::string::String,
 }
 /// FetchRequest asks for one key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -190,6 +190,15 @@ pub fn ensure_languages(progress: &Progress) -> Result<PathBuf> {
     languages::ensure_built("languages", "installing gRPC for Go, Python and Java", progress)
 }
 
+/// Installs OpenTelemetry for Python. Returns the folder with its libraries.
+///
+/// # Errors
+/// When a library cannot be installed.
+pub fn ensure_opentelemetry(progress: &Progress) -> Result<PathBuf> {
+    apt::ensure(&LANGUAGE_PACKAGES[..1], progress)?;
+    languages::ensure_built("traces", "installing OpenTelemetry for Python", progress)
+}
+
 /// Installs redis-cli and the Redis clients for Go, Python, Java and JavaScript. Returns the folder with their
 /// libraries.
 ///

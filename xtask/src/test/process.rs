@@ -27,7 +27,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if scenarios.has("browser") {
         tools::ensure_chromium(world.progress)?;
     }
-    if scenarios.has("connections") {
+    if scenarios.has("connections") || scenarios.has("traces::from_go") {
         scenarios.set("LANGUAGES", tools::ensure_languages(world.progress)?);
     }
     if scenarios.has("frameworks") {
@@ -38,6 +38,9 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     if scenarios.has("redis_clients") {
         scenarios.set("REDIS_CLIENTS", tools::ensure_redis_clients(world.progress)?);
+    }
+    if scenarios.has("traces") {
+        scenarios.set("TRACES", tools::ensure_opentelemetry(world.progress)?);
     }
     if scenarios.has("go_fleet") {
         scenarios.set("GO_FLEET", go_fleet::ensure_built(world.progress)?);

@@ -165,6 +165,12 @@ const PROCESS: &[Entry] = &[
         Promise,
         "P3: every node holds all of a group without a loader, through a kill and a network partition",
     ),
+    always(
+        "traces",
+        Behaviour,
+        "a caller's trace goes through node, owner and loader; no call waits for the collector",
+    ),
+    with_all("traces::from_go", Behaviour, "the same from a client in Go, over HTTP and gRPC"),
     with_all("upgrade", Promise, "P1: nodes of the previous release and of this one form one ring"),
 ];
 

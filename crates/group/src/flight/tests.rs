@@ -4,6 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use tokio::sync::Notify;
+use tokio::time::timeout_at;
 
 use super::*;
 use crate::generation::{Generations, PurgeEffect};

@@ -10,7 +10,7 @@ use groupcache_ring::Member;
 use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::after;
-use crate::flight::{JoinPolicy, WaitError, Waiter, spawn_flights, while_active};
+use crate::flight::{JoinPolicy, WaitError, Waiter, spawn_flights, start_span, while_active};
 use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
 use crate::group::state::State;
 use crate::group::{Answer, CacheKind, FlightResult, GetError, Group, Origin, Source};
@@ -115,14 +115,16 @@ impl Group {
     /// Asks the common owner of these keys, then the second owners of the keys that it did not answer, and loads the
     /// rest.
     async fn fetch(self: Arc<Self>, misses: Vec<Miss>, context: FetchContext) {
-        let unanswered = self.fetch_from(context.owner(&misses[0].request.key, 0), 0, misses, &context).await;
+        let span = start_span("fetch", &self.name, flights(&misses));
+        let owner = context.owner(&misses[0].request.key, 0);
+        let unanswered = span.around(self.fetch_from(owner, 0, misses, &context)).await;
         // A refresh asks only the owner: no Get waits for it.
         if unanswered.is_empty() || context.refresh {
             return;
         }
         // Boxed, because most fetches end before this, and each of them is a task that is moved as a whole when it
         // starts.
-        Box::pin(self.fetch_from_second_owners(unanswered, &context)).await;
+        span.around(Box::pin(self.fetch_from_second_owners(unanswered, &context))).await;
     }
 
     /// Asks the second owners, and loads what they do not answer.

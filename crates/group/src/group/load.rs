@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::{NON_OWNER_TTL, after, expiry_time};
 use crate::explanation::NotCached;
-use crate::flight::{JoinPolicy, spawn_flights, while_active};
+use crate::flight::{JoinPolicy, spawn_flights, start_span, while_active};
 use crate::generation::PurgeState;
 use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
 use crate::group::state::State;
@@ -19,6 +19,7 @@ use crate::group::{AbandonedLoads, Answer, CacheKind, GetError, Group, Origin, S
 use crate::loader::{LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
 use crate::rules;
 use crate::stats::Count;
+use crate::trace;
 use crate::value::{Entry, Outcome};
 
 /// The gRPC status code DEADLINE_EXCEEDED.
@@ -84,7 +85,7 @@ impl Group {
         // Each call has its own task, because decoding the answers takes CPU time.
         let calls = split_into_calls(misses, max_keys)
             .into_iter()
-            .map(|misses| tokio::spawn(self.clone().call_loader(misses)));
+            .map(|misses| tokio::spawn(trace::inherit(self.clone().call_loader(misses))));
         stream::iter(calls).buffer_unordered(CONCURRENT_CALLS).for_each(|_| ready(())).await;
     }
 
@@ -97,6 +98,7 @@ impl Group {
             (state.loader.clone(), state.settings.clone())
         };
         let timeout = settings.load_timeout;
+        let span = start_span("load", &self.name, flights(&misses));
         let admission = async {
             for miss in &misses {
                 miss.flight.wait_for_predecessor().await;
@@ -110,12 +112,14 @@ impl Group {
             )
         };
         // The source is not asked for keys for which no Get waits any more.
-        let Some((admission, deadline)) = while_active(flights(&misses), pin!(admission)).await else {
+        let Some((admission, deadline)) = span.around(while_active(flights(&misses), pin!(admission))).await
+        else {
             return;
         };
         let admission = match admission {
             Ok(admission) => admission,
             Err(error) => {
+                span.fail(&error);
                 return misses.into_iter().for_each(|miss| self.finish_load(miss, None, Err(error.clone())));
             }
         };
@@ -127,11 +131,15 @@ impl Group {
             misses.iter().map(|miss| self.load_conditions(&miss.request)).collect();
         let answers =
             call_with_deadline(timeout, deadline, &*loader, self.ask_loader(&*loader, &misses, deadline));
-        let Some(answers) = while_active(flights(&misses), pin!(answers)).await else { return };
+        let Some(answers) = span.around(while_active(flights(&misses), pin!(answers))).await else { return };
         drop(admission);
         let took =
             sent.first().map(|first| self.grants.clock().now().saturating_duration_since(first.sent_at));
-        let answers = answers.unwrap_or_else(|error| misses.iter().map(|_| Err(error.clone())).collect());
+        let answers: Vec<_> =
+            answers.unwrap_or_else(|error| misses.iter().map(|_| Err(error.clone())).collect());
+        answers.iter().for_each(|answer| span.note_result(answer));
+        // Before the Gets are answered, so that it lies within their spans.
+        drop(span);
         for ((miss, sent), answer) in misses.into_iter().zip(sent).zip(answers) {
             self.finish_load(miss, took, answer.map(|loaded| (sent, loaded)));
         }

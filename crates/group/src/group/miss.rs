@@ -37,7 +37,7 @@ pub(super) struct Miss {
 pub(super) type JoinedFlight = (Waiter<FlightResult>, Option<Miss>);
 
 /// The flights of these misses.
-pub(super) fn flights(misses: &[Miss]) -> impl Iterator<Item = &FlightLeader<FlightResult>> {
+pub(super) fn flights(misses: &[Miss]) -> impl ExactSizeIterator<Item = &FlightLeader<FlightResult>> {
     misses.iter().map(|miss| &miss.flight)
 }
 

@@ -33,6 +33,15 @@ impl<'a> PlainRequest<'a> {
         Some(PlainRequest { uri: head.path?.parse().ok()?, is_get: method == "GET", headers: head.headers })
     }
 
+    /// The value of its first header with this name.
+    #[must_use]
+    pub fn header(&self, name: &HeaderName) -> Option<&[u8]> {
+        self.headers
+            .iter()
+            .find(|header| header.name.eq_ignore_ascii_case(name.as_str()))
+            .map(|header| header.value)
+    }
+
     /// Those of its headers that have one of these names. Most requests have none, and then nothing is allocated.
     #[must_use]
     pub fn headers(&self, names: &[HeaderName]) -> Option<HeaderMap> {

@@ -1,5 +1,4 @@
-//! Downloads the libraries of the programs in `e2e/languages/`, `e2e/redis-clients/` and `e2e/frameworks/`, and builds
-//! those in Go.
+//! Downloads the libraries of the programs in a folder of `e2e/`, such as `languages`, and builds those in Go.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,11 +10,12 @@ use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{go, host, run};
 
 /// The lists of libraries, and the sources of the program in Go. The other programs need no build.
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 8] = [
     "go/go.mod",
     "go/go.sum",
     "go/main.go",
     "go/frameworks.go",
+    "go/traces.go",
     "python/requirements.txt",
     "java/pom.xml",
     "node/package.json",
@@ -56,10 +56,12 @@ fn build(source: &Path, into: &Path) -> Result<()> {
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--requirement"]);
     run::output(pip.arg(source.join("python/requirements.txt")).arg("--target").arg(into.join("python")))?;
 
-    let mut maven = Command::new("mvn");
-    maven.args(["--quiet", "--batch-mode", "dependency:copy-dependencies", "--file"]);
-    maven.arg(source.join("java/pom.xml"));
-    run::output(maven.arg(format!("-DoutputDirectory={}", into.join("java").display())))?;
+    if source.join("java").exists() {
+        let mut maven = Command::new("mvn");
+        maven.args(["--quiet", "--batch-mode", "dependency:copy-dependencies", "--file"]);
+        maven.arg(source.join("java/pom.xml"));
+        run::output(maven.arg(format!("-DoutputDirectory={}", into.join("java").display())))?;
+    }
 
     let packages = source.join("node/package.json");
     if packages.exists() {

@@ -29,6 +29,7 @@ use crate::group::{Group, SetError};
 use crate::peer::PurgeTarget;
 use crate::replica::{Basis, Step};
 use crate::stats::Count;
+use crate::trace;
 use crate::value::{Entry, Key};
 
 /// A change whose number all members know.
@@ -40,7 +41,7 @@ impl AnnouncedChange {
         let AnnouncedChange(mut removal) = self;
         let group = removal.group().clone();
         let coordinator = group.clone();
-        let task = tokio::spawn(async move {
+        let task = tokio::spawn(trace::inherit(async move {
             let result = removal.coordinate().await;
             if result.is_ok()
                 && !coordinator.grants.is_standalone()
@@ -50,7 +51,7 @@ impl AnnouncedChange {
             }
             drop(turn);
             result.map_err(|error| ChangeError { error, is_refused: removal.may_be_made_anew() })
-        });
+        }));
         task.await.unwrap_or_else(|_| Err(group.task_failed_error().into()))
     }
 }

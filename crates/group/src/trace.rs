@@ -1,0 +1,262 @@
+//! Spans for OpenTelemetry. They are made only within a trace that a caller has begun and sampled.
+//!
+//! A trace follows its call as OpenTelemetry's current context, so no function has a parameter for it. Spans go to the
+//! tracer provider of the process. They never contain a key or a value.
+
+use std::borrow::Cow;
+use std::fmt::Display;
+use std::time::SystemTime;
+
+use futures::future::Either;
+use opentelemetry::context::FutureExt;
+use opentelemetry::trace::{
+    SpanBuilder, SpanContext, SpanId, SpanRef, Status, TraceContextExt, TraceFlags, TraceId,
+};
+use opentelemetry::{Context, global};
+
+pub use opentelemetry::KeyValue;
+pub use opentelemetry::trace::SpanKind;
+
+/// The name of the library that made a span.
+const SCOPE: &str = "groupcache";
+
+/// A longer `tracestate` is dropped, as W3C Trace Context allows. Every span of the trace has a copy of it.
+const MAX_STATE_BYTES: usize = 512;
+
+/// The attribute with the name of a group.
+pub const GROUP: &str = "groupcache.group";
+
+/// The place of a call in a trace, as the two headers of W3C Trace Context. Empty outside a trace.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Headers<T = String> {
+    /// The value of `traceparent`.
+    pub parent: T,
+    /// The value of `tracestate`.
+    pub state: T,
+}
+
+impl Headers {
+    /// The headers for a call that is made now.
+    #[must_use]
+    pub fn current() -> Self {
+        Context::map_current(|context| {
+            let span = context.span();
+            let span = span.span_context();
+            if !span.is_valid() {
+                return Headers::default();
+            }
+            let parent =
+                format!("00-{}-{}-0{}", span.trace_id(), span.span_id(), u8::from(span.is_sampled()));
+            Headers { parent, state: span.trace_state().header() }
+        })
+    }
+}
+
+impl Headers<&str> {
+    /// The caller's span; `None` if `traceparent` is invalid.
+    fn parse(&self) -> Option<SpanContext> {
+        let mut parts = self.parent.trim().split('-');
+        let is_hex = |part: &str| part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+        let mut part = |length| parts.next().filter(|part| part.len() == length && is_hex(part));
+        let (version, trace, span, flags) = (part(2)?, part(32)?, part(16)?, part(2)?);
+        // Only later versions may have more parts.
+        if version == "ff" || (version == "00" && parts.next().is_some()) {
+            return None;
+        }
+        let flags = TraceFlags::new(u8::from_str_radix(flags, 16).ok()?) & TraceFlags::SAMPLED;
+        let state = Some(self.state).filter(|state| state.len() <= MAX_STATE_BYTES);
+        let state = state.and_then(|state| state.parse().ok()).unwrap_or_default();
+        let span = SpanContext::new(
+            TraceId::from_hex(trace).ok()?,
+            SpanId::from_hex(span).ok()?,
+            flags,
+            true,
+            state,
+        );
+        span.is_valid().then_some(span)
+    }
+}
+
+/// A span, which ends when it is dropped. Outside a sampled trace it is empty, and its methods do nothing.
+#[derive(Debug, Default)]
+pub struct Span(Option<Box<Context>>);
+
+/// Refers to a span from another trace.
+#[derive(Debug)]
+pub(crate) struct SpanLink(Box<SpanContext>);
+
+impl Span {
+    /// Starts a child of the current span. `name` is called only if that is sampled.
+    pub fn start<N: Into<Cow<'static, str>>>(kind: SpanKind, name: impl FnOnce() -> N) -> Self {
+        let Some(parent) = current_if(SpanContext::is_sampled) else { return Span::default() };
+        Span::child(&parent, SpanBuilder::from_name(name()).with_kind(kind))
+    }
+
+    /// Starts a span for work within this process, as a child of the current one.
+    #[must_use]
+    pub fn internal(name: &'static str) -> Self {
+        Span::start(SpanKind::Internal, || name)
+    }
+
+    /// Starts the span of a call that another process has made with these headers. `since`: when it began, if not now.
+    ///
+    /// If the caller has not sampled its trace, only that decision is passed on: a loader would otherwise begin a trace
+    /// of its own for each load.
+    pub fn serve(headers: &Headers<&str>, since: Option<SystemTime>, name: impl FnOnce() -> String) -> Self {
+        let Some(caller) =
+            Some(headers).filter(|headers| !headers.parent.is_empty()).and_then(Headers::parse)
+        else {
+            return Span::default();
+        };
+        let is_sampled = caller.is_sampled();
+        let parent = Context::new().with_remote_span_context(caller);
+        if !is_sampled {
+            return Span(Some(Box::new(parent)));
+        }
+        let span = SpanBuilder::from_name(name()).with_kind(SpanKind::Server);
+        Span::child(&parent, span.with_start_time(since.unwrap_or_else(SystemTime::now)))
+    }
+
+    fn child(parent: &Context, span: SpanBuilder) -> Self {
+        Span(Some(Box::new(parent.with_span(span.start_with_context(&global::tracer(SCOPE), parent)))))
+    }
+
+    /// False outside a trace. Then [`Span::around`] changes nothing.
+    #[must_use]
+    pub fn is_in_trace(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Adds attributes. `attributes` is called only if the span is recorded.
+    pub fn note<A: IntoIterator<Item = KeyValue>>(&self, attributes: impl FnOnce() -> A) {
+        if let Some(span) = self.recorded() {
+            span.set_attributes(attributes());
+        }
+    }
+
+    /// Marks the span as failed.
+    pub fn fail(&self, why: impl Display) {
+        if let Some(span) = self.recorded() {
+            span.set_status(Status::error(why.to_string()));
+        }
+    }
+
+    /// Marks the span as failed if the result is an error.
+    pub fn note_result<T>(&self, result: &Result<T, impl Display>) {
+        if let Err(error) = result {
+            self.fail(error);
+        }
+    }
+
+    /// Makes this the current span while `work` runs.
+    pub fn around<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        within(self.0.as_deref().cloned(), work)
+    }
+
+    /// What other spans need to refer to this one; `None` if it is not recorded.
+    pub(crate) fn link(&self) -> Option<SpanLink> {
+        self.recorded().map(|span| SpanLink(Box::new(span.span_context().clone())))
+    }
+
+    fn recorded(&self) -> Option<SpanRef<'_>> {
+        self.0.as_deref().map(Context::span).filter(SpanRef::is_recording)
+    }
+}
+
+impl Drop for Span {
+    fn drop(&mut self) {
+        // Tasks that outlive their call still have its context, which would keep the span open.
+        if let Some(span) = self.recorded() {
+            span.end();
+        }
+    }
+}
+
+/// Lets work that is about to get a task of its own stay in the current trace.
+pub fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    within(current_if(SpanContext::is_valid), work)
+}
+
+/// Adds attributes to the current span. `attributes` is called only if that is recorded.
+pub fn note<A: IntoIterator<Item = KeyValue>>(attributes: impl FnOnce() -> A) {
+    if let Some(context) = current_if(SpanContext::is_sampled) {
+        context.span().set_attributes(attributes());
+    }
+}
+
+/// Adds an event to the current span.
+pub fn event(name: &'static str) {
+    Context::map_current(|context| context.span().add_event(name, Vec::new()));
+}
+
+/// Notes in the current span that it has waited for a load or fetch which another call had started. `flight`: the span
+/// of that, if the other call was sampled.
+pub(crate) fn note_joined(flight: Option<&SpanLink>) {
+    match flight {
+        Some(SpanLink(flight)) => {
+            Context::map_current(|context| context.span().add_link(SpanContext::clone(flight), Vec::new()));
+        }
+        None => event("joined a call that is not sampled"),
+    }
+}
+
+fn current_if(is_wanted: impl FnOnce(&SpanContext) -> bool) -> Option<Context> {
+    Context::map_current(|context| is_wanted(context.span().span_context()).then(|| context.clone()))
+}
+
+fn within<F: Future>(context: Option<Context>, work: F) -> impl Future<Output = F::Output> {
+    match context {
+        Some(context) => Either::Left(work.with_context(context)),
+        None => Either::Right(work),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
+    const SPAN: &str = "b7ad6b7169203331";
+
+    /// The headers of a call that is made for one with these.
+    async fn passed_on(parent: &str, state: &str) -> Headers {
+        let span = Span::serve(&Headers { parent, state }, None, String::new);
+        span.around(async { tokio::spawn(inherit(async { Headers::current() })).await.unwrap() }).await
+    }
+
+    #[tokio::test]
+    async fn without_a_tracer_the_callers_headers_are_passed_on() {
+        for (flags, passed) in [("00", "00"), ("01", "01"), ("03", "01"), ("02", "00")] {
+            let headers = passed_on(&format!("00-{TRACE}-{SPAN}-{flags}"), "shop=1,pay=2").await;
+            assert_eq!(
+                headers,
+                Headers { parent: format!("00-{TRACE}-{SPAN}-{passed}"), state: "shop=1,pay=2".into() }
+            );
+        }
+        assert_eq!(Headers::current(), Headers::default());
+    }
+
+    #[tokio::test]
+    async fn a_later_version_is_read_as_far_as_it_is_known_and_a_long_state_is_dropped() {
+        let headers = passed_on(&format!("07-{TRACE}-{SPAN}-01-more"), &"a=b,".repeat(200)).await;
+        assert_eq!(headers, Headers { parent: format!("00-{TRACE}-{SPAN}-01"), state: String::new() });
+    }
+
+    #[tokio::test]
+    async fn an_invalid_traceparent_begins_no_trace() {
+        let invalid = [
+            String::new(),
+            format!("00-{TRACE}-{SPAN}"),
+            format!("00-{TRACE}-{SPAN}-01-more"),
+            format!("ff-{TRACE}-{SPAN}-01"),
+            format!("00-{}-{SPAN}-01", TRACE.to_uppercase()),
+            format!("00-{}-{SPAN}-01", "0".repeat(32)),
+            format!("00-{TRACE}-{}-01", "0".repeat(16)),
+            format!("00-{TRACE}-+{}-01", &SPAN[1..]),
+            format!("00-{TRACE}-{SPAN}-é"),
+        ];
+        for parent in invalid {
+            assert_eq!(passed_on(&parent, "shop=1").await, Headers::default(), "{parent}");
+        }
+    }
+}

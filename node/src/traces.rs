@@ -1,0 +1,131 @@
+//! Traces of the calls at the data port: reads the caller's headers, and passes them on to loaders.
+//!
+//! [`export`] sends the spans to a collector. Without a collector the headers are not read.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
+
+use axum::body::Body;
+use axum::middleware::Next;
+use axum::response::Response;
+use groupcache_group::group::{Answer, Source};
+use groupcache_group::trace::{self, Headers, KeyValue, Span};
+use groupcache_member::ports::deadlines::is_grpc;
+use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use tonic::{Code, Status};
+
+mod collector;
+pub mod export;
+pub mod flags;
+
+const PARENT: &str = "traceparent";
+const STATE: &str = "tracestate";
+
+/// The headers that the span of a call is made from.
+pub(crate) static HEADERS: [HeaderName; 2] =
+    [HeaderName::from_static(PARENT), HeaderName::from_static(STATE)];
+
+/// Longest name of a span or a group. Callers choose both.
+const MAX_NAME_CHARS: usize = 64;
+
+/// True once this process sends spans to a collector.
+static IS_ON: AtomicBool = AtomicBool::new(false);
+
+/// The time now, if the caller has sampled its trace and this process sends spans. `header` returns a header by name.
+///
+/// Every hit asks this, so it reads only the bit that says so.
+#[inline]
+pub(crate) fn sampled_since<'a>(header: impl FnOnce(&HeaderName) -> Option<&'a [u8]>) -> Option<SystemTime> {
+    const LAST_DIGIT_OF_FLAGS: usize = 54;
+    if !IS_ON.load(Ordering::Relaxed) {
+        return None;
+    }
+    let flags = char::from(*header(&HEADERS[0])?.get(LAST_DIGIT_OF_FLAGS)?).to_digit(16)?;
+    (flags & 1 == 1).then(SystemTime::now)
+}
+
+/// Makes the span of a Get that was answered before the router, with this start and name.
+#[cold]
+pub(crate) fn hit(headers: &HeaderMap, (since, name): (SystemTime, &str), group: &str, answer: &Answer) {
+    begin(headers, name, Some(since)).note(|| get_attributes(group, Some(answer)));
+}
+
+/// Runs a request within the trace of its caller.
+pub(crate) async fn follow(request: Request<Body>, next: Next) -> Response {
+    // The path of an HTTP request has the key in it.
+    let method = request.uri().path().strip_prefix('/').filter(|path| path.starts_with("groupcache."));
+    let name = method.filter(|_| is_grpc(request.headers())).unwrap_or(request.method().as_str());
+    let span = begin(request.headers(), name, None);
+    if !span.is_in_trace() {
+        return next.run(request).await;
+    }
+    let response = span.around(next.run(request)).await;
+    // The status of a gRPC call that has failed is in its headers.
+    match Status::from_header_map(response.headers()) {
+        Some(status) => {
+            span.note(|| [KeyValue::new("rpc.grpc.status_code", i64::from(i32::from(status.code())))]);
+            if is_fault_of_server(status.code()) {
+                span.fail(status.message());
+            }
+        }
+        None if is_grpc(response.headers()) => {}
+        None => {
+            let status = response.status();
+            span.note(|| [KeyValue::new("http.response.status_code", i64::from(status.as_u16()))]);
+            if status.is_server_error() {
+                span.fail(status);
+            }
+        }
+    }
+    response
+}
+
+/// Adds the group of a Get to the current span, and where its answer was found.
+pub(crate) fn note_get(group: &str, answer: Option<&Answer>) {
+    trace::note(|| get_attributes(group, answer));
+}
+
+/// Adds the current place in a trace to the headers of a request to a loader.
+pub(crate) fn pass_on(headers: &mut HeaderMap) {
+    let Headers { parent, state } = Headers::current();
+    for (name, value) in [(PARENT, parent), (STATE, state)] {
+        if let Some(value) = Some(value).filter(|value| !value.is_empty())
+            && let Ok(value) = HeaderValue::try_from(value)
+        {
+            headers.insert(name, value);
+        }
+    }
+}
+
+fn begin(headers: &HeaderMap, name: &str, since: Option<SystemTime>) -> Span {
+    if !IS_ON.load(Ordering::Relaxed) || !headers.contains_key(PARENT) {
+        return Span::default();
+    }
+    let texts =
+        |name| headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).collect::<Vec<_>>();
+    // A state may be split over several headers. Several parents are invalid, and stay so when they are joined.
+    let (parent, state) = (texts(PARENT).join(","), texts(STATE).join(","));
+    Span::serve(&Headers { parent: &parent, state: &state }, since, || shortened(name))
+}
+
+fn get_attributes(group: &str, answer: Option<&Answer>) -> impl Iterator<Item = KeyValue> + use<> {
+    let source = answer.map(|answer| match answer.source {
+        Source::Main => "main",
+        Source::Hot => "hot",
+        Source::Peer => "peer",
+        Source::Loader => "loader",
+        Source::Stale => "stale",
+    });
+    let group = KeyValue::new(trace::GROUP, shortened(group));
+    [group].into_iter().chain(source.map(|source| KeyValue::new("groupcache.source", source)))
+}
+
+fn shortened(name: &str) -> String {
+    name.chars().take(MAX_NAME_CHARS).collect()
+}
+
+/// The codes that mark the span of a server as failed, by the conventions of OpenTelemetry.
+fn is_fault_of_server(code: Code) -> bool {
+    use Code::{DataLoss, DeadlineExceeded, Internal, Unavailable, Unimplemented, Unknown};
+    matches!(code, Unknown | DeadlineExceeded | Unimplemented | Internal | Unavailable | DataLoss)
+}
