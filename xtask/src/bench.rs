@@ -13,7 +13,7 @@ use groupcache_local_kubernetes::tools::{self, cargo, go_bench, host};
 const PAGE: &str = "docs/performance.md";
 
 /// The rows that `--only` accepts. They are checked here because the measuring program takes minutes to build.
-const ROWS: [&str; 7] = ["hit", "memory", "wire", "many", "owner", "cluster", "changes"];
+const ROWS: [&str; 9] = ["hit", "memory", "wire", "many", "shared", "traces", "owner", "cluster", "changes"];
 
 /// The options of `cargo xtask bench`.
 #[derive(Args)]

@@ -34,6 +34,10 @@ pub enum Row {
     Wire,
     /// Gets of many keys at once.
     Many,
+    /// Callers that share a connection to the port for Redis.
+    Shared,
+    /// The cost of traces.
+    Traces,
     /// Gets of keys that another process owns.
     Owner,
     /// The processor time of a Get in small and large clusters.

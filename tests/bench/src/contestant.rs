@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::Subcommand;
+use groupcache_node::traces::flags::TraceArgs;
+use groupcache_process::telemetry::{self, LogFormat, TelemetryArgs};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +23,7 @@ use crate::contestant::hits::Store;
 pub mod alone;
 mod family;
 pub mod hits;
-mod loader;
+pub(crate) mod loader;
 pub mod nodes;
 mod sequence;
 mod stores;
@@ -58,9 +60,15 @@ pub enum Part {
         /// The cluster ports of all members.
         #[arg(required = true)]
         members: Vec<SocketAddr>,
+        /// Where the nodes send spans.
+        #[command(flatten)]
+        traces: TraceArgs,
     },
     /// All nodes of a ring, with a group without a loader.
-    Replicated {
+    WithoutLoader {
+        /// The group is Owned, with so many copies. Without this flag it is Replicated.
+        #[arg(long)]
+        copies: Option<usize>,
         /// Their cluster ports.
         #[arg(required = true)]
         members: Vec<SocketAddr>,
@@ -97,11 +105,15 @@ pub struct Round {
 /// # Errors
 /// If a Get is no hit, or its value is wrong.
 pub fn run(part: &Part) -> anyhow::Result<()> {
+    // As in a node. Without a log, each span of the libraries would be offered to the crate `log`.
+    telemetry::init(&TelemetryArgs { filter: "error".to_owned(), format: LogFormat::Text })?;
     match part {
         Part::Hits { store, keys, order } => hits::run(*store, *keys, order),
         Part::Alone { library, keys } => alone::run(*library, *keys),
-        Part::Nodes { keys, first, count, members } => nodes::run(*keys, *first..*first + *count, members),
-        Part::Replicated { members } => nodes::run_replicated(members),
+        Part::Nodes { keys, first, count, members, traces } => {
+            nodes::run(*keys, *first..*first + *count, members, traces)
+        }
+        Part::WithoutLoader { copies, members } => nodes::run_without_loader(*copies, members),
     }
 }
 

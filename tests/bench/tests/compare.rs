@@ -9,11 +9,11 @@ use serde_json::Value;
 fn every_contestant_of_the_comparison_has_figures() {
     let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));
     bench.args(["compare", "--quick", "--rounds", "1", "--keys", "1000", "--output", "json"]);
-    bench.args(["--only", "hit,memory,wire,owner,changes"]);
+    bench.args(["--only", "hit,memory,wire,shared,traces,owner,changes"]);
     let output = bench.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let workloads: Vec<Value> = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(workloads.len(), 13);
+    assert_eq!(workloads.len(), 15);
     for workload in &workloads {
         let contestants = workload["contestants"].as_array().unwrap();
         assert!(contestants.iter().all(|contestant| contestant["median"].is_number()), "{workload}");

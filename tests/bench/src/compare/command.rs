@@ -7,6 +7,7 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use groupcache_process::telemetry::{self, LogFormat, TelemetryArgs};
 
 use crate::compare::rounds::Workload;
 use crate::compare::{self, Row, Settings, page, table};
@@ -47,6 +48,8 @@ impl Compare {
     /// # Errors
     /// If a contestant fails, or the page cannot be written.
     pub fn run(&self, json: bool) -> anyhow::Result<()> {
+        // As in applications. Without a log, each span of tonic's client would be offered to the crate `log`.
+        telemetry::init(&TelemetryArgs { filter: "error".to_owned(), format: LogFormat::Text })?;
         // The fifty nodes of this row need half a minute to start and to connect.
         let is_too_slow = |row: &Row| self.quick && *row == Row::Cluster;
         let only = match self.only.as_slice() {

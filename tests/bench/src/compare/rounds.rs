@@ -24,6 +24,19 @@ pub struct Contestant<'a> {
     pub round: Box<dyn FnMut(Duration) -> anyhow::Result<Reading> + 'a>,
 }
 
+impl Contestant<'_> {
+    /// The same contestant, compared by the processor time of its server.
+    #[must_use]
+    pub fn by_server_time(self) -> Self {
+        let Contestant { name, mut round } = self;
+        let round = move |length| {
+            let reading = round(length)?;
+            Ok(Reading { value: reading.server.unwrap_or(f64::NAN), server: None, ..reading })
+        };
+        Contestant { name, round: Box::new(round) }
+    }
+}
+
 impl std::fmt::Debug for Contestant<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Contestant").field("name", &self.name).finish_non_exhaustive()

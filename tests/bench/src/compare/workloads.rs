@@ -15,6 +15,8 @@ use crate::keys;
 
 mod changes;
 mod owner;
+mod shared;
+mod traces;
 mod wire;
 
 /// The Go libraries of the groupcache family, with their names in the table.
@@ -47,6 +49,8 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Memory => memory(bench).map(done),
         Row::Wire => wire::gets(bench, done),
         Row::Many => wire::many(bench).map(done),
+        Row::Shared => shared::measure(bench).map(done),
+        Row::Traces => traces::measure(bench).map(done),
         Row::Owner => owner::gets(bench, done),
         Row::Cluster => owner::clusters(bench).map(done),
         Row::Changes => changes::measure(bench, done),

@@ -2,11 +2,16 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use groupcache_group::loader::{FnLoader, LoadError, LoadRequest, Loaded, Loader};
 
 use crate::keys;
+
+/// With this before it, a key takes [`SLOW_LOAD`] to load, and is never cached.
+pub(crate) const SLOW_PREFIX: &str = "slow:";
+pub(crate) const SLOW_LOAD: Duration = Duration::from_millis(50);
 
 /// A loader that can be ended.
 #[derive(Clone, Debug, Default)]
@@ -31,8 +36,15 @@ impl BenchLoader {
     pub(super) fn for_groups(&self) -> Arc<dyn Loader> {
         let loader = self.clone();
         Arc::new(FnLoader::new("bench", move |request: LoadRequest| {
-            let value = loader.value(request.key.as_bytes());
+            let loader = loader.clone();
             async move {
+                if let Some(index) =
+                    request.key.as_bytes().strip_prefix(SLOW_PREFIX.as_bytes()).and_then(keys::index)
+                {
+                    tokio::time::sleep(SLOW_LOAD).await;
+                    return Ok(Loaded { ttl: Some(Duration::ZERO), ..Loaded::value(keys::value(index)) });
+                }
+                let value = loader.value(request.key.as_bytes());
                 let failed =
                     |error: anyhow::Error| LoadError::Failed { code: 2, message: error.to_string().into() };
                 value.map(Loaded::value).map_err(failed)

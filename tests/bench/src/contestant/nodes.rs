@@ -20,6 +20,8 @@ use groupcache_member::program::OwnGroups;
 use groupcache_node::node::Node;
 use groupcache_node::start::config::Config;
 use groupcache_node::start::members::snapshot;
+use groupcache_node::traces::export::Export;
+use groupcache_node::traces::flags::TraceArgs;
 use groupcache_process::shutdown::Shutdown;
 use groupcache_proto::cluster::Configuration;
 use groupcache_ring::Member;
@@ -59,8 +61,14 @@ fn name(at: usize) -> String {
     format!("node-{at}")
 }
 
-pub(super) fn run(count: usize, mine: Range<usize>, members: &[SocketAddr]) -> anyhow::Result<()> {
+pub(super) fn run(
+    count: usize,
+    mine: Range<usize>,
+    members: &[SocketAddr],
+    traces: &TraceArgs,
+) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let _traces = runtime.block_on(async { Export::start(traces, "bench") });
     let (loader, ring) = (BenchLoader::default(), ring(members));
     let nodes: Vec<Node> =
         runtime.block_on(async { try_join_all(mine.clone().map(|at| start(at, members, &loader))).await })?;
@@ -88,10 +96,14 @@ pub(super) fn run(count: usize, mine: Range<usize>, members: &[SocketAddr]) -> a
     })
 }
 
-/// Runs all members, with a Replicated group that has no loader. Other processes make the calls.
-pub(super) fn run_replicated(members: &[SocketAddr]) -> anyhow::Result<()> {
+/// Runs all members, with a group that has no loader: Owned with `copies`, else Replicated.
+/// Other processes make the calls.
+pub(super) fn run_without_loader(copies: Option<usize>, members: &[SocketAddr]) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let group = json!({"name": keys::GROUP, "mode": "Replicated", "maxBytes": "64Mi"});
+    let group = match copies {
+        Some(copies) => json!({"name": keys::GROUP, "loader": "None", "copies": copies, "maxBytes": "64Mi"}),
+        None => json!({"name": keys::GROUP, "mode": "Replicated", "maxBytes": "64Mi"}),
+    };
     let settings = json!({"groups": [group], "invalidation": {"stalenessBoundSeconds": 2}});
     let configuration = to_wire(&serde_json::from_value(settings)?);
     let nodes = (0..members.len()).map(|at| start_with(at, members, configuration.clone(), None));

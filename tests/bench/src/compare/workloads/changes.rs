@@ -38,10 +38,18 @@ fn start_replicated_redis(bench: &Bench) -> anyhow::Result<Vec<Server>> {
 
 /// Measures each command. The clients are spread over the nodes, and seldom change the same key.
 pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
-    let members = free_ports(SERVERS)?.into_iter().map(|address| address.to_string());
-    let nodes = Process::start(process::rust_contestant()?.arg("replicated").args(members))?;
+    let start = |flags: &[&str]| {
+        let members = free_ports(SERVERS)?.into_iter().map(|address| address.to_string());
+        Process::start(process::rust_contestant()?.arg("without-loader").args(flags).args(members))
+    };
+    let nodes = [
+        ("this cache, Owned, 2 copies", start(&["--copies", "2"])?),
+        ("this cache, Replicated", start(&[])?),
+    ];
     let redis = bench.settings.go.as_ref().map(|_| start_replicated_redis(bench)).transpose()?;
-    let mut clusters = vec![("this cache, 3 nodes", vec![&nodes.program], nodes.ready.redis.clone(), false)];
+    let mut clusters = Vec::from(
+        nodes.each_ref().map(|(name, nodes)| (*name, vec![&nodes.program], nodes.ready.redis.clone(), false)),
+    );
     if let Some(redis) = &redis {
         clusters.push((
             REDIS,

@@ -120,15 +120,8 @@ pub(super) fn clusters(bench: &Bench) -> anyhow::Result<Workload> {
     });
     let mut clusters = clusters.collect::<anyhow::Result<Vec<_>>>()?;
     let contestants = clusters.iter_mut().map(|(count, cluster, connections)| {
-        let mut contestant = server_contestant(&format!("{count} nodes"), &cluster.program, |length| {
-            connections.round(length)
-        });
-        let mut round = std::mem::replace(&mut contestant.round, Box::new(|_| Ok(Reading::default())));
-        contestant.round = Box::new(move |length| {
-            let reading = round(length)?;
-            Ok(Reading { value: reading.server.unwrap_or(f64::NAN), server: None, ..reading })
-        });
-        contestant
+        server_contestant(&format!("{count} nodes"), &cluster.program, |length| connections.round(length))
+            .by_server_time()
     });
     let name = "Processor time of a Get whose key another node owns, all nodes (less is better)";
     let mut contestants: Vec<_> = contestants.collect();

@@ -37,10 +37,10 @@ pub(super) struct Server {
 }
 
 /// Starts a node. Returns the address of its data port, which serves HTTP and gRPC, and of its port for Redis.
-fn start_node(keys: usize) -> anyhow::Result<(Process, SocketAddr, SocketAddr)> {
+pub(super) fn start_node(keys: usize, flags: &[&str]) -> anyhow::Result<(Process, SocketAddr, SocketAddr)> {
     let mut command = process::rust_contestant()?;
     command.args(["nodes", &keys.to_string(), "0", "1"]).arg(free_ports(1)?[0].to_string());
-    let node = Process::start(&mut command)?;
+    let node = Process::start(command.args(flags))?;
     let (data, redis) = (node.ready.data[0], node.ready.redis[0]);
     Ok((node, data, redis))
 }
@@ -122,7 +122,7 @@ pub(super) fn servers_contestant<'a>(
 }
 
 /// A contestant with a server that gets its requests over [`Connections`].
-fn protocol_contestant<'a>(
+pub(super) fn protocol_contestant<'a>(
     name: &str,
     (server, address): (&'a Program, SocketAddr),
     protocol: Protocol,
@@ -135,7 +135,7 @@ fn protocol_contestant<'a>(
 
 /// Gets of single keys.
 pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
-    let (node, data, redis_port) = start_node(bench.settings.keys)?;
+    let (node, data, redis_port) = start_node(bench.settings.keys, &[])?;
     let redis = start_redis(bench)?;
     done(over_http(bench, (&node.program, data), redis.as_ref())?);
     let stores = redis.map(|redis| anyhow::Ok((redis, start_memcached(bench.settings.keys)?))).transpose()?;
@@ -206,7 +206,7 @@ fn over_http(
 
 /// Gets of many keys at once.
 pub(super) fn many(bench: &Bench) -> anyhow::Result<Workload> {
-    let (node, data, redis_port) = start_node(bench.settings.keys)?;
+    let (node, data, redis_port) = start_node(bench.settings.keys, &[])?;
     let client = Callers::rust_client(data, &bench.order)?;
     let requests = requests(&bench.order, MANY, Protocol::redis_get_many);
     let redis = start_redis(bench)?;
