@@ -1,6 +1,8 @@
 //! What a client sends. It is read ahead while earlier commands run, as far as the memory for requests allows.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use std::time::Duration;
 
 use groupcache_member::ports::deadlines;
@@ -16,6 +18,10 @@ pub(super) const COMMAND_TIMEOUT: Duration = deadlines::MAX_DEADLINE;
 /// How long the end of the input may take to be reported after a suspension of the process.
 const NOTICE_TIME: Duration = Duration::from_millis(10);
 
+/// A client that ends its input after so long a silence has given up waiting. One that ends it with its last command,
+/// as `printf … | nc` does, still wants its commands to be run.
+const PATIENCE: Duration = Duration::from_millis(100);
+
 /// The input of one connection.
 pub(super) struct Input<I> {
     io: ReadHalf<I>,
@@ -26,6 +32,10 @@ pub(super) struct Input<I> {
     is_full: bool,
     /// True once the client sends no more.
     pub(super) has_ended: bool,
+    /// True if it has given up: it may repeat its changes at another node, and make newer ones.
+    pub(super) has_left: bool,
+    /// Since when there was nothing to read.
+    silent_since: Option<Instant>,
     /// When the rest of an incomplete command must have arrived.
     pub(super) arrives_by: Option<Instant>,
 }
@@ -39,6 +49,8 @@ impl<I: AsyncRead> Input<I> {
             reserved: 0,
             is_full: false,
             has_ended: false,
+            has_left: false,
+            silent_since: None,
             arrives_by: None,
         }
     }
@@ -48,7 +60,19 @@ impl<I: AsyncRead> Input<I> {
         if self.has_ended || self.is_full {
             std::future::pending::<()>().await;
         }
-        self.has_ended = !self.received.read(&mut self.io).await?;
+        self.has_ended = {
+            let mut read = pin!(self.received.read(&mut self.io));
+            let noting_silence = poll_fn(|cx| {
+                let read = read.as_mut().poll(cx);
+                if read.is_pending() {
+                    self.silent_since.get_or_insert_with(Instant::now);
+                }
+                read
+            });
+            !noting_silence.await?
+        };
+        let silent_since = self.silent_since.take();
+        self.has_left = self.has_ended && silent_since.is_some_and(|since| since.elapsed() > PATIENCE);
         self.is_full = self.received.len() > MAX_COMMAND_BYTES || self.reserve(in_use).is_err();
         Ok(())
     }

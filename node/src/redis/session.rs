@@ -342,11 +342,17 @@ impl<I: AsyncRead> Work<I> {
     /// Waits until a command has ended, or more input was read.
     ///
     /// # Errors
-    /// If the client has left during a suspension of this process, and changes are not complete.
+    /// If the client has given up, or left during a suspension of this process, and changes are not complete.
     async fn progress(&mut self) -> io::Result<()> {
         let in_use = self.in_use();
         let Work { input, queue, presence, has_news, .. } = self;
         let is_changing = queue.changes > 0;
+        if is_changing && input.has_left {
+            return Err(io::Error::new(
+                io::ErrorKind::ConnectionAborted,
+                "the client left before its change was made",
+            ));
+        }
         let must_look = poll_fn(|_| match is_changing && presence.is_doubtful() {
             true => Poll::Ready(()),
             false => Poll::Pending,

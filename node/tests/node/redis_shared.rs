@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use tokio::io::AsyncReadExt;
-use tokio::time::timeout;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{sleep, timeout};
 
 use crate::incoming::start_nodes;
 use crate::redis::Client;
@@ -29,6 +29,31 @@ async fn commands_start_while_earlier_ones_wait_and_are_answered_in_order() {
     }
     source.release_slow_loads(2);
     client.expect("$6\r\nslow-1\r\n$6\r\nslow-2\r\n+OK\r\n$1\r\n1\r\n+OK\r\n$1\r\nx\r\n+PONG\r\n").await;
+}
+
+/// Fails if a change is made after its client has given up: it would undo what the client did next at another node.
+#[tokio::test]
+async fn a_change_is_dropped_if_its_client_gives_up_but_not_if_the_input_ends_with_it() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(1, users(source.address)).await;
+    for (key, gives_up, value) in [("slow-1", true, "$6\r\nslow-1\r\n"), ("slow-2", false, "$1\r\nx\r\n")] {
+        let mut client = Client::connect(&cluster, 0).await;
+        // The SET waits for the GET, and that for the source.
+        client.send_lines(&format!("GET {key}\r\nSET {key} x")).await;
+        if !gives_up {
+            client.0.shutdown().await.unwrap();
+        }
+        source.wait_for_slow_loads(1).await;
+        // The client's time limit.
+        sleep(Duration::from_millis(300)).await;
+        if gives_up {
+            client.0.shutdown().await.unwrap();
+            Client::connect(&cluster, 0).await.call("PING", "+PONG\r\n").await;
+        }
+        source.release_slow_loads(1);
+        assert_eq!(client.read_to_end().await.ends_with("+OK\r\n"), !gives_up);
+        Client::connect(&cluster, 0).await.call(&format!("GET {key}"), value).await;
+    }
 }
 
 /// Fails if commands that change the connection affect earlier ones, or if those after an invalid command run.
