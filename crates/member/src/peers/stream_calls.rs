@@ -31,6 +31,8 @@ struct State {
     /// `None` once no more calls are sent.
     queue: Option<mpsc::Sender<wire::ExchangeRequest>>,
     pending: BTreeMap<u64, PendingCall>,
+    /// True if no other call was waiting for its answer when the last one began.
+    last_was_alone: bool,
 }
 
 #[derive(Debug)]
@@ -52,7 +54,7 @@ impl StreamCalls {
     /// The calls of a new stream, and the queue of those to send.
     pub(super) fn new() -> (Arc<Self>, mpsc::Receiver<wire::ExchangeRequest>) {
         let (queue, queued) = mpsc::channel(QUEUE_LENGTH);
-        let state = State { queue: Some(queue), pending: BTreeMap::new() };
+        let state = State { queue: Some(queue), pending: BTreeMap::new(), last_was_alone: true };
         (Arc::new(StreamCalls { state: Mutex::new(state), writer: OnceLock::new() }), queued)
     }
 
@@ -63,8 +65,9 @@ impl StreamCalls {
         let queue = state.queue.clone()?;
         state.pending.insert(id, PendingCall { answer: to_caller, last_sign_of_life: None });
         let is_alone = state.pending.len() == 1;
+        let is_quiet = std::mem::replace(&mut state.last_was_alone, is_alone) && is_alone;
         drop(state);
-        Some(RegisteredCall { guard: CallGuard { calls: Arc::clone(self), id, is_alone }, queue, answer })
+        Some(RegisteredCall { guard: CallGuard { calls: Arc::clone(self), id, is_quiet }, queue, answer })
     }
 
     /// From now on callers write their calls themselves.
@@ -148,8 +151,9 @@ impl StreamCalls {
 pub(super) struct CallGuard {
     calls: Arc<StreamCalls>,
     id: u64,
-    /// True if no other call of the stream was waiting for its answer when this one began.
-    is_alone: bool,
+    /// True if this call and the one before were alone. The first call after a batch of answers is alone, too, but
+    /// others are about to follow it.
+    is_quiet: bool,
 }
 
 impl CallGuard {
@@ -158,7 +162,7 @@ impl CallGuard {
     pub(super) async fn write(&self) {
         match self.calls.writer() {
             // After an error the reader fails the call.
-            Some(writer) if self.is_alone => drop(writer.write()),
+            Some(writer) if self.is_quiet => drop(writer.write()),
             Some(writer) => writer.write_soon().await,
             None => {}
         }
