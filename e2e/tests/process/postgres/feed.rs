@@ -6,6 +6,7 @@ mod outage;
 mod watch;
 
 use std::fs;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -23,6 +24,7 @@ use self::watch::{Readers, Writers, get};
 const NODES: usize = 5;
 const ROWS: usize = 1_000;
 const LIMIT: Duration = Duration::from_secs(120);
+const LONG_WAIT: Duration = Duration::from_millis(200);
 
 const TABLE: &str = "create table items (id int primary key, version bigint);
     insert into items select n, 0 from generate_series(0, 999) n;
@@ -113,7 +115,12 @@ impl Fed {
         let version: u64 = self.server.client.run(&change)?.parse()?;
         let committed = Instant::now();
         for caller in callers {
-            while get(caller, key)? != version {}
+            while get(caller, key)? != version {
+                // In a long wait these Gets would take one core from the database that they wait for.
+                if committed.elapsed() > LONG_WAIT {
+                    thread::sleep(LONG_WAIT / 10);
+                }
+            }
         }
         Ok(committed.elapsed())
     }
