@@ -8,7 +8,6 @@ use groupcache_group::explanation::NotCached;
 use groupcache_group::grants::DEFAULT_BOUND;
 use groupcache_group::group::{Expiry, GetError, Origin, Settings, Source, Update};
 use groupcache_group::loader::Loaded;
-use groupcache_group::peer::{Ask, Call, PurgeRequest, PurgeTarget, RemoveId};
 use groupcache_group::replica::{Change, Step};
 use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_ring::State;
@@ -199,20 +198,8 @@ async fn a_holder_fetches_a_value_that_a_coordinator_with_another_ring_has_store
     let cluster = Cluster::without_loader(4, owned(1)).await;
     let key = cluster.key_owned_by(&[3, 1]);
     // The steps of that coordinator. Real ones would learn of each other's rings before the Set.
-    let send = async |at: usize, number, step| {
-        let request = PurgeRequest {
-            what: PurgeTarget::Keys([key.clone()].into()),
-            window: WINDOW,
-            source_version: None,
-            id: RemoveId(1),
-            round: 2,
-            store_follows: false,
-            change: Some(Change { number, as_of: 0, step, basis: None }),
-        };
-        let (group, version) = (cluster.group(at).named(), cluster.nodes[at].version());
-        let call = Call { group, version, deadline: default_deadline(), request: request.into_request() };
-        let reply = cluster.nodes[at].answer("n0", call, usize::MAX).await.unwrap();
-        PurgeRequest::answer(reply.answer).unwrap().highest
+    let send = async |at, number, step| {
+        cluster.send_step(at, &key, Change { number, as_of: 0, step, basis: None }).await
     };
     let number = send(0, 1, Step::Announce).await + 1;
     let entry = Entry {

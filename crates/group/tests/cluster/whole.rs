@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_group::group::{GetError, Mode, Origin, Settings, Source};
 use groupcache_group::loader::NoLoader;
+use groupcache_group::peer::{Ask, Call, PurgeRequest, PurgeTarget, RemoveId};
+use groupcache_group::replica::{Change, Step};
 use groupcache_group::value::{Key, Outcome};
 use tokio::time::{Instant, sleep};
 
@@ -41,6 +43,23 @@ impl Cluster {
     pub(crate) async fn put(&self, at: usize, key: &Key, value: &'static str) -> bool {
         let value = Bytes::from_static(value.as_bytes());
         self.group(at).set(key.clone(), value, None, None, default_deadline()).await.is_ok()
+    }
+
+    /// Sends one step of a change to a node, as a coordinator does. Returns the highest number that the node knows.
+    pub(crate) async fn send_step(&self, at: usize, key: &Key, change: Change) -> u64 {
+        let request = PurgeRequest {
+            what: PurgeTarget::Keys([key.clone()].into()),
+            window: WINDOW,
+            source_version: None,
+            id: RemoveId(1),
+            round: 2,
+            store_follows: false,
+            change: Some(change),
+        };
+        let (group, version) = (self.group(at).named(), self.nodes[at].version());
+        let call = Call { group, version, deadline: default_deadline(), request: request.into_request() };
+        let reply = self.nodes[at].answer("n0", call, usize::MAX).await.unwrap();
+        PurgeRequest::answer(reply.answer).unwrap().highest
     }
 
     /// The value of a key at each node, which must answer from its own entries; `None` for a missing key.
@@ -266,4 +285,32 @@ async fn with_a_loader_each_node_keeps_the_keys_that_it_was_asked_for() {
         assert!(matches!(source, Source::Main | Source::Hot), "n{at}: {source:?}");
     }
     assert_eq!(cluster.source.loads(), 1);
+}
+
+/// Catches: a Set that waited in a broken connection, and is stored by a node that has missed the Remove after it.
+#[tokio::test(start_paused = true)]
+async fn a_late_message_brings_no_removed_key_back_to_a_node_that_has_copied_the_group() {
+    for is_restarted in [false, true] {
+        let (mut cluster, key) = (replicated_cluster(3).await, key("k"));
+        let change = |number, as_of, step| Change { number, as_of, step, basis: None };
+        assert!(cluster.put(0, &key, "first").await);
+        cluster.network.isolate("n2");
+        assert!(cluster.put(0, &key, "old").await);
+        let entry = cluster.group(0).held(key.as_bytes()).unwrap();
+        let set = cluster.send_step(0, &key, change(1, 0, Step::Announce)).await;
+        cluster.remove(1, &key).await.unwrap();
+        let remove = cluster.send_step(0, &key, change(1, 0, Step::Announce)).await;
+        if is_restarted {
+            cluster.replace_process(2, 1, &replicated());
+        }
+        cluster.network.rejoin("n2");
+        cluster.wait_until_serving().await;
+        wait_until_whole(&cluster, 2).await;
+
+        // The coordinator of the Set may have known the number of the Remove from its announcement.
+        for as_of in [set, remove] {
+            cluster.send_step(2, &key, change(set, as_of, Step::Store(entry.clone()))).await;
+            cluster.assert_value_everywhere(&key, None).await;
+        }
+    }
 }

@@ -83,13 +83,13 @@ impl ChangeLog {
     }
 
     /// Compares a change with what is known of its key. `present`: the number of the key's entry, if there is one.
-    /// `as_of`: see [`Change::as_of`].
+    /// `as_of`: see [`Change::as_of`]. It must be above all forgotten numbers: the coordinator may have known the last
+    /// of them only as an announcement, which does not say that it is a later change of the same key.
     pub(super) fn compare(&self, hash: u64, present: Option<u64>, number: u64, as_of: u64) -> Verdict {
         let latest = self.latest.get(&hash).copied();
         if rules::is_superseded(number < self.known(hash, present)) {
             Verdict::Superseded
-        } else if latest.is_none() && present.is_none() && number <= self.forgotten && as_of < self.forgotten
-        {
+        } else if latest.is_none() && present.is_none() && number.max(as_of) <= self.forgotten {
             Verdict::TooLate
         } else {
             Verdict::Newest

@@ -164,7 +164,7 @@ impl Group {
             NextStep::Copy(members) => {
                 // A random member, so that nodes which start together do not all copy from the same one.
                 let member = &members[random_state().hash_one(0u8) as usize % members.len()];
-                self.drop_all_entries(whole).await;
+                self.drop_all_entries(whole, &standings).await;
                 let report_progress = |taken, parts| {
                     whole.memory.lock().waits_for =
                         format!("a copy from {}, {taken} of {parts} parts so far", member.name);
@@ -182,13 +182,18 @@ impl Group {
 
     /// Drops all entries, because some may be outdated, and forgets their changes. Then waits for a window: changes
     /// that have reached only this node are made again by then, or have reached the other node.
-    pub(super) async fn drop_all_entries(&self, whole: &WholeGroup) {
+    ///
+    /// Changes up to the highest number in the `standings` count as forgotten, too. This node has missed some of them,
+    /// and a message of an earlier one may still be on its way: it would bring back a key that was removed.
+    pub(super) async fn drop_all_entries(&self, whole: &WholeGroup, standings: &BTreeMap<String, Standing>) {
         whole.forget();
         {
             let _guard = self.update_lock.lock();
             let mut changes = whole.changes.lock();
-            if changes.is_empty() {
-                return;
+            let is_new = changes.is_empty();
+            changes.note_highest(standings.values().map(|standing| standing.highest).max().unwrap_or(0));
+            if is_new {
+                return changes.forget();
             }
             let sizes = self.sizes();
             if sizes.main_entries + sizes.hot_entries > 0 {
