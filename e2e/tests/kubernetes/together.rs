@@ -9,6 +9,7 @@ mod live_configuration;
 mod mass_not_ready;
 mod operator_metrics;
 mod own_loader;
+mod plugin;
 mod ready;
 mod refused_objects;
 mod secrets;

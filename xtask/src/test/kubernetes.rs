@@ -12,6 +12,7 @@ use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, first_release};
 
+use crate::test::compiled::Build;
 use crate::test::scenarios::Scenarios;
 use crate::test::world::{self, World};
 use crate::test::{minutes, packaged, rbac, registry, release};
@@ -35,6 +36,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     let groupcachectl = world.programs()?.remove("groupcachectl").context("groupcachectl was not built")?;
     scenarios.set("GROUPCACHECTL", groupcachectl);
+    scenarios.set("KUBECTL_GROUPCACHE", world.compiled(Build::Main)?.program("kubectl-groupcache")?);
     scenarios.set("XTASK", &world.xtask);
     let needs_python = full_run || world.only.is_some();
     let (cluster, images) = world.cluster_with_images()?;

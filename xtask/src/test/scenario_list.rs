@@ -221,6 +221,11 @@ const KUBERNETES: &[Entry] = &[
         Promise,
         "P1, and the commands of docs/your-own-loader.md work on Kubernetes",
     ),
+    with_all(
+        "together::plugin",
+        Behaviour,
+        "`kubectl groupcache` works, and an Owned group keeps its values through a rollout",
+    ),
     always("together::ready", Behaviour, "`helm --wait` waits until a CacheCluster is ready"),
     always("together::refused_objects", Behaviour, "the API server refuses invalid CacheClusters"),
     with_all(
