@@ -16,8 +16,12 @@ use groupcache_local_kubernetes::tools::{cargo, host, run};
 use tar::Builder;
 use walkdir::WalkDir;
 
-/// The programs that users run without Kubernetes.
-const PROGRAMS: [&str; 2] = ["groupcache-node", "groupcachectl"];
+/// The programs that users run on their own machines.
+const PROGRAMS: [&str; 3] = ["groupcache-node", "groupcachectl", PLUGIN.program];
+
+/// The plugin of kubectl. It is built like the programs of images, but has none.
+const PLUGIN: ImageDefinition =
+    ImageDefinition { image: "", package: "groupcache-kubectl", program: "kubectl-groupcache" };
 
 /// The arguments of `cargo xtask package`.
 #[derive(Args)]
@@ -79,7 +83,7 @@ pub(crate) fn version() -> &'static str {
 /// # Errors
 /// When a build fails or the folder cannot be written.
 pub(crate) fn write(folder: &Path, progress: &Progress) -> Result<Package> {
-    let built = build::programs(&IMAGES, progress)?;
+    let built = build::programs(&[IMAGES.as_slice(), &[PLUGIN]].concat(), progress)?;
     progress.step(&format!("writing {}", folder.display()), || {
         fs::create_dir_all(folder.join("images"))?;
         let name = format!("groupcache-{}", version());

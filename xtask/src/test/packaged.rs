@@ -39,6 +39,7 @@ fn check_programs(package: &Package) -> Result<()> {
     let folder = tempfile::tempdir()?;
     run::output(Command::new("tar").arg("xzf").arg(&package.programs).current_dir(&folder))?;
     let programs = folder.path().join(format!("groupcache-{}", package::version()));
+    run::output(Command::new(programs.join("kubectl-groupcache")).arg("--help"))?;
     let mut nodes = Command::new(programs.join("groupcache-node"));
     // Not the default ports, on which a demo may be running.
     nodes.args(["dev", "--output=json", "--port=18080", "--admin-port=19090"]).current_dir(&folder);
