@@ -51,11 +51,13 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     installed
         .inspect_err(|_| save_operator_state(cluster, scenarios.logs()))
         .with_context(|| format!("the operator's state is in {}", scenarios.logs().display()))?;
-    for (name, image) in [("LOADER", &images.unicode_loader), ("CTL", &images.ctl)] {
+    scenarios.set("CHART", install::chart());
+    let Images { node, operator, unicode_loader, ctl } = images;
+    for (name, image) in [("NODE", node), ("OPERATOR", operator), ("LOADER", unicode_loader), ("CTL", ctl)] {
         scenarios.set(&format!("{name}_IMAGE"), image.to_string());
     }
     if scenarios.has("alone::upgraded") {
-        set_releases(cluster, images, &mut scenarios, progress)?;
+        set_first_release(cluster, &mut scenarios, progress)?;
     }
     set_cluster(cluster, &mut scenarios);
     let logs = format!(
@@ -92,24 +94,13 @@ fn set_cluster(cluster: &Cluster, scenarios: &mut Scenarios) {
     scenarios.set("OPERATOR_DEPLOYMENT", install::RELEASE);
 }
 
-/// Tells the scenarios the charts and images of this release and of the first one, from which upgrades start. Loads the
-/// images of the first release into the cluster.
-fn set_releases(
-    cluster: &Cluster,
-    images: &Images,
-    scenarios: &mut Scenarios,
-    progress: &Progress,
-) -> Result<()> {
+/// Loads the images of the first release, from which upgrades start, into the cluster. Tells the scenarios these and
+/// its chart.
+fn set_first_release(cluster: &Cluster, scenarios: &mut Scenarios, progress: &Progress) -> Result<()> {
     let folder = first_release::ensure_built(progress)?;
     let (node, operator) = build::import_release(cluster, &folder, progress)?;
     scenarios.set("FIRST_RELEASE_CHART", folder.join("chart"));
-    scenarios.set("CHART", install::chart());
-    for (name, image) in [
-        ("FIRST_RELEASE_NODE", &node),
-        ("FIRST_RELEASE_OPERATOR", &operator),
-        ("NODE", &images.node),
-        ("OPERATOR", &images.operator),
-    ] {
+    for (name, image) in [("FIRST_RELEASE_NODE", &node), ("FIRST_RELEASE_OPERATOR", &operator)] {
         scenarios.set(&format!("{name}_IMAGE"), image.to_string());
     }
     Ok(())
