@@ -29,7 +29,7 @@ RELEASED, PRINTING = threading.Event(), threading.Lock()
 
 def attributes(pairs: Iterable[KeyValue]) -> dict[str, object]:
     """Attributes by their names."""
-    return {pair.key: getattr(pair.value, pair.value.WhichOneof("value")) for pair in pairs}
+    return {pair.key: getattr(pair.value, pair.value.WhichOneof("value") or "string_value") for pair in pairs}
 
 
 def collect(message: bytes) -> bytes:

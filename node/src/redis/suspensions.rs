@@ -1,9 +1,9 @@
 //! Clients that give up while this process is suspended, and repeat a change at another node: what they have sent here
 //! must not undo the later change.
 //!
-//! A client that has closed its connection may still expect its commands to be run, as with `printf … | nc`. `input` tells
-//! the two apart by the silence before the end. A suspension hides that silence, so just after one every end counts as
-//! a departure.
+//! A client that has closed its connection may still expect its commands to be run, as with `printf … | nc`. `input`
+//! tells the two apart by the silence before the end. A suspension hides that silence, so just after one every end
+//! counts as a departure.
 
 use std::io;
 use std::sync::Arc;
