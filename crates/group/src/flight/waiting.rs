@@ -28,7 +28,7 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
 pub(crate) struct Waiter<T: Clone + Send + Sync + 'static> {
     flights: Arc<Flights<T>>,
     flight: Arc<Flight<T>>,
-    result: watch::Receiver<Option<T>>,
+    pub(super) result: watch::Receiver<Option<T>>,
     /// True if another Get started the flight.
     pub(crate) joined: bool,
 }
