@@ -13,6 +13,7 @@ use opentelemetry::trace::{
     SpanBuilder, SpanContext, SpanId, SpanRef, Status, TraceContextExt, TraceFlags, TraceId,
 };
 use opentelemetry::{Context, global};
+use tokio::task::JoinHandle;
 
 pub use opentelemetry::KeyValue;
 pub use opentelemetry::trace::SpanKind;
@@ -172,8 +173,13 @@ impl Drop for Span {
     }
 }
 
-/// Lets work that is about to get a task of its own stay in the current trace.
-pub fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
+/// Runs work in a task of its own, which stays in the current trace.
+pub(crate) fn spawn<F: Future<Output: Send> + Send + 'static>(work: F) -> JoinHandle<F::Output> {
+    tokio::spawn(inherit(work))
+}
+
+/// Lets work that is polled elsewhere stay in the current trace.
+pub(crate) fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
     within(current_if(SpanContext::is_valid), work)
 }
 
@@ -221,7 +227,7 @@ mod tests {
     /// The headers of a call that is made for one with these.
     async fn passed_on(parent: &str, state: &str) -> Headers {
         let span = Span::serve(&Headers { parent, state }, None, String::new);
-        span.around(async { tokio::spawn(inherit(async { Headers::current() })).await.unwrap() }).await
+        span.around(async { spawn(async { Headers::current() }).await.unwrap() }).await
     }
 
     #[tokio::test]

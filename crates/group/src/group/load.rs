@@ -85,7 +85,7 @@ impl Group {
         // Each call has its own task, because decoding the answers takes CPU time.
         let calls = split_into_calls(misses, max_keys)
             .into_iter()
-            .map(|misses| tokio::spawn(trace::inherit(self.clone().call_loader(misses))));
+            .map(|misses| trace::spawn(self.clone().call_loader(misses)));
         stream::iter(calls).buffer_unordered(CONCURRENT_CALLS).for_each(|_| ready(())).await;
     }
 

@@ -67,11 +67,11 @@ impl Group {
     /// Runs a Remove in a task of its own, so that it continues if the caller goes away.
     async fn run_in_task(self: &Arc<Self>, mut removal: Removal) -> Result<(), RemoveError> {
         let group = self.clone();
-        let task = tokio::spawn(trace::inherit(async move {
+        let task = trace::spawn(async move {
             let result = removal.coordinate().await;
             group.count_remove(&removal.what, &result);
             result
-        }));
+        });
         task.await.unwrap_or_else(|_| Err(self.task_failed_error()))
     }
 

@@ -120,7 +120,7 @@ impl Group {
         let mut removal = self.new_removal(what, version, deadline)?;
         removal.store_follows = true;
         let started = Instant::now();
-        let purge = tokio::spawn(trace::inherit(async move { removal.coordinate().await.map(|()| removal) }));
+        let purge = trace::spawn(async move { removal.coordinate().await.map(|()| removal) });
         let removal = purge.await.unwrap_or_else(|_| Err(self.task_failed_error()))?;
         caller::notice_departure(started).await;
         let view = removal.view().clone();

@@ -41,7 +41,7 @@ impl AnnouncedChange {
         let AnnouncedChange(mut removal) = self;
         let group = removal.group().clone();
         let coordinator = group.clone();
-        let task = tokio::spawn(trace::inherit(async move {
+        let task = trace::spawn(async move {
             let result = removal.coordinate().await;
             if result.is_ok()
                 && !coordinator.grants.is_standalone()
@@ -51,7 +51,7 @@ impl AnnouncedChange {
             }
             drop(turn);
             result.map_err(|error| ChangeError { error, is_refused: removal.may_be_made_anew() })
-        }));
+        });
         task.await.unwrap_or_else(|_| Err(group.task_failed_error().into()))
     }
 }

@@ -212,10 +212,9 @@ impl ChangeLog {
         *self = ChangeLog { highest: self.highest, forgotten: self.highest, ..ChangeLog::default() };
     }
 
-    /// Notes that changes up to this number may have been made without this node, but no later ones.
-    pub(super) fn begin_after(&mut self, highest: u64, now: Instant) {
-        (self.forgotten, self.noted_since) = (self.forgotten.max(highest), Some(now));
-        self.note_highest(highest);
+    /// Notes that no change is made without this node from now on.
+    pub(super) fn begin(&mut self, now: Instant) {
+        self.noted_since = Some(now);
     }
 
     /// The changes that were made here since that time; `None` if some are not remembered.

@@ -238,13 +238,13 @@ impl Group {
         let what = PurgeTarget::Keys(Arc::from([key.clone()]));
         let group = self.clone();
         // In a task of its own, so that the change continues if the caller goes away, and the turn ends after it.
-        let stored = tokio::spawn(trace::inherit(async move {
+        let stored = trace::spawn(async move {
             let stored = group.change_everywhere(what, Step::Store(entry), Some(number), deadline).await;
             if let Some(whole) = &group.whole {
                 whole.turns.end(&key, id, TurnEnd::LookAgain);
             }
             stored
-        }));
+        });
         match stored.await.unwrap_or_else(|_| Err(self.task_failed_error())) {
             Ok(()) => ReplicaAnswer::Done,
             Err(error) => ReplicaAnswer::Failed(error.to_string()),

@@ -62,8 +62,7 @@ impl Group {
                     tracing::warn!(group = %self.name, entries, "dropping all entries: this node has missed changes that the others do not remember");
                 }
                 self.drop_all_entries(whole, standings).await;
-                let highest = standings.values().map(|standing| standing.highest).max();
-                whole.changes.lock().begin_after(highest.unwrap_or(0), self.grants.clock().now());
+                whole.changes.lock().begin(self.grants.clock().now());
             }
         }
         whole.share.iter().for_each(Share::begin_anew);
