@@ -20,13 +20,11 @@ use thiserror::Error;
 use crate::access::metrics::AccessMetrics;
 use crate::access::rules::{Token, Verb, allows};
 use crate::access::tokens::{Digest, Tokens};
+use crate::names::shortened;
 
 pub mod metrics;
 pub mod rules;
 pub mod tokens;
-
-/// Maximum length of a group's name in a message.
-const MAX_NAME_CHARS: usize = 64;
 
 /// The access control of the data port. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
@@ -236,11 +234,7 @@ impl TokenCheck {
         }
         match first_rule {
             Some(_) if allowed => Ok(()),
-            Some(rule) => Err(Denied::NotAllowed {
-                token: rule.name.clone(),
-                verb,
-                group: group.chars().take(MAX_NAME_CHARS).collect(),
-            }),
+            Some(rule) => Err(Denied::NotAllowed { token: rule.name.clone(), verb, group: shortened(group) }),
             None => Err(Denied::Unknown),
         }
     }

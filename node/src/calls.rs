@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::access::rules::Verb;
 use crate::access::{Access, Caller};
 use crate::calls::incoming::Incoming;
+use crate::names::shortened;
 use crate::traces;
 
 mod error;
@@ -34,9 +35,6 @@ pub(crate) use many::Gathered;
 
 /// Most bytes of values in one GetMany: by default gRPC clients refuse messages of more than 4 MiB.
 const MAX_MANY_BYTES: usize = (4 << 20) - (256 << 10);
-
-/// Longest part of a name that a message repeats.
-const SHOWN_NAME_CHARS: usize = 64;
 
 /// Answers calls from the groups. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -254,7 +252,7 @@ impl CallerCalls<'_> {
         if is_group_name(name) {
             return Err(CallError::UnknownGroup(name.to_owned()));
         }
-        let name: String = name.chars().take(SHOWN_NAME_CHARS).collect();
+        let name = shortened(name);
         Err(CallError::Invalid(format!("invalid group name {name:?}: use 1 to 63 of [A-Za-z0-9._-]")))
     }
 }

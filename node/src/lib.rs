@@ -6,7 +6,7 @@
 //! * [`calls`]: what all ports for applications share: finding the group, checking access and key, answering in time.
 //! * [`data`]: the data port, with [`mod@http`] and [`grpc`]. [`redis`]: a port for Redis clients.
 //! * `owner_headers`: tell clients of the data port which node owns a key.
-//! * [`access`]: checks the tokens of callers.
+//! * [`access`]: checks the tokens of callers. `names`: shortens the names that they send.
 //! * [`loaders`]: clients of the user's loaders. `feeds` removes what changes in their databases.
 //! * [`secrets`]: the values of Secrets that databases and loaders need.
 //! * [`go_peers`]: Go processes that use this node as a peer, or own keys beside the nodes.
@@ -32,6 +32,7 @@ pub mod http;
 mod inspect;
 pub mod loaders;
 pub mod metrics;
+mod names;
 pub mod node;
 mod owner_headers;
 mod program;

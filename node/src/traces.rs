@@ -14,6 +14,8 @@ use groupcache_member::ports::deadlines::is_grpc;
 use http::{HeaderMap, HeaderName, HeaderValue, Request};
 use tonic::{Code, Status};
 
+use crate::names::shortened;
+
 mod collector;
 pub mod export;
 pub mod flags;
@@ -24,9 +26,6 @@ const STATE: &str = "tracestate";
 /// The headers that the span of a call is made from.
 pub(crate) static HEADERS: [HeaderName; 2] =
     [HeaderName::from_static(PARENT), HeaderName::from_static(STATE)];
-
-/// Longest name of a span or a group. Callers choose both.
-const MAX_NAME_CHARS: usize = 64;
 
 /// True once this process sends spans to a collector.
 static IS_ON: AtomicBool = AtomicBool::new(false);
@@ -118,10 +117,6 @@ fn get_attributes(group: &str, answer: Option<&Answer>) -> impl Iterator<Item = 
     });
     let group = KeyValue::new(trace::GROUP, shortened(group));
     [group].into_iter().chain(source.map(|source| KeyValue::new("groupcache.source", source)))
-}
-
-fn shortened(name: &str) -> String {
-    name.chars().take(MAX_NAME_CHARS).collect()
 }
 
 /// The codes that mark the span of a server as failed, by the conventions of OpenTelemetry.
