@@ -1,4 +1,4 @@
-//! Lists of keys, in groups without a loader.
+//! Lists and counts of keys, in groups without a loader.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use groupcache_group::value::Key;
 use tokio::time::Instant;
 
 use crate::access::rules::Verb;
-use crate::calls::{CallError, CallerCalls};
+use crate::calls::{CallError, CallerCalls, check_key_count};
 
 /// How long keys are counted before they are removed. A node that does not answer must not hold the Remove up.
 const COUNTING_TIME: Duration = Duration::from_secs(2);
@@ -50,12 +50,29 @@ impl CallerCalls<'_> {
         allowed.map(|()| listed)
     }
 
-    /// How many of these keys exist; `None` if the group has a loader, whose keys nodes do not know.
-    pub(crate) async fn count_present(&self, group: &str, keys: &[Bytes]) -> Option<usize> {
-        let group = self.calls.groups.get(group).filter(|group| group.has_no_loader())?;
-        let distinct: HashSet<&Bytes> = keys.iter().collect();
-        let keys = distinct.into_iter().filter_map(|key| Key::new(key.clone(), usize::MAX).ok());
-        group.count_present(keys.collect(), Instant::now() + COUNTING_TIME).await
+    /// Removes keys, and returns how many of them existed. In a group with a loader all count: nodes do not know which
+    /// of them the source has.
+    ///
+    /// # Errors
+    /// As [`CallerCalls::remove`].
+    pub(crate) async fn remove_and_count(
+        &self,
+        group: &str,
+        keys: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<usize, CallError> {
+        // Counting asks other nodes, so it comes after the checks.
+        self.allow(Verb::Remove, group)?;
+        check_key_count(keys.len())?;
+        let mut count = keys.len();
+        if let Some(group) = self.calls.groups.get(group).filter(|group| group.has_no_loader()) {
+            let distinct: HashSet<&Bytes> = keys.iter().collect();
+            let valid = distinct.into_iter().filter_map(|key| Key::new(key.clone(), usize::MAX).ok());
+            count =
+                group.count_present(valid.collect(), Instant::now() + COUNTING_TIME).await.unwrap_or(count);
+        }
+        self.remove(group, keys, None, deadline).await?;
+        Ok(count)
     }
 }
 

@@ -52,17 +52,14 @@ async fn remaining(call: Call, number: fn(Duration) -> i64) -> CallResult {
     Ok(reply.into())
 }
 
-/// Replies with the number of keys that existed. In a group with a loader, all keys that were named count: nodes do not
-/// know which of them the source has.
+/// Replies with the number of keys that existed.
 async fn remove(call: Call) -> CallResult {
     if call.draft.is_some() {
         return Ok(Reply::Integer(call.apply(Action::Remove).await?.former.is_some().into()).into());
     }
     let (mut removed, deadline) = (0, deadlines::deadline(None));
     for (group, _, keys) in call.by_group(&call.words[1..])? {
-        let calls = call.calls();
-        removed += calls.count_present(&group, &keys).await.unwrap_or(keys.len());
-        calls.remove(&group, keys, None, deadline).await?;
+        removed += call.calls().remove_and_count(&group, keys, deadline).await?;
     }
     Ok(Reply::Integer(removed as i64).into())
 }
