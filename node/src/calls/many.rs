@@ -64,8 +64,13 @@ impl CallerCalls<'_> {
         check_key_count(keys.len())?;
         let group = self.group(group)?;
         let limit = group.settings().max_key_bytes;
-        let checked: Vec<_> = keys.into_iter().map(|key| Key::new(key, limit)).collect();
-        let valid = checked.iter().flatten().cloned().collect();
+        let mut checked = Vec::with_capacity(keys.len());
+        let check = |key| {
+            let key = Key::new(key, limit);
+            checked.push(key.as_ref().map(drop).map_err(|error| *error));
+            key.ok()
+        };
+        let valid = keys.into_iter().filter_map(check).collect();
         let mut buffer = unsent.buffer_room(MAX_MANY_BYTES);
         let answers = group.get_many(valid, Origin::Client, deadline, &mut buffer).await;
         let bytes = answers.iter().flatten().map(|answer| answer.entry.value_bytes()).sum();
@@ -76,7 +81,7 @@ impl CallerCalls<'_> {
         let missing = || if buffer.is_full() { NoRoom.into() } else { CallError::TooLarge };
         let mut answers = answers.into_iter();
         let mut next = || answers.next().map_or_else(|| Err(missing()), |answer| Ok(answer?));
-        let results = checked.into_iter().map(|key| key.map_err(CallError::from).and_then(|_| next()));
+        let results = checked.into_iter().map(|key| key.map_err(CallError::from).and_then(|()| next()));
         Ok(Gathered { results: results.collect(), bytes, buffer })
     }
 }

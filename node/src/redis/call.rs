@@ -202,22 +202,27 @@ impl Call {
     /// Sorts the keys by group, with their positions in the command.
     pub(super) fn by_group<'k>(&self, keys: &'k [Bytes]) -> Result<Vec<GroupKeys<'k>>, CallError> {
         let (mut groups, all) = (Vec::<GroupKeys<'k>>::new(), OnceCell::new());
-        for (at, key) in keys.iter().enumerate() {
-            if let Some((group, rest)) = self.split_prefix(key)
-                && let Some((_, positions, keys)) = groups.iter_mut().find(|(name, ..)| name == group)
-            {
-                positions.push(at);
-                keys.push(key.slice_ref(rest));
-                continue;
-            }
-            let (group, key) = self.split_key_among(&all, key)?;
-            match groups.iter_mut().find(|(name, ..)| *name == group) {
-                Some((_, positions, keys)) => {
-                    positions.push(at);
-                    keys.push(key);
+        // Keys with the same text before the colon are split alike: that text, their group's index, the bytes to skip.
+        let mut last = None;
+        for (at, name) in keys.iter().enumerate() {
+            let prefix = name.iter().position(|byte| *byte == b':').map(|colon| &name[..colon]);
+            let (index, skipped) = match last {
+                Some((last_prefix, split)) if last_prefix == prefix => split,
+                _ => {
+                    let (group, key) = self.split_key_among(&all, name)?;
+                    let known = groups.iter().position(|(known, ..)| *known == group);
+                    let index = known.unwrap_or(groups.len());
+                    if known.is_none() {
+                        // Usually all keys are of one group.
+                        let expected = if index == 0 { keys.len() } else { 0 };
+                        groups.push((group, Vec::with_capacity(expected), Vec::with_capacity(expected)));
+                    }
+                    (index, name.len() - key.len())
                 }
-                None => groups.push((group, vec![at], vec![key])),
-            }
+            };
+            last = Some((prefix, (index, skipped)));
+            groups[index].1.push(at);
+            groups[index].2.push(name.slice(skipped..));
         }
         Ok(groups)
     }

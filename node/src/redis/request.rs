@@ -153,7 +153,14 @@ fn number(bytes: &[u8], at: usize, wrong: &str) -> Result<Option<(i64, usize)>, 
     let Some(end) = line.iter().position(|byte| *byte == b'\n') else {
         return if line.len() + 1 < MAX_NUMBER_BYTES { Ok(None) } else { Err(protocol_error(wrong)) };
     };
-    let number = std::str::from_utf8(line[..end].trim_ascii_end()).ok().and_then(|text| text.parse().ok());
+    let number = match line[..end] {
+        // Most lengths are short, and a command with many keys has many of them.
+        [ones @ b'0'..=b'9', b'\r'] => Some(i64::from(ones - b'0')),
+        [tens @ b'0'..=b'9', ones @ b'0'..=b'9', b'\r'] => {
+            Some(i64::from((tens - b'0') * 10 + (ones - b'0')))
+        }
+        ref text => std::str::from_utf8(text.trim_ascii_end()).ok().and_then(|text| text.parse().ok()),
+    };
     Ok(Some((number.ok_or_else(|| protocol_error(wrong))?, at + 1 + end + 1)))
 }
 

@@ -49,7 +49,7 @@ fn get(call: &Call) -> Running {
     let (group, rest, hit) = match look_up() {
         // Most Gets end here, without an allocation for their future.
         Ok((.., Some(hit))) if hit.entry.value_bytes() < SMALL_BYTES => {
-            return Either::Left(value_result(call, &hit, None));
+            return Either::Left(value_result(call, hit, None));
         }
         Ok(looked_up) => looked_up,
         Err(error) => return Either::Left(Err(error)),
@@ -65,7 +65,7 @@ fn get(call: &Call) -> Running {
             Some(hit) => (hit, None),
             None => (calls.answer(&group, rest, deadline).await?, None),
         };
-        value_result(&call, &answer, permit)
+        value_result(&call, answer, permit)
     })
 }
 
@@ -79,7 +79,7 @@ async fn get_watched(call: Call) -> CallResult {
 }
 
 /// The result of a GET. Without a permit, a large value needs memory until it is sent.
-fn value_result(call: &Call, answer: &Answer, permit: Option<SendPermit>) -> CallResult {
+fn value_result(call: &Call, answer: Answer, permit: Option<SendPermit>) -> CallResult {
     let bytes = if permit.is_some() { 0 } else { answer.entry.value_bytes() };
     let mut buffers = Vec::new();
     if bytes >= SMALL_BYTES {
@@ -88,21 +88,21 @@ fn value_result(call: &Call, answer: &Answer, permit: Option<SendPermit>) -> Cal
             return Err(NoRoom.into());
         }
     }
-    let copies = call.copies([(&call.words[1], answer)]);
+    let copies = call.copies([(&call.words[1], &answer)]);
     Ok(CommandResult { reply: value(answer), bytes, buffers, permit, copies })
 }
 
 async fn get_many(call: Call) -> CallResult {
     let keys = &call.words[1..];
     let (answers, bytes, buffers) = call.answers(keys).await?;
-    let reply = Reply::Array(answers.iter().map(value).collect());
     let copies = call.copies(keys.iter().zip(&answers));
+    let reply = Reply::Array(answers.into_iter().map(value).collect());
     Ok(CommandResult { reply, bytes, buffers, permit: None, copies })
 }
 
-fn value(answer: &Answer) -> Reply {
-    match &answer.entry.outcome {
-        Outcome::Value(value) => Reply::Bulk(value.clone()),
+fn value(answer: Answer) -> Reply {
+    match answer.entry.outcome {
+        Outcome::Value(value) => Reply::Bulk(value),
         Outcome::NotFound => Reply::Nil,
     }
 }

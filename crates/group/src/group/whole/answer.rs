@@ -120,14 +120,22 @@ impl Group {
         mut room: impl ValueRoom,
     ) -> Vec<FlightResult> {
         let (mut answers, mut bytes) = (Vec::with_capacity(keys.len()), 0);
-        let mut answers_in_order =
-            stream::iter(keys).map(|key| self.get(key, origin, deadline)).buffered(CONCURRENT_GETS);
-        while let Some(answer) = answers_in_order.next().await {
+        let mut take = |answer: FlightResult| {
             bytes += answer.as_ref().map_or(0, |answer| answer.entry.value_bytes());
-            if !room.holds(bytes) && !answers.is_empty() {
-                break;
-            }
-            answers.push(answer);
+            let has_room = room.holds(bytes) || answers.is_empty();
+            answers.extend(has_room.then_some(answer));
+            has_room
+        };
+        // Hits need no place among the Gets that run side by side.
+        let (mut keys, mut has_room) = (keys.into_iter().peekable(), true);
+        while has_room && let Some(hit) = keys.peek().and_then(|key| self.cached(key.as_bytes(), origin)) {
+            has_room = take(Ok(hit));
+            keys.next();
+        }
+        let mut others =
+            stream::iter(keys).map(|key| self.get(key, origin, deadline)).buffered(CONCURRENT_GETS);
+        while has_room && let Some(answer) = others.next().await {
+            has_room = take(answer);
         }
         answers
     }
