@@ -13,7 +13,8 @@ use groupcache_local_kubernetes::tools::{self, cargo, go_bench, host};
 const PAGE: &str = "docs/performance.md";
 
 /// The rows that `--only` accepts. They are checked here because the measuring program takes minutes to build.
-const ROWS: [&str; 9] = ["hit", "memory", "wire", "many", "shared", "traces", "owner", "cluster", "changes"];
+const ROWS: [&str; 10] =
+    ["hit", "memory", "wire", "languages", "many", "shared", "traces", "owner", "cluster", "changes"];
 
 /// The options of `cargo xtask bench`.
 #[derive(Args)]
@@ -24,7 +25,7 @@ pub(crate) struct BenchCommand {
     /// Number of rounds. The caches take turns, and the table shows the median of each
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
-    /// Measure roughly, within a minute: at most 2 short rounds, and the row `cluster` only if `--only` names it
+    /// Measure roughly, within a minute: at most 2 short rounds, and `cluster` and `languages` only with `--only`
     #[arg(long)]
     quick: bool,
     /// The format of the figures
@@ -48,6 +49,9 @@ pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
     })?;
     let mut bench = Command::new(built.first().context("cargo reported no program for groupcache-bench")?);
     bench.args(["compare", "--rounds", &command.rounds.to_string()]).arg("--go").arg(go);
+    if command.only.iter().any(|row| row == "languages") || (command.only.is_empty() && !command.quick) {
+        bench.arg("--languages").arg(tools::ensure_languages(progress)?);
+    }
     if !command.only.is_empty() {
         bench.args(["--only", &command.only.join(",")]);
     }

@@ -4,6 +4,7 @@
 //	languages load-grpc ADDRESS    the same over gRPC
 //	languages call-http ADDRESS    calls nodes until standard input ends, then prints how many calls failed
 //	languages call-grpc ADDRESSES  the same over gRPC, at all of the nodes: host:port,host:port
+//	languages measure-grpc ADDRESS is a client in `cargo xtask bench`, with the keys in the file ORDER
 //	languages trace-http ADDRESS   gets the key KEY within a trace of OpenTelemetry, and prints the id of the trace
 //	languages trace-grpc ADDRESS   the same over gRPC
 //
@@ -49,11 +50,11 @@ const (
 
 func main() {
 	if len(os.Args) != 3 {
-		log.Fatal("usage: languages load-http|load-grpc|call-http|call-grpc|trace-http|trace-grpc ADDRESS")
+		log.Fatal("usage: languages load-http|load-grpc|call-http|call-grpc|measure-grpc|trace-http|trace-grpc ADDRESS")
 	}
 	roles := map[string]func(string) error{
 		"load-http": loadHTTP, "load-grpc": loadGRPC, "call-http": callHTTP, "call-grpc": callGRPC,
-		"trace-http": traceHTTP, "trace-grpc": traceGRPC,
+		"trace-http": traceHTTP, "trace-grpc": traceGRPC, "measure-grpc": measureGRPC,
 	}
 	role, known := roles[os.Args[1]]
 	if !known {
@@ -133,13 +134,25 @@ func getHTTP(ctx context.Context, client *http.Client, address, key string) erro
 }
 
 func callGRPC(addresses string) error {
-	messages, err := readMessages()
+	get, err := connectGRPC(addresses)
 	if err != nil {
 		return err
 	}
+	return call(func(ctx context.Context, key string) error {
+		_, err := get(ctx, "counters", key)
+		return err
+	})
+}
+
+// connectGRPC returns a function that gets a value, with the documented service config.
+func connectGRPC(addresses string) (func(ctx context.Context, group, key string) ([]byte, error), error) {
+	messages, err := readMessages()
+	if err != nil {
+		return nil, err
+	}
 	config, err := os.ReadFile(os.Getenv("SERVICE_CONFIG"))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	nodes := manual.NewBuilderWithScheme("nodes")
 	var state resolver.State
@@ -150,24 +163,25 @@ func callGRPC(addresses string) error {
 	connection, err := grpc.NewClient("nodes:///all", grpc.WithResolvers(nodes),
 		grpc.WithDefaultServiceConfig(string(config)), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer connection.Close()
-	return call(func(ctx context.Context, key string) error { return getGRPC(ctx, connection, messages, key) })
+	return func(ctx context.Context, group, key string) ([]byte, error) {
+		return getGRPC(ctx, connection, messages, group, key)
+	}, nil
 }
 
-func getGRPC(ctx context.Context, connection *grpc.ClientConn, messages messages, key string) error {
+func getGRPC(ctx context.Context, connection *grpc.ClientConn, messages messages, group, key string) ([]byte, error) {
 	request := messages.make("groupcache.v1.GetRequest")
-	request.Set(field(request, "group"), protoreflect.ValueOfString("counters"))
+	request.Set(field(request, "group"), protoreflect.ValueOfString(group))
 	request.Set(field(request, "key"), protoreflect.ValueOfBytes([]byte(key)))
 	answer := messages.make("groupcache.v1.GetResponse")
 	if err := connection.Invoke(ctx, "/groupcache.v1.CacheService/Get", request, answer); err != nil {
-		return err
+		return nil, err
 	}
 	if !answer.Has(field(answer, "value")) {
-		return fmt.Errorf("no value for %s", key)
+		return nil, fmt.Errorf("no value for %s", key)
 	}
-	return nil
+	return answer.Get(field(answer, "value")).Bytes(), nil
 }
 
 // call gets keys until standard input ends, and prints the numbers of calls and failures.

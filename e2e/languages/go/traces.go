@@ -35,7 +35,8 @@ func traceGRPC(address string) error {
 			return err
 		}
 		defer connection.Close()
-		return getGRPC(ctx, connection, messages, os.Getenv("KEY"))
+		_, err = getGRPC(ctx, connection, messages, "counters", os.Getenv("KEY"))
+		return err
 	})
 }
 

@@ -1,6 +1,7 @@
 import com.google.gson.Gson;
 import com.google.protobuf.DescriptorProtos.FileDescriptorSet;
 import com.google.protobuf.Descriptors.Descriptor;
+import com.google.protobuf.Descriptors.FieldDescriptor;
 import com.google.protobuf.Descriptors.FileDescriptor;
 import com.google.protobuf.DynamicMessage;
 import com.google.protobuf.ByteString;
@@ -29,6 +30,9 @@ import java.net.URI;
 import java.net.http.HttpClient;
 import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
+import java.nio.ByteBuffer;
+import java.nio.ByteOrder;
+import java.nio.IntBuffer;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -39,10 +43,15 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Scanner;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BiFunction;
 
 /**
  * A test client and a test loader, with the libraries that applications in Java use.
@@ -52,6 +61,7 @@ import java.util.concurrent.TimeUnit;
  * Languages.java load-grpc ADDRESS    serves loads; closes each connection after a second
  * Languages.java call-http ADDRESS    calls nodes until standard input ends, then prints how many calls failed
  * Languages.java call-grpc ADDRESSES  the same over gRPC, at all of the nodes: host:port,host:port
+ * Languages.java measure-grpc ADDRESS is a client in `cargo xtask bench`, with the keys in the file ORDER
  * </pre>
  *
  * DESCRIPTORS is the path of the protocol's descriptors, SERVICE_CONFIG that of the documented service config.
@@ -76,6 +86,7 @@ final class Languages {
             case "load-grpc" -> loadGrpc(address);
             case "call-http" -> callHttp(address);
             case "call-grpc" -> callGrpc(address);
+            case "measure-grpc" -> measureGrpc(address);
             default -> throw new IllegalArgumentException("unknown role " + arguments[0]);
         }
     }
@@ -132,6 +143,58 @@ final class Languages {
     }
 
     private static void callGrpc(String addresses) throws Exception {
+        BiFunction<String, String, ByteString> values = connectGrpc(addresses);
+        call(key -> values.apply("counters", key));
+    }
+
+    /** Runs rounds of Gets: tests/bench/src/contestant.rs describes the input and output. */
+    private static void measureGrpc(String address) throws Exception {
+        BiFunction<String, String, ByteString> values = connectGrpc(address);
+        byte[] file = Files.readAllBytes(Path.of(System.getenv("ORDER")));
+        IntBuffer order = ByteBuffer.wrap(file).order(ByteOrder.LITTLE_ENDIAN).asIntBuffer();
+        ExecutorService threads = Executors.newCachedThreadPool();
+        System.out.println("{}");
+        for (Scanner input = new Scanner(System.in); input.hasNextInt(); ) {
+            int callers = input.nextInt();
+            long began = System.nanoTime();
+            long end = began + TimeUnit.MILLISECONDS.toNanos(input.nextInt());
+            double processor = processorSeconds();
+            List<Callable<Integer>> work = new ArrayList<>();
+            for (int caller = 0; caller < callers; caller++) {
+                int first = order.limit() / callers * caller;
+                work.add(() -> getInOrder(values, order, first, end));
+            }
+            int calls = 0;
+            for (Future<Integer> done : threads.invokeAll(work)) {
+                calls += done.get();
+            }
+            double seconds = (System.nanoTime() - began) / 1e9;
+            Map<String, Number> round =
+                    Map.of("operations", calls, "seconds", seconds, "processor", processorSeconds() - processor);
+            System.out.println(new Gson().toJson(round));
+        }
+        threads.shutdown();
+    }
+
+    private static int getInOrder(BiFunction<String, String, ByteString> values, IntBuffer order, int first, long end) {
+        int calls = 0;
+        for (; System.nanoTime() < end; calls++) {
+            int index = order.get((first + calls) % order.limit());
+            String digits = Integer.toString(index);
+            ByteString value = values.apply("bench", "user:" + "0".repeat(12 - digits.length()) + digits);
+            if (value.asReadOnlyByteBuffer().order(ByteOrder.LITTLE_ENDIAN).getInt() != index) {
+                throw new IllegalStateException("key " + index + " has a wrong value");
+            }
+        }
+        return calls;
+    }
+
+    private static double processorSeconds() {
+        return ProcessHandle.current().info().totalCpuDuration().orElseThrow().toNanos() / 1e9;
+    }
+
+    /** Returns a function that gets the value of a group and a key, with the documented service config. */
+    private static BiFunction<String, String, ByteString> connectGrpc(String addresses) throws Exception {
         Messages messages = new Messages();
         Descriptor request = messages.find("groupcache.v1.GetRequest");
         MethodDescriptor<DynamicMessage, DynamicMessage> get =
@@ -143,18 +206,19 @@ final class Languages {
                 .defaultServiceConfig(config)
                 .usePlaintext()
                 .build();
-        call(key -> {
+        return (group, key) -> {
             DynamicMessage message = DynamicMessage.newBuilder(request)
-                    .setField(request.findFieldByName("group"), "counters")
+                    .setField(request.findFieldByName("group"), group)
                     .setField(request.findFieldByName("key"), ByteString.copyFromUtf8(key))
                     .build();
             CallOptions options = CallOptions.DEFAULT.withDeadlineAfter(DEADLINE.toMillis(), TimeUnit.MILLISECONDS);
             DynamicMessage answer = ClientCalls.blockingUnaryCall(channel, get, options, message);
-            if (!answer.hasField(answer.getDescriptorForType().findFieldByName("value"))) {
-                throw new IOException("no value for " + key);
+            FieldDescriptor value = answer.getDescriptorForType().findFieldByName("value");
+            if (!answer.hasField(value)) {
+                throw new IllegalStateException("no value for " + key);
             }
-        });
-        channel.shutdownNow();
+            return (ByteString) answer.getField(value);
+        };
     }
 
     /** A call that gets a key. */

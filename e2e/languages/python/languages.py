@@ -4,9 +4,11 @@
     languages.py load-grpc ADDRESS    the same over gRPC
     languages.py call-http ADDRESS    calls nodes until standard input ends, then prints how many calls failed
     languages.py call-grpc ADDRESSES  the same over gRPC, at all of the nodes: host:port,host:port
+    languages.py measure-grpc ADDRESS is a client in `cargo xtask bench`, with the keys in the file ORDER
 
 DESCRIPTORS is the path of the protocol's descriptors, SERVICE_CONFIG that of the documented service config.
 """
+import array
 import json
 import os
 import random
@@ -105,7 +107,37 @@ def call_http(address: str) -> None:
 
 
 def call_grpc(addresses: str) -> None:
-    """Calls with the documented service config."""
+    """Calls as `call_http` does."""
+    get_value = connect_grpc(addresses)
+    call(lambda key: get_value("counters", key))
+
+
+def measure_grpc(address: str) -> None:
+    """Runs rounds of Gets: tests/bench/src/contestant.rs describes the input and output."""
+    get_value, order = connect_grpc(address), array.array("I", Path(os.environ["ORDER"]).read_bytes())
+
+    def work(first: int, end: float) -> int:
+        calls = 0
+        while time.monotonic() < end:
+            index = order[(first + calls) % len(order)]
+            if int.from_bytes(get_value("bench", f"user:{index:012}")[:4], "little") != index:
+                raise RuntimeError(f"key {index} has a wrong value")
+            calls += 1
+        return calls
+
+    print("{}", flush=True)
+    for line in sys.stdin:
+        callers, milliseconds = map(int, line.split())
+        began, processor = time.monotonic(), time.process_time()
+        firsts = [len(order) // callers * caller for caller in range(callers)]
+        with futures.ThreadPoolExecutor(callers) as pool:
+            calls = sum(pool.map(work, firsts, [began + milliseconds / 1000] * callers))
+        seconds, processor = time.monotonic() - began, time.process_time() - processor
+        print(json.dumps({"operations": calls, "seconds": seconds, "processor": processor}), flush=True)
+
+
+def connect_grpc(addresses: str) -> Callable[[str, str], bytes]:
+    """Returns a function that gets the value of a group and a key, with the documented service config."""
     find = messages()
     request, response = find("groupcache.v1.GetRequest"), find("groupcache.v1.GetResponse")
     config = Path(os.environ["SERVICE_CONFIG"]).read_text(encoding="utf-8")
@@ -118,15 +150,16 @@ def call_grpc(addresses: str) -> None:
         response_deserializer=response.FromString,
     )
 
-    def get_key(key: str) -> None:
-        answer = get(request(group="counters", key=key.encode()), timeout=DEADLINE)
+    def get_value(group: str, key: str) -> bytes:
+        answer = get(request(group=group, key=key.encode()), timeout=DEADLINE)
         if not answer.HasField("value"):
             raise RuntimeError(f"no value for {key}")
+        return bytes(answer.value)
 
-    call(get_key)
+    return get_value
 
 
-def call(get_key: Callable[[str], None]) -> None:
+def call(get_key: Callable[[str], object]) -> None:
     """Gets keys until standard input ends, and prints the numbers of calls and failures."""
     stop, lock = threading.Event(), threading.Lock()
     calls, errors = [0], list[str]()
@@ -152,7 +185,13 @@ def call(get_key: Callable[[str], None]) -> None:
     print(json.dumps({"calls": calls[0], "failed": len(errors), "why": errors[:5]}))
 
 
-ROLES = {"load-http": load_http, "load-grpc": load_grpc, "call-http": call_http, "call-grpc": call_grpc}
+ROLES = {
+    "load-http": load_http,
+    "load-grpc": load_grpc,
+    "call-http": call_http,
+    "call-grpc": call_grpc,
+    "measure-grpc": measure_grpc,
+}
 
 if __name__ == "__main__":
     ROLES[sys.argv[1]](sys.argv[2])

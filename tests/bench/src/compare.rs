@@ -32,6 +32,8 @@ pub enum Row {
     Memory,
     /// Gets from one node or server over the network.
     Wire,
+    /// Gets over gRPC by clients in Go, Java and Python.
+    Languages,
     /// Gets of many keys at once.
     Many,
     /// Callers that share a connection to the port for Redis.
@@ -59,6 +61,8 @@ pub struct Settings {
     pub length: Duration,
     /// The program with the Go libraries. Without it, redis-server and memcached are left out, too.
     pub go: Option<PathBuf>,
+    /// The folder with the program and the libraries of `e2e/languages/`.
+    pub languages: Option<PathBuf>,
 }
 
 /// The data that all rows need.

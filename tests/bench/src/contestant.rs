@@ -1,7 +1,7 @@
 //! A contestant of a comparison, in its own process.
 //!
-//! It prints a line when it is ready, and runs a round for each line of its input. `tests/bench/go/` does the same for
-//! Go libraries.
+//! It prints a line when it is ready, and runs a round for each line of its input. A line of input is `CALLERS
+//! MILLISECONDS`, and a line of output a [`Round`] as JSON. `tests/bench/go/` and `e2e/languages/` do the same.
 
 use std::io::{BufRead, Write};
 use std::net::SocketAddr;

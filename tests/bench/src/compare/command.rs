@@ -37,6 +37,9 @@ pub struct Compare {
     /// The program of tests/bench/go. With it, redis-server and memcached are measured, too
     #[arg(long, value_name = "PROGRAM")]
     go: Option<PathBuf>,
+    /// The folder with the program and the libraries of e2e/languages. Without it, the row `languages` is left out
+    #[arg(long, value_name = "FOLDER")]
+    languages: Option<PathBuf>,
     /// Replace the table in this page
     #[arg(long, value_name = "FILE")]
     page: Option<PathBuf>,
@@ -50,10 +53,14 @@ impl Compare {
     pub fn run(&self, json: bool) -> anyhow::Result<()> {
         // As in applications. Without a log, each span of tonic's client would be offered to the crate `log`.
         telemetry::init(&TelemetryArgs { filter: "error".to_owned(), format: LogFormat::Text })?;
-        // The fifty nodes of this row need half a minute to start and to connect.
-        let is_too_slow = |row: &Row| self.quick && *row == Row::Cluster;
+        let is_left_out = |row: &Row| match row {
+            // Its fifty nodes need half a minute to start and to connect.
+            Row::Cluster => self.quick,
+            Row::Languages => self.languages.is_none(),
+            _ => false,
+        };
         let only = match self.only.as_slice() {
-            [] => Row::value_variants().iter().copied().filter(|row| !is_too_slow(row)).collect(),
+            [] => Row::value_variants().iter().copied().filter(|row| !is_left_out(row)).collect(),
             only => only.to_vec(),
         };
         let rounds = self.rounds as usize;
@@ -63,6 +70,7 @@ impl Compare {
             rounds: if self.quick { rounds.min(QUICK_ROUNDS) } else { rounds },
             length: if self.quick { QUICK_LENGTH } else { LENGTH },
             go: self.go.clone(),
+            languages: self.languages.clone(),
         };
         let rounds = settings.rounds;
         let workloads =

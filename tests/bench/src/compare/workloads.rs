@@ -14,6 +14,7 @@ use crate::contestant::hits::Store;
 use crate::keys;
 
 mod changes;
+mod languages;
 mod owner;
 mod shared;
 mod traces;
@@ -48,6 +49,7 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Hit => hit(bench, done),
         Row::Memory => memory(bench).map(done),
         Row::Wire => wire::gets(bench, done),
+        Row::Languages => languages::measure(bench, done),
         Row::Many => wire::many(bench).map(done),
         Row::Shared => shared::measure(bench).map(done),
         Row::Traces => traces::measure(bench).map(done),

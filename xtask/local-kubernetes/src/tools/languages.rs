@@ -10,11 +10,12 @@ use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{go, host, run};
 
 /// The lists of libraries, and the sources of the program in Go. The other programs need no build.
-const SOURCES: [&str; 8] = [
+const SOURCES: [&str; 9] = [
     "go/go.mod",
     "go/go.sum",
     "go/main.go",
     "go/frameworks.go",
+    "go/measure.go",
     "go/traces.go",
     "python/requirements.txt",
     "java/pom.xml",

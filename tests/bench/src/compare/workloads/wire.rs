@@ -46,7 +46,7 @@ pub(super) fn start_node(keys: usize, flags: &[&str]) -> anyhow::Result<(Process
 }
 
 /// Starts a server that consists only of a library that nodes use.
-fn start_alone(library: Library, keys: usize) -> anyhow::Result<(Process, SocketAddr)> {
+pub(super) fn start_alone(library: Library, keys: usize) -> anyhow::Result<(Process, SocketAddr)> {
     let mut command = process::rust_contestant()?;
     let name = library.to_possible_value().context("a library without a name")?;
     let server = Process::start(command.args(["alone", name.get_name(), &keys.to_string()]))?;
