@@ -14,10 +14,10 @@ use groupcache_process::readiness::Readiness;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
-use crate::loaders::breaker::Circuit;
-use crate::loaders::metrics::GROUP;
 use crate::metrics::Metrics;
 use crate::program::NodeProgram;
+use groupcache_sources::loaders::breaker::Circuit;
+use groupcache_sources::loaders::metrics::GROUP;
 
 /// Reads one metric.
 type Reader = fn(&Exporter) -> Vec<Series>;

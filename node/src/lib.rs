@@ -1,14 +1,12 @@
 //! The cache node: a member of a ring with ports for applications.
 //!
 //! Start reading at [`node`]. The member itself is the crate `groupcache-member`; `program` says what a node adds to
-//! it:
+//! it: the loaders and change feeds of `groupcache-sources`, and these modules:
 //!
 //! * [`calls`]: what all ports for applications share: finding the group, checking access and key, answering in time.
 //! * [`data`]: the data port, with [`mod@http`] and [`grpc`]. [`redis`]: a port for Redis clients.
 //! * `owner_headers`: tell clients of the data port which node owns a key.
 //! * [`access`]: checks the tokens of callers. `names`: shortens the names that they send.
-//! * [`loaders`]: clients of the user's loaders. `feeds` removes what changes in their databases.
-//! * [`secrets`]: the values of Secrets that databases and loaders need.
 //! * [`go_peers`]: Go processes that use this node as a peer, or own keys beside the nodes.
 //! * [`start`]: from flags and files to the configuration of a node.
 //! * [`dev`]: runs the cluster that a file describes in one process.
@@ -24,19 +22,16 @@ pub mod calls;
 pub mod data;
 pub mod dev;
 pub mod exporter;
-mod feeds;
 pub mod go_peers;
 pub mod grpc;
 pub mod heap;
 pub mod http;
 mod inspect;
-pub mod loaders;
 pub mod metrics;
 mod names;
 pub mod node;
 mod owner_headers;
 mod program;
 pub mod redis;
-pub mod secrets;
 pub mod start;
 pub mod traces;

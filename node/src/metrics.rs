@@ -8,9 +8,9 @@ use groupcache_process::metrics::counted::MetricSet;
 use prometheus_client::registry::Registry;
 
 use crate::access::metrics::AccessMetrics;
-use crate::feeds::metrics::FeedMetrics;
 use crate::go_peers::metrics::GoMetrics;
-use crate::loaders::metrics::LoadMetrics;
+use groupcache_sources::feeds::metrics::FeedMetrics;
+use groupcache_sources::loaders::metrics::LoadMetrics;
 
 /// All metrics that the node counts itself. Cheap to clone; clones share the counts.
 #[derive(Clone, Debug, Default)]

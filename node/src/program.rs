@@ -18,15 +18,15 @@ use tokio::task::JoinSet;
 use crate::access::Access;
 use crate::calls::incoming::Incoming;
 use crate::data::encrypted;
-use crate::feeds::Feeds;
 use crate::go_peers::GoPeers;
 use crate::go_peers::owners::NodesAndGoProcesses;
-use crate::loaders::room::Room;
-use crate::loaders::{CacheLimits, Loaders};
 use crate::metrics::Metrics;
 use crate::redis::database::ChosenGroup;
-use crate::secrets::Secrets;
 use crate::start::config::Config;
+use groupcache_sources::feeds::Feeds;
+use groupcache_sources::loaders::room::Room;
+use groupcache_sources::loaders::{CacheLimits, Loaders};
+use groupcache_sources::secrets::Secrets;
 
 /// What a node adds to a member.
 pub(crate) struct NodeProgram {

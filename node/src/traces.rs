@@ -9,9 +9,9 @@ use axum::body::Body;
 use axum::middleware::Next;
 use axum::response::Response;
 use groupcache_group::group::{Answer, Source};
-use groupcache_group::trace::{self, Headers, KeyValue, Span};
+use groupcache_group::trace::{self, Headers, KeyValue, PARENT, STATE, Span};
 use groupcache_member::ports::deadlines::is_grpc;
-use http::{HeaderMap, HeaderName, HeaderValue, Request};
+use http::{HeaderMap, HeaderName, Request};
 use tonic::{Code, Status};
 
 use crate::names::shortened;
@@ -19,9 +19,6 @@ use crate::names::shortened;
 mod collector;
 pub mod export;
 pub mod flags;
-
-const PARENT: &str = "traceparent";
-const STATE: &str = "tracestate";
 
 /// The headers that the span of a call is made from.
 pub(crate) static HEADERS: [HeaderName; 2] =
@@ -82,18 +79,6 @@ pub(crate) async fn follow(request: Request<Body>, next: Next) -> Response {
 /// Adds the group of a Get to the current span, and where its answer was found.
 pub(crate) fn note_get(group: &str, answer: Option<&Answer>) {
     trace::note(|| get_attributes(group, answer));
-}
-
-/// Adds the current place in a trace to the headers of a request to a loader.
-pub(crate) fn pass_on(headers: &mut HeaderMap) {
-    let Headers { parent, state } = Headers::current();
-    for (name, value) in [(PARENT, parent), (STATE, state)] {
-        if let Some(value) = Some(value).filter(|value| !value.is_empty())
-            && let Ok(value) = HeaderValue::try_from(value)
-        {
-            headers.insert(name, value);
-        }
-    }
 }
 
 fn begin(headers: &HeaderMap, name: &str, since: Option<SystemTime>) -> Span {

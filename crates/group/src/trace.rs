@@ -27,6 +27,12 @@ const MAX_STATE_BYTES: usize = 512;
 /// The attribute with the name of a group.
 pub const GROUP: &str = "groupcache.group";
 
+/// The name of the header for [`Headers::parent`].
+pub const PARENT: &str = "traceparent";
+
+/// The name of the header for [`Headers::state`].
+pub const STATE: &str = "tracestate";
+
 /// The place of a call in a trace, as the two headers of W3C Trace Context. Empty outside a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers<T = String> {

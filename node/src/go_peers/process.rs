@@ -18,10 +18,10 @@ use hyper::body::{Body, Incoming};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use tokio::sync::Semaphore;
 
-use crate::loaders::AGENT;
-use crate::loaders::dialer::Dialer;
-use crate::loaders::pool::Pool;
-use crate::loaders::resolver::Resolver;
+use groupcache_sources::loaders::AGENT;
+use groupcache_sources::loaders::dialer::Dialer;
+use groupcache_sources::loaders::pool::Pool;
+use groupcache_sources::loaders::resolver::Resolver;
 
 /// The path prefix of all three libraries, unless a process sets another `BasePath`.
 pub(crate) const BASE: &str = "/_groupcache/";

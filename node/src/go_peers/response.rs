@@ -19,7 +19,7 @@ use crate::go_peers::GoPeers;
 use crate::go_peers::faults::Fault;
 use crate::go_peers::moment::{Expiry, clock_difference, expiry};
 use crate::go_peers::process::Response;
-use crate::loaders::failure::UNKNOWN;
+use groupcache_sources::loaders::failure::UNKNOWN;
 
 /// The beginning of every library's response for an unknown group. Two libraries use the same status for a missing key.
 const UNKNOWN_GROUP: &str = "no such group: ";

@@ -24,9 +24,9 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 use tonic::transport::Endpoint;
 
-use crate::loaders::dialer::client_config;
 use crate::start::file_text;
 use crate::traces::flags::TraceArgs;
+use groupcache_sources::loaders::dialer::anonymous_config;
 
 /// The port at which collectors serve gRPC.
 const GRPC_PORT: u16 = 4317;
@@ -108,7 +108,7 @@ fn tls(args: &TraceArgs, address: &str) -> anyhow::Result<rustls::ClientConfig> 
     let faults = |faults: Vec<_>| faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     let expected =
         expected.map_err(|all| anyhow!("the collector's certificate cannot be checked: {}", faults(all)))?;
-    Ok(client_config(&expected, None))
+    Ok(anonymous_config(&expected))
 }
 
 impl SpanExporter for Collector {

@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use groupcache_group::loader::{LoadError, Loaded};
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
-use groupcache_node::loaders::Loaders;
-use groupcache_node::loaders::metrics::LoadMetrics;
-use groupcache_node::loaders::room::Room;
-use groupcache_node::secrets::Secrets;
+use groupcache_sources::loaders::Loaders;
+use groupcache_sources::loaders::metrics::LoadMetrics;
+use groupcache_sources::loaders::room::Room;
+use groupcache_sources::secrets::Secrets;
 
 use crate::frames::{Reaction, ScriptedLoader};
 use crate::loaders::{CACHE_LIMITS, key, load, settings};

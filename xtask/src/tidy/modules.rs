@@ -26,7 +26,7 @@ const INDEPENDENT: &[Independent] = &[
         modules: &["cluster", "peers", "membership"],
         joined_by: "member",
     },
-    Independent { unit: "node/src", modules: &["http", "redis", "loaders"], joined_by: "node" },
+    Independent { unit: "node/src", modules: &["http", "redis"], joined_by: "node" },
 ];
 
 /// Paths that a module without input, output and clock must not use.
@@ -150,15 +150,12 @@ mod tests {
     #[test]
     fn imports_between_independent_siblings_are_found() {
         let lines = lines(&[
-            ("node/src/loaders/http.rs", "//! A.\nuse crate::redis::reply::Reply;\n"),
-            ("node/src/node.rs", "//! A.\nuse crate::{loaders, redis};\n"),
+            ("node/src/http/value.rs", "//! A.\nuse crate::redis::reply::Reply;\n"),
+            ("node/src/node.rs", "//! A.\nuse crate::{http, redis};\n"),
         ]);
 
         assert_eq!(lines.len(), 1, "{lines:?}");
-        assert!(
-            lines[0].starts_with("node/src/loaders/http.rs:2: `loaders` imports from `redis`"),
-            "{lines:?}"
-        );
+        assert!(lines[0].starts_with("node/src/http/value.rs:2: `http` imports from `redis`"), "{lines:?}");
     }
 
     #[test]

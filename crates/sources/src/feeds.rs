@@ -34,13 +34,13 @@ use crate::secrets::Secrets;
 
 mod following;
 mod loader;
-pub(crate) mod metrics;
+pub mod metrics;
 mod reading;
 mod state;
 
 /// The feeds in use.
 #[derive(Debug)]
-pub(crate) struct Feeds {
+pub struct Feeds {
     databases: Databases,
     slots_stay: bool,
     metrics: FeedMetrics,
@@ -71,12 +71,12 @@ struct Feed {
 
 impl Feeds {
     /// No feeds yet. `secrets` has the logins of databases. Not `slots_stay`: a slot ends with the node that reads it.
-    pub(crate) fn new(secrets: Secrets, slots_stay: bool, metrics: FeedMetrics) -> Self {
+    pub fn new(secrets: Secrets, slots_stay: bool, metrics: FeedMetrics) -> Self {
         Feeds { databases: Databases::new(secrets), slots_stay, metrics, in_use: watch::Sender::default() }
     }
 
     /// Applies a configuration. Unchanged feeds go on.
-    pub(crate) fn configure(&self, wanted: Vec<(Database, ChangeFeed)>, view: &View) {
+    pub fn configure(&self, wanted: Vec<(Database, ChangeFeed)>, view: &View) {
         let former = self.in_use.borrow().clone();
         let feed = |(database, settings): (Database, ChangeFeed)| {
             let new = self.feed(database, settings, view);
@@ -122,14 +122,14 @@ impl Feeds {
     }
 
     /// Adds to a group's loader that values are kept for a short time only while one of the group's feeds is not whole.
-    pub(crate) fn limit(&self, group: &str, loader: Arc<dyn Loader>) -> Arc<dyn Loader> {
+    pub fn limit(&self, group: &str, loader: Arc<dyn Loader>) -> Arc<dyn Loader> {
         let concerns = |feed: &&Arc<Feed>| feed.settings.groups().contains(&group);
         let feeds: Vec<Arc<Feed>> = self.in_use.borrow().iter().filter(concerns).cloned().collect();
         if feeds.is_empty() { loader } else { Arc::new(FedLoader { loader, feeds }) }
     }
 
     /// The state of each feed, for the operator.
-    pub(crate) fn states(&self) -> Vec<FeedState> {
+    pub fn states(&self) -> Vec<FeedState> {
         let state = |feed: &Arc<Feed>| FeedState {
             database: feed.database.name.clone(),
             whole: feed.state.is_whole(),
@@ -139,7 +139,7 @@ impl Feeds {
     }
 
     /// Follows the feeds in use, for as long as the node runs.
-    pub(crate) async fn follow(&self, groups: Arc<Groups>) {
+    pub async fn follow(&self, groups: Arc<Groups>) {
         let (mut in_use, mut tasks) = (self.in_use.subscribe(), JoinSet::new());
         let mut running: HashMap<String, (Arc<Feed>, AbortHandle)> = HashMap::new();
         loop {

@@ -28,7 +28,7 @@ type LookUp = dyn Fn() -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> + Send
 
 /// The cached addresses of one name. Cheap to clone; clones share them.
 #[derive(Clone, Debug)]
-pub(crate) struct Resolver {
+pub struct Resolver {
     shared: Arc<Shared>,
 }
 
@@ -61,7 +61,7 @@ impl fmt::Debug for Shared {
 
 impl Resolver {
     /// Resolves `target`, a host and a port, with the system's resolver.
-    pub(crate) fn system(target: &str) -> Self {
+    pub fn system(target: &str) -> Self {
         let host = target.to_owned();
         Resolver::new(target, move || {
             let host = host.clone();

@@ -87,7 +87,7 @@ impl Secrets {
     }
 
     /// The names of the files.
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         self.values.load().0.keys().cloned().collect()
     }
 }

@@ -29,7 +29,6 @@ use crate::loaders::metered::{MeteredConnection, TooLarge};
 use crate::loaders::resolver::Resolver;
 use crate::loaders::room::GroupRoom;
 use crate::loaders::source::{KeyResults, Source};
-use crate::traces;
 
 /// Space in a message for everything but the values.
 const FRAMING_BYTES: usize = 64 << 10;
@@ -138,10 +137,7 @@ impl GrpcLoader {
 
     /// The user's headers of the next call, and those of its trace.
     fn headers(&self) -> Result<HeaderMap, Failure> {
-        let mut headers =
-            self.credentials.headers().map_err(|reason| failure(&self.name, UNAVAILABLE, reason))?;
-        traces::pass_on(&mut headers);
-        Ok(headers)
+        self.credentials.headers().map_err(|reason| failure(&self.name, UNAVAILABLE, reason))
     }
 
     /// Calls the loader, and again if it has certainly not processed the call. A failure is returned with its code.

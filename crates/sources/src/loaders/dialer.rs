@@ -34,7 +34,7 @@ pub(crate) type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
 
 /// Opens connections to one loader.
 #[derive(Clone, Debug)]
-pub(crate) struct Dialer {
+pub struct Dialer {
     tcp: HttpConnector,
     /// `None`: without TLS.
     tls: Option<Tls>,
@@ -52,7 +52,7 @@ struct Tls {
 
 impl Dialer {
     /// A dialer for HTTP/1.1. `load_timeout` is the time limit of a load.
-    pub(crate) fn http(expected: Option<&ServerRequirements>, load_timeout: Duration) -> Self {
+    pub fn http(expected: Option<&ServerRequirements>, load_timeout: Duration) -> Self {
         Dialer::new(expected, load_timeout, false)
     }
 
@@ -159,7 +159,13 @@ fn tls_connector(
     HttpsConnector::new(tcp, config, true, Arc::new(FixedServerNameResolver::new(expected.name().clone())))
 }
 
-/// The TLS settings for a server that must have this certificate, and gets that of this node.
+/// The TLS settings for a server that must have this certificate, and gets none of this node.
+#[must_use]
+pub fn anonymous_config(expected: &ServerRequirements) -> ClientConfig {
+    client_config(expected, None)
+}
+
+/// The same for a server that may get the certificate of this node.
 pub(crate) fn client_config(expected: &ServerRequirements, identity: Option<&Identity>) -> ClientConfig {
     let config = ClientConfig::builder();
     let config = match expected.roots() {

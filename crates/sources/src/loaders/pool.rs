@@ -45,7 +45,7 @@ const READ_BUFFER_BYTES: usize = 32 << 10;
 
 /// The connections to one loader.
 #[derive(Debug)]
-pub(crate) struct Pool {
+pub struct Pool {
     resolver: Resolver,
     /// The header Host of every request.
     host: HeaderValue,
@@ -71,7 +71,7 @@ struct Avoidance {
 
 /// A connection for one request at a time.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub struct Connection {
     requests: SendRequest<Full<Bytes>>,
     address: SocketAddr,
     /// The certificate of this node that the loader knows from this connection.
@@ -96,7 +96,7 @@ impl Drop for Attempt<'_> {
 
 impl Pool {
     /// Creates a pool for the addresses of `resolver`. `host` is the header of all requests.
-    pub(crate) fn new(resolver: Resolver, host: HeaderValue, dialer: Dialer) -> Arc<Self> {
+    pub fn new(resolver: Resolver, host: HeaderValue, dialer: Dialer) -> Arc<Self> {
         Arc::new(Pool { resolver, host, dialer, next: AtomicUsize::new(0), state: Mutex::default() })
     }
 
@@ -150,7 +150,7 @@ impl Pool {
     ///
     /// # Errors
     /// The reason why there is no response.
-    pub(crate) async fn send(
+    pub async fn send(
         self: &Arc<Self>,
         request: impl Fn() -> Request<Full<Bytes>>,
     ) -> Result<(Response<Incoming>, Connection), String> {
@@ -192,7 +192,7 @@ impl Pool {
     }
 
     /// Keeps a connection for the next request, if its response was read completely.
-    pub(crate) async fn keep(self: &Arc<Self>, mut connection: Connection) {
+    pub async fn keep(self: &Arc<Self>, mut connection: Connection) {
         if !matches!(timeout(READY_TIMEOUT, connection.requests.ready()).await, Ok(Ok(()))) {
             return;
         }

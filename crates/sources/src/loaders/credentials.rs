@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use groupcache_group::trace;
 use groupcache_settings::credentials::{Credentials as Settings, SecretKey, value_fault};
 use groupcache_tls::credentials::{CHAIN_FILE, KEY_FILE, certificates};
 use http::header::AUTHORIZATION;
@@ -36,7 +37,7 @@ impl Credentials {
         Credentials { settings, secrets }
     }
 
-    /// The headers of the next request.
+    /// The headers of the next request, with its place in the current trace.
     ///
     /// # Errors
     /// If a Secret is missing, or its value cannot be a header.
@@ -53,6 +54,12 @@ impl Credentials {
         }
         if let Some(token) = &self.settings.bearer_token {
             headers.insert(AUTHORIZATION, self.secret(token, BEARER)?);
+        }
+        let trace::Headers { parent, state } = trace::Headers::current();
+        for (name, value) in [(trace::PARENT, parent), (trace::STATE, state)] {
+            if let Some(value) = HeaderValue::try_from(value).ok().filter(|value| !value.is_empty()) {
+                headers.insert(name, value);
+            }
         }
         Ok(headers)
     }

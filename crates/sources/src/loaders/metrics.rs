@@ -5,7 +5,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 /// The label with the name of a group.
-pub(crate) const GROUP: Label = ("group", &[]);
+pub const GROUP: Label = ("group", &[]);
 
 /// A histogram from 1 ms to 16 s, whose buckets double.
 fn seconds() -> Histogram {

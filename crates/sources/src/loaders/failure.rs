@@ -7,7 +7,7 @@ use groupcache_group::loader::LoadError;
 use crate::loaders::breaker::Verdict;
 
 /// gRPC code of an unspecified failure.
-pub(crate) const UNKNOWN: i32 = 2;
+pub const UNKNOWN: i32 = 2;
 /// gRPC code of a request that is always invalid.
 pub(crate) const INVALID_ARGUMENT: i32 = 3;
 /// gRPC code of an expired deadline.

@@ -43,7 +43,7 @@ mod call_loss;
 mod connections;
 pub(crate) mod credentials;
 pub(crate) mod databases;
-pub(crate) mod dialer;
+pub mod dialer;
 pub mod failure;
 pub mod freshness;
 pub mod grpc;
@@ -52,15 +52,15 @@ pub mod health;
 pub mod http;
 mod metered;
 pub mod metrics;
-pub(crate) mod pool;
-pub(crate) mod resolver;
+pub mod pool;
+pub mod resolver;
 mod retry;
 pub mod room;
 mod source;
 mod sql;
 
 /// The header User-Agent of requests to loaders.
-pub(crate) const AGENT: &str = concat!("groupcache-node/", env!("CARGO_PKG_VERSION"));
+pub const AGENT: &str = concat!("groupcache-node/", env!("CARGO_PKG_VERSION"));
 
 /// The limits of a group's cache that its loader must know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

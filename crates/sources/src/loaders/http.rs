@@ -26,7 +26,6 @@ use crate::loaders::resolver::Resolver;
 use crate::loaders::room::GroupRoom;
 use crate::loaders::source::Source;
 use crate::loaders::{AGENT, CacheLimits};
-use crate::traces;
 use groupcache_settings::credentials::MAX_HEADER_BYTES;
 use groupcache_settings::url::UrlTemplate;
 
@@ -85,8 +84,7 @@ impl HttpLoader {
         let url = self.template.of(&request.group, request.key.as_bytes());
         let url =
             url.map_err(|error| fail(INVALID_ARGUMENT, error.to_string()).with_verdict(Verdict::Unknown))?;
-        let mut headers = self.credentials.headers().map_err(|reason| fail(UNAVAILABLE, reason))?;
-        traces::pass_on(&mut headers);
+        let headers = self.credentials.headers().map_err(|reason| fail(UNAVAILABLE, reason))?;
         let result = pool.send(|| self::request(&url, headers.clone(), request.deadline)).await;
         let (response, connection) = result.map_err(|reason| fail(UNAVAILABLE, reason))?;
         let loaded = self.read_response(response, &headers).await;
