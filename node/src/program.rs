@@ -91,7 +91,7 @@ impl Program for NodeProgram {
         self.access.set_rules(configuration.access);
         self.go.update(configuration.go_peers, view);
         self.redis_group.set(configuration.redis);
-        self.feeds.configure(configuration.change_feeds, view);
+        self.feeds.configure(configuration.change_feeds, &configuration.groups, view);
         if let Some(own_groups) = &self.own_groups {
             return own_groups.0.to_vec();
         }

@@ -14,6 +14,9 @@ const VALUES: &str = "22";
 /// conflicts with replication, exhausted resources, objects in use, shutdowns and failures of the system.
 const SERVER: [&str; 8] = ["08", "28", "3D", "40", "53", "55", "57", "58"];
 
+/// The code for the name of a database that the server does not have.
+const NO_SUCH_DATABASE: &str = "3D000";
+
 /// Why no key has an answer.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Error {
@@ -69,7 +72,9 @@ impl Failure {
     pub(crate) fn of(code: &str, message: &str, is_fatal: bool) -> Self {
         // Only the message: the server's details can contain rows.
         let message: String = message.chars().take(MAX_QUOTE_CHARS).collect();
-        let text = format!("{message} (SQLSTATE {code})");
+        let advice =
+            if code == NO_SUCH_DATABASE { "; set `database` in the entry of `databases`" } else { "" };
+        let text = format!("{message} (SQLSTATE {code}){advice}");
         let class = code.get(..2).unwrap_or_default();
         if is_fatal {
             Failure::Other(Error::Disconnected(text))

@@ -6,6 +6,7 @@
 //! * `rows`: from changed rows to keys, which [`changes`] collects.
 //! * [`observer`]: an ordinary connection, which tells when queries see a change, and how far the slot is.
 //! * [`setup`]: what is wrong with the settings of the server, and what to type.
+//! * [`same_keys`]: whether the feed removes the keys that a query has.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -25,6 +26,7 @@ pub mod changes;
 pub mod observer;
 mod pgoutput;
 mod rows;
+pub mod same_keys;
 mod session;
 pub mod setup;
 

@@ -10,7 +10,7 @@ use tokio_postgres::{Client, Column, Statement};
 use crate::error::Error;
 
 /// The column that says which key a row is for.
-const KEY: &str = "key";
+pub(crate) const KEY: &str = "key";
 
 /// Prepares the statement for a query. Its parameters are [`Keys`] and the most bytes of all values. Its columns are
 /// the key, the length of the value and the value, which the server leaves out once there are more bytes than that.

@@ -5,6 +5,7 @@
 //!
 //! * `following`: one feed at one node: how far its changes are removed, and whether this node reads them.
 //! * `reading`: from received transactions to Removes, and back to what the database may forget.
+//! * `queries`: notices a query whose keys are not those of the feed.
 //! * `state`: whether a feed is whole, for loaders, metrics and the operator.
 //! * `loader`: loaders whose values are kept for a short time while a feed is not whole.
 
@@ -12,10 +13,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use arc_swap::ArcSwap;
+use groupcache_group::group::Settings;
 use groupcache_group::groups::Groups;
 use groupcache_group::loader::Loader;
 use groupcache_group::view::View;
-use groupcache_member::configuration::Database;
+use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
 use groupcache_member::membership::FIXED_CLUSTER_UID;
 use groupcache_postgres::feed::setup::SLOT_PREFIX;
 use groupcache_postgres::server::Server;
@@ -28,6 +31,7 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::feeds::loader::FedLoader;
 use crate::feeds::metrics::FeedMetrics;
+use crate::feeds::queries::Queries;
 use crate::feeds::state::State;
 use crate::loaders::databases::Databases;
 use crate::secrets::Secrets;
@@ -35,6 +39,7 @@ use crate::secrets::Secrets;
 mod following;
 mod loader;
 pub mod metrics;
+mod queries;
 mod reading;
 mod state;
 
@@ -54,6 +59,8 @@ struct Feed {
     database: Database,
     server: Box<dyn Server>,
     settings: ChangeFeed,
+    /// Of its groups whose loader is a query of this database.
+    queries: ArcSwap<Queries>,
     /// How the names of this cluster's slots for this database begin.
     own_slots: String,
     /// The name of the slot. It depends on the settings: a feed with other tables has missed changes of these tables,
@@ -69,6 +76,26 @@ struct Feed {
     state: State,
 }
 
+impl Feed {
+    fn concerns(&self, group: &str) -> bool {
+        self.settings.tables.iter().any(|table| table.groups.iter().any(|name| name == group))
+    }
+
+    fn note_queries(&self, groups: &[(Settings, Option<LoaderSettings>)]) {
+        let queries = groups.iter().filter_map(|(group, loader)| {
+            let LoaderKind::Sql { database, query } = &loader.as_ref()?.kind else { return None };
+            let is_fed = *database == self.database && self.concerns(&group.name);
+            is_fed.then(|| (Arc::clone(&group.name), Arc::clone(query)))
+        });
+        self.queries.store(Arc::new(Queries::new(queries.collect())));
+    }
+
+    fn report(&self) -> FeedState {
+        let (whole, findings) = (self.state.is_whole(), self.state.findings());
+        FeedState { database: self.database.name.clone(), whole, findings }
+    }
+}
+
 impl Feeds {
     /// No feeds yet. `secrets` has the logins of databases. Not `slots_stay`: a slot ends with the node that reads it.
     pub fn new(secrets: Secrets, slots_stay: bool, metrics: FeedMetrics) -> Self {
@@ -76,7 +103,12 @@ impl Feeds {
     }
 
     /// Applies a configuration. Unchanged feeds go on.
-    pub fn configure(&self, wanted: Vec<(Database, ChangeFeed)>, view: &View) {
+    pub fn configure(
+        &self,
+        wanted: Vec<(Database, ChangeFeed)>,
+        groups: &[(Settings, Option<LoaderSettings>)],
+        view: &View,
+    ) {
         let former = self.in_use.borrow().clone();
         let feed = |(database, settings): (Database, ChangeFeed)| {
             let new = self.feed(database, settings, view);
@@ -84,6 +116,7 @@ impl Feeds {
             same.cloned().unwrap_or_else(|| Arc::new(new))
         };
         let feeds: Vec<Arc<Feed>> = wanted.into_iter().map(feed).collect();
+        feeds.iter().for_each(|feed| feed.note_queries(groups));
         for removed in former.iter().filter(|feed| !feeds.iter().any(|new| new.own_slots == feed.own_slots)) {
             self.metrics.end(&[&removed.database.name]);
         }
@@ -112,6 +145,7 @@ impl Feeds {
             database,
             server,
             settings,
+            queries: ArcSwap::default(),
             own_slots,
             slot,
             slot_stays: self.slots_stay,
@@ -123,19 +157,22 @@ impl Feeds {
 
     /// Adds to a group's loader that values are kept for a short time only while one of the group's feeds is not whole.
     pub fn limit(&self, group: &str, loader: Arc<dyn Loader>) -> Arc<dyn Loader> {
-        let concerns = |feed: &&Arc<Feed>| feed.settings.groups().contains(&group);
-        let feeds: Vec<Arc<Feed>> = self.in_use.borrow().iter().filter(concerns).cloned().collect();
+        let feeds = self.of_group(group);
         if feeds.is_empty() { loader } else { Arc::new(FedLoader { loader, feeds }) }
     }
 
     /// The state of each feed, for the operator.
     pub fn states(&self) -> Vec<FeedState> {
-        let state = |feed: &Arc<Feed>| FeedState {
-            database: feed.database.name.clone(),
-            whole: feed.state.is_whole(),
-            findings: feed.state.findings(),
-        };
-        self.in_use.borrow().iter().map(state).collect()
+        self.in_use.borrow().iter().map(|feed| feed.report()).collect()
+    }
+
+    /// The state of each feed that removes entries of this group.
+    pub fn states_of(&self, group: &str) -> Vec<FeedState> {
+        self.of_group(group).iter().map(|feed| feed.report()).collect()
+    }
+
+    fn of_group(&self, group: &str) -> Vec<Arc<Feed>> {
+        self.in_use.borrow().iter().filter(|feed| feed.concerns(group)).cloned().collect()
     }
 
     /// Follows the feeds in use, for as long as the node runs.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Row};
+use tokio_postgres::{Client, Row, Statement};
 
 use crate::connection::connect;
 use crate::error::Error;
@@ -135,6 +135,18 @@ impl Observer {
             Err(Error::Query(_) | Error::Unavailable(_)) => Ok(()),
             result => result.map(drop),
         }
+    }
+
+    /// The columns of a user's query; `None` if it is invalid, or one of its tables is locked. The feed must not wait
+    /// for the end of a long `alter table`.
+    pub(crate) async fn describe(&self, query: &str) -> Result<Option<Statement>, Error> {
+        in_time(async {
+            self.client.batch_execute("set lock_timeout = '10ms'").await?;
+            let statement = self.client.prepare(query).await.ok();
+            self.client.batch_execute("reset lock_timeout").await?;
+            Ok(statement)
+        })
+        .await
     }
 
     /// The rows of a query with one parameter, an array of texts.

@@ -96,8 +96,9 @@ impl Feed {
 
     /// Why the database does not send all changes. Notes what else is wrong there.
     async fn faults(&self, observer: &Observer) -> Result<Vec<String>, Failures> {
-        let Findings { faults, advice } = check(observer, &self.settings, &self.own_slots).await?;
+        let Findings { faults, mut advice } = check(observer, &self.settings, &self.own_slots).await?;
         if faults.is_empty() {
+            advice.extend(self.queries.load_full().advice(observer, &self.settings).await?);
             self.state.set_findings(advice);
         }
         Ok(faults)
