@@ -165,8 +165,9 @@ impl Guard {
             None => "one is being tried now".to_owned(),
         };
         let reason = format!(
-            "the circuit breaker is open, because too many loads of group {} failed; {next_try}, and loads continue when it succeeds",
-            self.group
+            "the circuit breaker is open, because too many loads of group {} failed; {next_try}, and loads continue when it succeeds; the last failure: {}",
+            self.group,
+            self.history.last_failure()
         );
         failure(self.source.name(), UNAVAILABLE, reason).error
     }

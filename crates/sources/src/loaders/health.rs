@@ -60,6 +60,11 @@ impl LoadHistory {
         }
     }
 
+    /// The message of the last failure; empty if there was none.
+    pub(crate) fn last_failure(&self) -> Arc<str> {
+        Arc::clone(&self.state.lock().failure)
+    }
+
     /// The present health, given the state of the circuit breaker.
     pub(crate) fn health(&self, circuit: Circuit) -> Health {
         let state = self.state.lock();
