@@ -11,7 +11,7 @@ use groupcache_group::value::Key;
 use groupcache_member::cluster::control::Control;
 use groupcache_process::process_metrics::resident_bytes;
 use groupcache_process::readiness::Readiness;
-use groupcache_proto::cluster::{LoaderReach, LoaderState};
+use groupcache_proto::cluster::{FeedState, LoaderReach, LoaderState};
 use groupcache_proto::inspect as wire;
 use http::HeaderMap;
 use tokio::time::Instant;
@@ -90,9 +90,10 @@ impl Inspector {
             failure: state
                 .filter(|state| state.reach() == LoaderReach::Fails)
                 .map(|state| state.failure.clone()),
-            timeout_ms: millis(settings.load_timeout),
+            timeout_ms: millis(self.program.loaders.timeout(&settings.name).unwrap_or(settings.load_timeout)),
             recent_loads: group.load_times().into_iter().map(bucket).collect(),
         });
+        let feed = |FeedState { database, whole, findings }| wire::FeedStatus { database, whole, findings };
         wire::GroupStatus {
             name: settings.name.to_string(),
             gets: stats.gets,
@@ -105,6 +106,7 @@ impl Inspector {
             bytes: sizes.main_bytes + sizes.hot_bytes,
             max_bytes: settings.max_bytes,
             loader,
+            feeds: self.program.feeds.states_of(&settings.name).into_iter().map(feed).collect(),
             last_failed_remove: group.last_failed_remove().map(|failed| wire::FailedRemove {
                 age_ms: self.age_ms(failed.at),
                 key: failed.key.as_ref().map(Key::to_bytes),

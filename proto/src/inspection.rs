@@ -38,6 +38,30 @@ pub fn printable(bytes: &[u8]) -> String {
     text
 }
 
+/// The bytes that [`printable`] shows as this text; `None` if it has an escape that does not occur there.
+#[must_use]
+pub fn from_printable(mut text: &str) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    while let Some((plain, escape)) = text.split_once('\\') {
+        bytes.extend(plain.as_bytes());
+        if let Some(rest) = escape.strip_prefix("u{") {
+            let digits;
+            (digits, text) = rest.split_once('}')?;
+            bytes.extend(char::from_u32(u32::from_str_radix(digits, 16).ok()?)?.to_string().as_bytes());
+        } else if let Some(rest) = escape.strip_prefix('x') {
+            let digits;
+            (digits, text) = rest.split_at_checked(2)?;
+            bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        } else {
+            let letter;
+            (letter, text) = escape.split_at_checked(1)?;
+            bytes.push(b"\0\t\r\n\\"["0trn\\".find(letter)?]);
+        }
+    }
+    bytes.extend(text.as_bytes());
+    Some(bytes)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -56,5 +80,16 @@ mod tests {
         assert_eq!(printable("süß \"🦀\" <b>".as_bytes()), "süß \"🦀\" <b>");
         assert_eq!(printable("\x1b[2J\n\u{202e}\u{9b}".as_bytes()), r"\u{1b}[2J\n\u{202e}\u{9b}");
         assert_eq!(printable(b"\xff\\xff"), r"\xff\\xff");
+    }
+
+    #[test]
+    fn what_is_shown_leads_back_to_its_bytes() {
+        let all_bytes: Vec<u8> = (0..=u8::MAX).collect();
+        for bytes in [&all_bytes[..], b"\xff\\xff\\", "süß\u{202e}🦀".as_bytes()] {
+            assert_eq!(from_printable(&printable(bytes)).as_deref(), Some(bytes));
+        }
+        for invalid in [r"a\", r"\q", r"\xf", r"\u{d800}", r"\u{1", r"\ü"] {
+            assert_eq!(from_printable(invalid), None, "{invalid}");
+        }
     }
 }

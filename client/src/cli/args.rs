@@ -94,8 +94,13 @@ impl SharedArgs {
             || self.server_name.is_some()
             || self.found.tls.is_some();
         let is_closed = error.contains("connection closed") || error.contains("Connection reset");
-        (is_closed && !uses_tls)
-            .then_some("; if the nodes use TLS, write https:// in --address, or set --ca-file")
+        let is_other_protocol =
+            error.to_lowercase().contains("broken pipe") || error.contains("frame with invalid size");
+        if is_closed && !uses_tls {
+            Some("; if the nodes use TLS, write https:// in --address, or set --ca-file")
+        } else {
+            is_other_protocol.then_some("; check that --address has the data port, which is 8080 by default")
+        }
     }
 
     fn tls(&self) -> anyhow::Result<Option<Tls>> {

@@ -28,6 +28,9 @@ pub enum Verdict {
 pub struct Check {
     /// What is true if the check passes.
     pub name: &'static str,
+    /// What is true if it does not pass. Screens show it in place of the name.
+    #[serde(skip)]
+    pub problem: &'static str,
     /// The result.
     pub result: Verdict,
     /// What is wrong.
@@ -39,7 +42,7 @@ pub struct Check {
 impl Check {
     /// A check that passes without findings, and else has the result `otherwise`.
     pub fn new(
-        name: &'static str,
+        [name, problem]: [&'static str; 2],
         otherwise: Verdict,
         findings: impl IntoIterator<Item = String>,
         remedy: impl Into<String>,
@@ -47,7 +50,7 @@ impl Check {
         let findings: Vec<String> = findings.into_iter().collect();
         let (result, remedy) =
             if findings.is_empty() { (Verdict::Ok, None) } else { (otherwise, Some(remedy.into())) };
-        Check { name, result, findings, remedy }
+        Check { name, problem, result, findings, remedy }
     }
 
     pub(crate) fn show(&self, screen: &mut Screen) {
@@ -56,7 +59,7 @@ impl Check {
             Verdict::Warning => "WARN  ",
             Verdict::Failed => "FAIL  ",
         };
-        screen.item(mark, self.name);
+        screen.item(mark, if self.result == Verdict::Ok { self.name } else { self.problem });
         self.findings.iter().take(SHOWN_FINDINGS).for_each(|finding| screen.item("      - ", finding));
         if self.findings.len() > SHOWN_FINDINGS {
             screen.item("      - ", &format!("and {} more", self.findings.len() - SHOWN_FINDINGS));

@@ -1,5 +1,8 @@
 //! The commands that look inside a cluster: status, top, hot, explain and check. Each asks every node.
 
+use anyhow::Context;
+use groupcache_proto::inspection::from_printable;
+
 use crate::cli::args::SharedArgs;
 use crate::cli::check_list;
 use crate::cli::inspect::answers::Answers;
@@ -32,8 +35,13 @@ pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow
         InspectCommand::Hot { group, by, limit } => {
             hot::hot(&survey, group.as_deref(), *by, usize::from(*limit), output).await
         }
-        InspectCommand::Explain { group, key } => {
+        InspectCommand::Explain { group, key, escaped: false } => {
             explain::explain(&survey, group, key.as_encoded_bytes(), output).await
+        }
+        InspectCommand::Explain { group, key, escaped: true } => {
+            let key = key.to_str().and_then(from_printable);
+            let key = key.context(r"the key has an invalid escape: write a backslash as \\")?;
+            explain::explain(&survey, group, &key, output).await
         }
     }
 }

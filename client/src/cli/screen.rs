@@ -9,6 +9,9 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 /// The space between two columns.
 const GAP: usize = 2;
 
+/// Without a terminal no cell is cut. One long key must not pad all other rows to its width.
+const MAX_PADDED: usize = 64;
+
 /// Narrower terminals are treated as this wide.
 const MIN_WIDTH: usize = 20;
 
@@ -79,6 +82,7 @@ impl Screen {
             widths.pop();
         }
         widths[0] = widths[0].min(self.width - others(&widths));
+        let padded_to = |width: usize| if self.width == usize::MAX { width.min(MAX_PADDED) } else { width };
         for row in rows {
             let cells = row.iter().zip(&widths).zip(titles).map(|((cell, width), title)| {
                 let cell = if cell.width() > *width {
@@ -86,7 +90,7 @@ impl Screen {
                 } else {
                     cell.clone()
                 };
-                let padding = " ".repeat(width.saturating_sub(cell.width()));
+                let padding = " ".repeat(padded_to(*width).saturating_sub(cell.width()));
                 if title.starts_with('>') { padding + &cell } else { cell + &padding }
             });
             self.lines.push(cells.collect::<Vec<_>>().join(&" ".repeat(GAP)).trim_end().to_owned());

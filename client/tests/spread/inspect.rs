@@ -115,9 +115,36 @@ async fn check_fails_for_a_failing_loader_and_warns_of_a_slow_one_and_of_a_faile
     troubled.loader.as_mut().unwrap().failure = Some("connection refused".into());
     let (code, text) = run(&cluster(&[troubled]).await, "", "check");
     assert!(
-        code == 1 && text.contains("FAIL  every loader answers\n      - group g at c: connection refused"),
+        code == 1 && text.contains("FAIL  a loader fails\n      - group g at c: connection refused"),
         "{text}"
     );
+}
+
+/// Catches: all checks pass although no change of the database reaches the cache.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn check_fails_for_a_feed_that_is_not_whole_and_warns_of_advice() {
+    for (whole, finding, expected_code, expected) in [
+        (
+            false,
+            Some("no log"),
+            1,
+            "FAIL  the changes of a database are not followed\n      - database shop: no log\n      >",
+        ),
+        (false, None, 1, "- database shop: the feed is starting, or is more than 5 s behind"),
+        (
+            true,
+            Some("no limit"),
+            0,
+            "WARN  a change feed has a dangerous setting\n      - database shop: no limit",
+        ),
+        (true, None, 0, "13 ok, 0 with a warning, 0 failed"),
+    ] {
+        let findings = finding.into_iter().map(str::to_owned).collect();
+        let feeds = vec![FeedStatus { database: "shop".into(), whole, findings }];
+        let nodes = cluster(&[GroupStatus { feeds, ..group("g", 1) }]).await;
+        let (code, text) = run(&nodes, "", "check --deadline 60s");
+        assert!(code == expected_code && text.contains(expected), "{text}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

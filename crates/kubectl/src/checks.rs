@@ -42,13 +42,13 @@ pub(crate) async fn before_installation(client: &Client) -> anyhow::Result<Vec<C
     Ok(vec![
         version,
         Check::new(
-            "you may create the objects of the chart",
+            ["you may create the objects of the chart", "you may not create all objects of the chart"],
             Failed,
             forbidden,
             "ask an administrator for these rights, or to install the chart",
         ),
         Check::new(
-            "no operator is installed yet",
+            ["no operator is installed yet", "an operator may be installed already"],
             Warning,
             installed,
             "upgrade that release: two operators must not manage the same namespace",
@@ -65,7 +65,7 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
     let is_down = |operator: &&Deployment| {
         operator.status.as_ref().and_then(|status| status.available_replicas).unwrap_or(0) == 0
     };
-    let name = "the operator runs";
+    let name = ["the operator runs", "no running operator was found"];
     let operator = match operators(client).await {
         Ok(operators) if operators.is_empty() => Check::new(
             name,
@@ -88,7 +88,11 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
         ),
     };
     let remedy = "install the chart groupcache-operator; `check --pre` tells whether you can";
-    Ok(vec![version, Check::new("CacheClusters are defined", Failed, unknown, remedy), operator])
+    Ok(vec![
+        version,
+        Check::new(["CacheClusters are defined", "CacheClusters are not defined"], Failed, unknown, remedy),
+        operator,
+    ])
 }
 
 /// `waiting`: the pods that do not run, each with its state.
@@ -118,19 +122,19 @@ pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check
     );
     [
         Check::new(
-            "the CacheCluster is ready",
+            ["the CacheCluster is ready", "the CacheCluster is not ready"],
             Failed,
             behind.into_iter().chain(having(&[("Ready", "False")])),
             format!("wait if it was just changed; else see `{describe}`"),
         ),
         Check::new(
-            "the operator reports no other fault",
+            ["the operator reports no other fault", "the operator reports a fault"],
             Warning,
             having(&faults),
             format!("see `{describe}`"),
         ),
         Check::new(
-            "every pod runs",
+            ["every pod runs", "a pod does not run"],
             Failed,
             waiting,
             "see `kubectl describe pod NAME` and `kubectl logs NAME --previous`",
@@ -144,7 +148,7 @@ async fn version(client: &Client) -> anyhow::Result<Check> {
     let is_old = version.minor.trim_end_matches('+').parse().is_ok_and(|minor: u32| minor < OLDEST_MINOR);
     let found = is_old.then(|| format!("the API server is {}", version.git_version));
     Ok(Check::new(
-        "Kubernetes is recent enough",
+        ["Kubernetes is recent enough", "Kubernetes is too old"],
         Failed,
         found,
         format!("upgrade it to 1.{OLDEST_MINOR} or newer"),

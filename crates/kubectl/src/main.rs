@@ -50,7 +50,7 @@ async fn connect_and_run(args: &mut Args) -> anyhow::Result<Outcome> {
             let remedy =
                 "check --context, --namespace and --cache; with --address the API server is not needed";
             let check = Check::new(
-                "the nodes can be found and reached",
+                ["the nodes can be found and reached", "the nodes cannot be found or reached"],
                 Verdict::Failed,
                 [format!("{error:#}")],
                 remedy,
@@ -83,7 +83,7 @@ async fn connect(args: &mut Args, forwards: &mut Forwards) -> anyhow::Result<()>
         }
         let remedy = "apply one, or name its namespace with --namespace";
         args.shared.found.checks.push(Check::new(
-            "there is a CacheCluster",
+            ["there is a CacheCluster", "there is no CacheCluster"],
             Verdict::Warning,
             [missing],
             remedy,

@@ -136,6 +136,12 @@ impl Loaders {
         self.by_group.lock().iter().map(|(group, (_, guard))| (Arc::clone(group), guard.circuit())).collect()
     }
 
+    /// The time limit of a group's loader, without the time in the queue.
+    #[must_use]
+    pub fn timeout(&self, group: &str) -> Option<Duration> {
+        self.by_group.lock().get(group).map(|((_, settings), _)| settings.timeout)
+    }
+
     /// The health of the loaders, by group.
     #[must_use]
     pub fn states(&self) -> Vec<LoaderState> {

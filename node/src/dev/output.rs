@@ -153,7 +153,7 @@ impl Output {
                curl http://{admin}/metrics\n  \
                groupcachectl --address {} status    # or top, hot, explain\n\n\
              Open http://{admin}/ to see the ring, the rates and the hot keys.\n\
-             Type `kill {}` to end a node as a crash would. Ctrl-C ends everything.",
+             Type `kill {}` here, not in a shell, to end a node as a crash would. Ctrl-C ends everything.",
             first.data,
             nodes.iter().map(|node| node.data.to_string()).collect::<Vec<_>>().join(","),
             nodes.len() - 1,

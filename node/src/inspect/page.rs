@@ -160,6 +160,10 @@ fn group_json(group: &GroupStatus, is_readable: bool) -> Value {
         let key = failed.key.as_ref().filter(|_| is_readable).map(|key| printable(key));
         json!({ "age_ms": failed.age_ms, "key": key, "reason": is_readable.then_some(&failed.reason) })
     });
+    let feeds = group.feeds.iter().filter(|feed| !feed.whole).map(|feed| {
+        let reason = Some(feed.findings.join("; ")).filter(|reason| is_readable && !reason.is_empty());
+        json!({ "database": feed.database, "reason": reason })
+    });
     json!({
         "name": group.name,
         "gets": group.gets,
@@ -170,6 +174,7 @@ fn group_json(group: &GroupStatus, is_readable: bool) -> Value {
         "bytes": group.bytes,
         "max_bytes": group.max_bytes,
         "loader": loader,
+        "late_feeds": feeds.collect::<Value>(),
         "failed_remove": failed_remove,
     })
 }

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use groupcache_proto::inspect::StatusRequest;
+use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
 use serde_json::json;
 
 use crate::fed_cluster::{FedCluster, service, settings, sql};
 use crate::postgres_server::Postgres;
-use crate::support::Source;
+use crate::support::{Source, channel};
 
 pub(crate) const USERS: &str = "create table users (id int primary key, name text);
     insert into users select n, 'name ' || n from generate_series(1, 1000) n;
@@ -164,4 +166,27 @@ async fn a_large_transaction_empties_its_groups_and_one_that_is_rolled_back_none
     // The value can be seen before the Flush is counted.
     fed.wait_for_metric(0, flushes, 2).await;
     assert_eq!(fed.metric(0, flushes).await, 2);
+}
+
+/// Catches: a feed that removes other keys than the query has, without a word about it; also in the status of the node.
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_that_differ_between_query_and_feed_are_named() {
+    let tables = format!("{USERS} alter table users replica identity full");
+    let server = Postgres::start(&tables);
+    let by_name = sql("select name as key, id from users where name = any($1);");
+    let advice = async |fed: &FedCluster| {
+        let mut inspect = InspectServiceClient::new(channel(fed.cluster.nodes[0].data).await);
+        let feed =
+            inspect.status(StatusRequest {}).await.unwrap().into_inner().groups.remove(0).feeds.remove(0);
+        assert_eq!(feed.database, "shop");
+        feed.findings.into_iter().find(|finding| finding.contains("stay in the group"))
+    };
+    let fed = FedCluster::start(1, &settings(&server, &by_name, &by_id())).await;
+    let expected = r#"changed rows of users stay in the group users, because its query has the column name as key, and the feed removes {id}: in changeFeeds, type: key: "{name}""#;
+    assert_eq!(advice(&fed).await.as_deref(), Some(expected));
+
+    let both = json!([by_id()[0], {"name": "users", "groups": ["users"], "key": "{name}"}]);
+    let server = Postgres::start(&tables);
+    let mended = FedCluster::start(1, &settings(&server, &by_name, &both)).await;
+    assert_eq!(advice(&mended).await, None);
 }

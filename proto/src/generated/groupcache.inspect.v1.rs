@@ -85,6 +85,22 @@ pub struct GroupStatus {
     /// Gets of other nodes.
     #[prost(uint64, tag = "12")]
     pub peer_gets: u64,
+    /// The change feeds that remove its entries.
+    #[prost(message, repeated, tag = "13")]
+    pub feeds: ::prost::alloc::vec::Vec<FeedStatus>,
+}
+/// FeedStatus is the state of a change feed at one node.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FeedStatus {
+    /// The name of the database.
+    #[prost(string, tag = "1")]
+    pub database: ::prost::alloc::string::String,
+    /// True: every change that committed more than 5 s ago is removed.
+    #[prost(bool, tag = "2")]
+    pub whole: bool,
+    /// What is wrong, and what to type. Of a whole feed, only the node that reads it has findings.
+    #[prost(string, repeated, tag = "3")]
+    pub findings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// LoaderStatus is the state of a group's loader at one node.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -94,7 +110,7 @@ pub struct LoaderStatus {
     /// The last failure, if the circuit breaker is not closed or the last loads have failed.
     #[prost(string, optional, tag = "2")]
     pub failure: ::core::option::Option<::prost::alloc::string::String>,
-    /// The time limit of a load.
+    /// The time limit of a load, without its time in the queue.
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
     /// The durations of recent loads, the shortest first, without their time in the queue.

@@ -29,6 +29,9 @@ pub enum InspectCommand {
         group: String,
         /// The key.
         key: OsString,
+        /// The key has escapes as `hot` shows them, such as \n or \xff.
+        #[arg(long)]
+        escaped: bool,
     },
     /// Run a list of checks, each with what to do. Exit code 1 if one fails; warnings do not count.
     Check,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use groupcache_proto::inspect::{GroupStatus, StatusResponse};
+use groupcache_proto::inspect::{FeedStatus, GroupStatus, StatusResponse};
 use groupcache_proto::inspection::printable;
 
 use crate::cli::check_list::Check;
@@ -28,14 +28,14 @@ pub(super) fn of(nodes: &Answers<StatusResponse>) -> Vec<Check> {
     };
     let releases = differences(&nodes.answers, |node| format!("release {}", node.release));
     let mut checks = vec![Check::new(
-        "every node answers",
+        ["every node answers", "a node does not answer"],
         Failed,
         failures(false),
         "check the address and the token, and read the log of that node",
     )];
     if !nodes.answers.is_empty() || failures(true).next().is_some() {
         checks.push(Check::new(
-            "all nodes run the same release",
+            ["all nodes run the same release", "the nodes run different releases"],
             Warning,
             failures(true).chain(releases),
             "finish the upgrade",
@@ -43,9 +43,15 @@ pub(super) fn of(nodes: &Answers<StatusResponse>) -> Vec<Check> {
     }
     if !nodes.answers.is_empty() {
         let remedy = "list all nodes in --address, separated by commas, or use the Service NAME-members";
-        checks.push(Check::new("every member of the ring was asked", Warning, nodes.unasked(), remedy));
+        checks.push(Check::new(
+            ["every member of the ring was asked", "a member of the ring was not asked"],
+            Warning,
+            nodes.unasked(),
+            remedy,
+        ));
         checks.extend(of_ring(&nodes.answers));
         checks.extend(of_groups(&nodes.answers));
+        checks.extend(of_feeds(&nodes.answers));
     }
     checks
 }
@@ -57,19 +63,19 @@ fn of_ring(nodes: &[StatusResponse]) -> [Check; 5] {
     let members = nodes.iter().map(|node| node.members.len()).max().unwrap_or_default();
     [
         Check::new(
-            "every node is ready",
+            ["every node is ready", "a node is not ready"],
             Failed,
             each(|node| (!node.not_ready.is_empty()).then(|| node.not_ready.join("; "))),
             "wait if it is starting or stopping; else read its log",
         ),
         Check::new(
-            "the nodes agree on the owners of keys",
+            ["the nodes agree on the owners of keys", "the nodes disagree on the owners of keys"],
             Failed,
             differences(nodes, |node| format!("ring {:016x}", node.ring_hash)),
             "try again in some seconds; if it stays, check that the operator and the other nodes reach their cluster port",
         ),
         Check::new(
-            "every node may serve from its memory",
+            ["every node may serve from its memory", "a node may not serve from its memory"],
             Failed,
             each(|node| {
                 (!node.serves_copies).then(|| "it has no grants, so it loads for every Get".to_owned())
@@ -77,13 +83,13 @@ fn of_ring(nodes: &[StatusResponse]) -> [Check; 5] {
             "check that it reaches the cluster port of most other nodes",
         ),
         Check::new(
-            "the ring can lose a node",
+            ["the ring can lose a node", "the ring cannot lose a node"],
             Warning,
             (members < 3).then(|| format!("it has only {members} of 3 members")),
             "run three nodes or more",
         ),
         Check::new(
-            "every node has memory to spare",
+            ["every node has memory to spare", "a node is close to its memory limit"],
             Warning,
             each(|node| {
                 let (used, limit) = (node.memory_bytes, node.memory_limit_bytes);
@@ -111,22 +117,57 @@ fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
     });
     [
         Check::new(
-            "every loader answers",
+            ["every loader answers", "a loader fails"],
             Failed,
             failing.into_values(),
-            "check the loader's address and its log; `hot --by loads` names the keys",
+            "check the loader's settings, and its log or that of its database; `hot --by loads` names the keys",
         ),
         Check::new(
-            "loads take less than half of their time limit",
+            [
+                "loads take less than half of their time limit",
+                "loads take more than half of their time limit",
+            ],
             Warning,
             slow,
             "`hot --by waits` names the keys that callers wait for",
         ),
         Check::new(
-            "no Remove has failed in the last 15 minutes",
+            ["no Remove has failed in the last 15 minutes", "a Remove has failed in the last 15 minutes"],
             Warning,
             groups().filter_map(|(node, group)| failed_remove(node, group)),
             "the nodes that it names may serve the old value: repeat it once they answer, with a deadline of 8 s or more",
+        ),
+    ]
+}
+
+/// Nothing for a cluster without change feeds.
+fn of_feeds(nodes: &[StatusResponse]) -> Vec<Check> {
+    const LATE: &str = "the feed is starting, or is more than 5 s behind";
+    let feeds = || nodes.iter().flat_map(|node| &node.groups).flat_map(|group| &group.feeds);
+    if feeds().next().is_none() {
+        return Vec::new();
+    }
+    // Each finding once: groups and nodes mostly have the same.
+    let findings = |whole: bool| -> BTreeSet<String> {
+        let of_feed = |feed: &FeedStatus| {
+            let late = (!whole && feed.findings.is_empty()).then_some(LATE);
+            let findings = feed.findings.iter().map(String::as_str).chain(late);
+            findings.map(|finding| format!("database {}: {finding}", feed.database)).collect::<Vec<_>>()
+        };
+        feeds().filter(|feed| feed.whole == whole).flat_map(of_feed).collect()
+    };
+    vec![
+        Check::new(
+            ["the changes of every database are followed", "the changes of a database are not followed"],
+            Failed,
+            findings(false),
+            "until that is mended, loaded values are kept for 5 s at most",
+        ),
+        Check::new(
+            ["every change feed has sound settings", "a change feed has a dangerous setting"],
+            Warning,
+            findings(true),
+            "type what the finding says",
         ),
     ]
 }

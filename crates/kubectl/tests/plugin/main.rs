@@ -184,8 +184,13 @@ async fn each_obstacle_on_the_way_to_the_nodes_is_named() {
     )
     .await;
     let pending = json!({"metadata": {"name": "orders-0"}, "status": {"phase": "Pending"}});
-    shop.expect(&[(PODS, list(&[pending]))], "status", 1, "FAIL  every pod runs\n      - orders-0: Pending")
-        .await;
+    shop.expect(
+        &[(PODS, list(&[pending]))],
+        "status",
+        1,
+        "FAIL  a pod does not run\n      - orders-0: Pending",
+    )
+    .await;
 
     let not_installed = [
         (OPERATORS, list(&[])),

@@ -57,9 +57,12 @@ function chart(title, counter) {
 function problems() {
   const found = now.not_ready.map((reason) => `Not ready: ${reason}`);
   if (!now.serves_copies) found.push("This node has no grants, so it keeps nothing and loads for every Get.");
-  for (const { name, loader, failed_remove: remove } of now.groups.slice(0, SHOWN_GROUPS)) {
+  for (const { name, loader, late_feeds: feeds, failed_remove: remove } of now.groups.slice(0, SHOWN_GROUPS)) {
     const reason = (text) => text ?? "`groupcachectl status` has the reason";
     if (loader?.fails) found.push(`The loader of group ${name} fails: ${reason(loader.failure)}`);
+    for (const feed of feeds) {
+      found.push(`Changes of the database ${feed.database} do not reach group ${name} in time: ${reason(feed.reason)}`);
+    }
     if (remove?.age_ms < RECENT_REMOVE_MS) {
       const call = remove.key === null ? "A Remove or Flush" : `The Remove of ${remove.key}`;
       found.push(`${call} in group ${name} failed ${time(remove.age_ms)} ago: ${reason(remove.reason)}`);
