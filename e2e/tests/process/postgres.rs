@@ -20,14 +20,16 @@ fn the_page_leads_from_a_table_to_a_cached_row() {
     let (data, admin) = (port(3), port(3));
     let server = postgres::start("postgres").unwrap();
 
-    let node = settings::path("GROUPCACHE_NODE").unwrap();
-    let programs = [node.parent().map(PathBuf::from).unwrap_or_default()];
+    let programs = ["GROUPCACHE_NODE", "GROUPCACHECTL"]
+        .map(|name| settings::path(name).unwrap().parent().map(PathBuf::from).unwrap_or_default());
     let path = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect::<Vec<_>>();
     let path = env::join_paths(programs.into_iter().chain(path)).unwrap();
     // The ports of the page may be in use on this machine.
     let script = page::script(&page::file("docs/postgres.md").unwrap(), "sh local")
         .unwrap()
         .replace("5432", &server.client.address.port().to_string())
+        // Without a feed, the loops of the page would wait for ever, or until the row expires.
+        .replace("; do ", "; do [ $SECONDS -lt 120 ]; ")
         .replace("8080", &data.to_string())
         .replace("node dev ", &format!("node dev --port={data} --admin-port={admin} "));
     let mut bash = server.client.command("bash");
