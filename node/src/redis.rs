@@ -32,6 +32,7 @@ mod watch;
 
 use std::sync::Arc;
 
+use groupcache_member::memory::ByteBudget;
 use groupcache_member::metrics::ConnectionMetrics;
 use groupcache_member::ports::accepting::{Acceptor, Opening};
 use groupcache_member::ports::listener::{self, FIRST_BYTES_TIMEOUT, Limits, PortShutdown};
@@ -40,12 +41,19 @@ use tokio::time::timeout;
 
 use crate::calls::Calls;
 use crate::redis::database::{ChosenGroup, Database};
+use crate::redis::request::MAX_COMMAND_BYTES;
 use crate::redis::session::Session;
 use crate::redis::suspensions::Suspensions;
 use crate::redis::tracking::Tracker;
 
 /// The memory limit of the node divided by this may be used for tracked keys: with 256 MiB for about 100,000.
 const TRACKING_DIVISOR: u64 = 16;
+
+/// The same for commands in progress: with 256 MiB for about 2,000.
+const RUNNING_DIVISOR: u64 = 32;
+
+/// The same for one transaction: with 256 MiB for about 100,000 GETs. The largest value always fits.
+const TRANSACTION_DIVISOR: u64 = 16;
 
 /// Serves Redis clients. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -55,6 +63,9 @@ pub struct RedisServer {
     database: Database,
     tracker: Arc<Tracker>,
     suspensions: Suspensions,
+    /// The memory of the commands in progress of all clients.
+    running: ByteBudget,
+    max_transaction_bytes: usize,
 }
 
 impl RedisServer {
@@ -62,10 +73,20 @@ impl RedisServer {
     /// copies take a part of `memory_limit`.
     #[must_use]
     pub fn new(calls: Calls, chosen: ChosenGroup, outgoing: Outgoing, memory_limit: u64) -> Self {
-        let max_bytes = usize::try_from(memory_limit / TRACKING_DIVISOR).unwrap_or(usize::MAX);
+        let part = |divisor: u64| usize::try_from(memory_limit / divisor).unwrap_or(usize::MAX);
         let database = Database::new(Arc::clone(calls.groups()), chosen);
-        let tracker = Arc::new(Tracker::new(database.clone(), max_bytes));
-        RedisServer { calls, outgoing, database, tracker, suspensions: Suspensions::new() }
+        let tracker = Arc::new(Tracker::new(database.clone(), part(TRACKING_DIVISOR)));
+        let running = ByteBudget::new(memory_limit / RUNNING_DIVISOR);
+        let max_transaction_bytes = part(TRANSACTION_DIVISOR).max(MAX_COMMAND_BYTES);
+        RedisServer {
+            calls,
+            outgoing,
+            database,
+            tracker,
+            suspensions: Suspensions::new(),
+            running,
+            max_transaction_bytes,
+        }
     }
 
     /// Serves a port until it is closed, and returns when its last connection has ended.

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
+use groupcache_member::memory::{ByteBudget, Reserved};
 use groupcache_member::ports::outgoing::SMALL_BYTES;
 
 use crate::calls::CallError;
@@ -18,6 +19,17 @@ use crate::redis::keys::EVERYTHING;
 
 /// Most commands that one client may have in progress: as many as callers may share a connection.
 const MAX_COMMANDS: usize = 1024;
+
+/// No further command of a client starts while its running ones have this size. The budget for requests does not bound
+/// them, because it admits one request of any size.
+const MAX_RUNNING_BYTES: usize = 2 << 20;
+
+/// What a running command counts as beside its words: its future, and its place here.
+const COMMAND_BYTES: u64 = 4 << 10;
+
+/// Commands that a client may run without room in the budget of all clients: a few busy ones must not slow down all
+/// others.
+const FREE_COMMANDS: usize = 4;
 
 /// Most bytes of small values that wait for the results of earlier commands. Large ones have memory of their own.
 const MAX_WAITING_BYTES: usize = 128 * SMALL_BYTES;
@@ -36,6 +48,8 @@ pub(super) struct Queue {
     /// The size of the running commands.
     pub(super) running_bytes: usize,
     waiting_bytes: usize,
+    /// Memory of the budget, for each running command beyond the free ones.
+    rooms: Vec<Reserved>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -79,7 +93,21 @@ impl Queue {
 
     /// True if no more commands may be started now.
     pub(super) fn is_full(&self) -> bool {
-        self.commands.len() >= MAX_COMMANDS || self.waiting_bytes >= MAX_WAITING_BYTES
+        self.commands.len() >= MAX_COMMANDS
+            || self.running_bytes >= MAX_RUNNING_BYTES
+            || self.waiting_bytes >= MAX_WAITING_BYTES
+    }
+
+    /// Makes room for one more running command; false if it must wait until one has ended.
+    pub(super) fn make_room(&mut self, budget: &ByteBudget) -> bool {
+        if self.running.len() >= FREE_COMMANDS + self.rooms.len() {
+            let mut room = Reserved::default();
+            if !budget.grow(&mut room, COMMAND_BYTES) {
+                return false;
+            }
+            self.rooms.push(room);
+        }
+        true
     }
 
     /// True if an earlier command must end first.
@@ -127,6 +155,7 @@ impl Queue {
     /// Waits until a running command has a result; forever if none is running.
     pub(super) async fn next_result(&mut self) {
         let Some((number, result)) = self.running.next().await else { return std::future::pending().await };
+        self.rooms.truncate(self.running.len().saturating_sub(FREE_COMMANDS));
         self.waiting_bytes += small_bytes(&result);
         let Some(command) = self.commands.get_mut((number - self.first) as usize) else { return };
         command.result = Some(result);

@@ -156,15 +156,16 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             self.end = Some(reason.to_owned());
             return Ok(());
         }
-        let found = self.find_command(&words);
-        if let Some(reply) = self.client.transactions.queue(&words, found.as_ref().err()) {
+        let (found, max_bytes) = (self.find_command(&words), self.connection.server.max_transaction_bytes);
+        if let Some(reply) = self.client.transactions.queue(&words, found.as_ref().err(), max_bytes) {
             return self.finish(Ok(reply.into())).await;
         }
         let command = match found {
             Ok(command) => command,
             Err(refused) => return self.finish(Err(refused.into())).await,
         };
-        let queue = &self.work.queue;
+        let (has_room, queue) =
+            (self.work.queue.make_room(&self.connection.server.running), &self.work.queue);
         let (run, is_change) = match command.action {
             Action::Read(run) => (run, false),
             Action::Write(run) => (run, true),
@@ -184,7 +185,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         // Most commands are answered at once while no other one runs, and need no hashes.
         let keys =
             (queue.uses_keys() || command.keys == Keys::Everything).then(|| call.key_hashes(command.keys));
-        if keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_change)) {
+        if !has_room || keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_change)) {
             self.postponed = Some(call.words);
             return Ok(());
         }

@@ -3,8 +3,6 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
-
 use crate::redis::reply::Reply;
 use crate::redis::request::Words;
 use crate::redis::watch::{Watch, Watched};
@@ -16,7 +14,7 @@ pub(super) struct Transactions {
     open: Option<Transaction>,
     /// The commands that run next.
     executing: VecDeque<Words>,
-    /// The size of all these commands.
+    /// The memory of all these commands.
     pub(super) bytes: usize,
     /// Set from WATCH until the next transaction ends.
     pub(super) watch: Option<Watch>,
@@ -48,18 +46,29 @@ impl Transactions {
     }
 
     /// Queues a command if the client has begun a transaction. `refused`: why the command is invalid. Returns the
-    /// reply, or `None` if the command runs at once.
-    pub(super) fn queue(&mut self, words: &Words, refused: Option<&Reply>) -> Option<Reply> {
+    /// reply, or `None` if the command runs at once. All commands together may take `max_bytes`.
+    pub(super) fn queue(
+        &mut self,
+        words: &Words,
+        refused: Option<&Reply>,
+        max_bytes: usize,
+    ) -> Option<Reply> {
         let transaction = self.open.as_mut()?;
         if AT_ONCE.iter().any(|name| words[0].eq_ignore_ascii_case(name.as_bytes())) {
             return None;
         }
-        if let Some(refused) = refused {
-            transaction.is_invalid = true;
-            return Some(refused.clone());
+        let too_large = (self.bytes + bytes_of(words) > max_bytes).then(|| {
+            let most = max_bytes >> 20;
+            Reply::Error(format!("ERR a transaction may take {most} MiB at this node: split it, or use a pipeline without MULTI"))
+        });
+        if let Some(refused) = refused.cloned().or(too_large) {
+            (*transaction, self.bytes) = (Transaction { commands: VecDeque::new(), is_invalid: true }, 0);
+            return Some(refused);
         }
-        transaction.commands.push_back(words.clone());
-        self.bytes += bytes_of(words);
+        if !transaction.is_invalid {
+            transaction.commands.push_back(words.clone());
+            self.bytes += bytes_of(words);
+        }
         Some(Reply::Simple("QUEUED"))
     }
 
@@ -112,6 +121,8 @@ impl Transactions {
     }
 }
 
+/// The memory of a command. For short words that is mostly the list of them, and their framing in the input.
 fn bytes_of(words: &Words) -> usize {
-    words.iter().map(Bytes::len).sum()
+    const WORD_OVERHEAD: usize = 64;
+    words.iter().map(|word| word.len() + WORD_OVERHEAD).sum()
 }

@@ -31,6 +31,51 @@ async fn commands_start_while_earlier_ones_wait_and_are_answered_in_order() {
     client.expect("$6\r\nslow-1\r\n$6\r\nslow-2\r\n+OK\r\n$1\r\n1\r\n+OK\r\n$1\r\nx\r\n+PONG\r\n").await;
 }
 
+/// Fails if the commands in progress of many clients may take any amount of memory, or if one is lost for want of it.
+#[tokio::test]
+async fn commands_wait_for_memory_while_those_of_all_clients_fill_it() {
+    let source = Source::start().await;
+    // Room for 1,536 commands, beside four of each client.
+    let cluster = start_nodes(1, &source, 192 << 20).await;
+    let mut clients = Vec::new();
+    for _ in 0..3 {
+        let mut client = Client::connect(&cluster, 0).await;
+        client.send_lines(&["GET slow-1"; 1000].join("\r\n")).await;
+        clients.push(client);
+    }
+    let begun = async || cluster.nodes[0].groups().get("users").unwrap().stats().gets;
+    while begun().await < 1_548 {
+        sleep(Duration::from_millis(2)).await;
+    }
+    let mut other = Client::connect(&cluster, 0).await;
+    other.call("GET a", "$1\r\na\r\n").await;
+    assert_eq!(begun().await, 1_549);
+    source.release_slow_loads(1);
+    for mut client in clients {
+        client.expect(&"$6\r\nslow-1\r\n".repeat(1000)).await;
+    }
+}
+
+/// Fails if only the bytes of their words count: short words take thirty times as much; or if one transaction may
+/// grow without a limit.
+#[tokio::test]
+async fn a_transaction_of_many_short_words_is_refused_for_its_memory() {
+    let source = Source::start().await;
+    let cluster = start_nodes(1, &source, 192 << 20).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    client.call("MULTI", "+OK\r\n").await;
+    let (command, mut refusals) = (format!("DEL{}", " k".repeat(1000)), Vec::new());
+    for _ in 0..250 {
+        client.send_lines(&command).await;
+        refusals.extend(Some(client.read_line().await).filter(|reply| reply != "+QUEUED\r\n"));
+    }
+    assert!(
+        refusals.len() == 1 && refusals[0].starts_with("-ERR a transaction may take 12 MiB"),
+        "{refusals:?}"
+    );
+    client.call("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n").await;
+}
+
 /// Fails if a change is made after its client has given up: it would undo what the client did next at another node.
 #[tokio::test]
 async fn a_change_is_dropped_if_its_client_gives_up_but_not_if_the_input_ends_with_it() {
