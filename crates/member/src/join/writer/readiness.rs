@@ -99,7 +99,7 @@ impl Writer {
         let seeds = self.founding_seeds(alive);
         let (present, count) = (at_seeds(alive, &seeds).count(), seeds.count());
         if present * 2 > count {
-            return "there is no ring yet: the processes at the addresses to join from are beginning one"
+            return "there is no ring yet: the processes at the addresses to join from are beginning one; if this stays, give all of them the same addresses"
                 .to_owned();
         }
         format!(
