@@ -134,6 +134,7 @@ impl Group {
         let now = grants.clock().now();
         let whole = WholeGroup::of(&settings, &*loader);
         let caches = Arc::new(settings.new_caches(whole.is_some()));
+        let most_removes = remove::most_at_a_time(whole.is_some());
         let (window, lag) = (settings.purge_timeout, settings.source_lag);
         let effect = PurgeEffect { window, lag, ..PurgeEffect::default() };
         Arc::new(Group {
@@ -155,7 +156,7 @@ impl Group {
             recent_loads: RecentKeys::within(FORMER_RING_LIFETIME, now),
             loads: Arc::new(Flights::new(MAX_FLIGHTS)),
             fetches: Arc::new(Flights::new(MAX_FLIGHTS)),
-            remove_permits: Arc::new(Semaphore::new(remove::MAX_REMOVES)),
+            remove_permits: Arc::new(Semaphore::new(most_removes)),
             refresh_permits: Arc::new(Semaphore::new(refresh::MAX_REFRESHES)),
             list_permits: Arc::new(Semaphore::new(handover::CONCURRENT_LISTS)),
             peer_health: PeerHealth::default(),

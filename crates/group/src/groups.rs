@@ -225,11 +225,9 @@ impl Groups {
         if group.is_none() && name.known_as() != 0 && !self.table.load().all.is_empty() {
             return PurgeAck { refused: true, ..PurgeAck::default() };
         }
-        let mut ack = PurgeAck { checks_basis: true, ..PurgeAck::default() };
+        let mut ack = PurgeAck::default();
         match (&group, &request.change) {
-            (Some(group), Some(change)) => {
-                (ack.highest, ack.holds) = group.receive_change(&request.what, change);
-            }
+            (Some(group), Some(change)) => ack = group.receive_change(&request.what, change),
             (Some(group), None) => {
                 let PurgeRequest { what, window, source_version, store_follows, .. } = request;
                 ack.generation = group.purge(what, *window, *source_version, *store_follows);
@@ -237,7 +235,7 @@ impl Groups {
             (None, change) => ack.highest = change.as_ref().map_or(0, |change| change.number),
         }
         let barred = if request.round > 1 { self.grants.confirm_bars(request.id) } else { Vec::new() };
-        PurgeAck { barred, ..ack }
+        PurgeAck { barred, checks_basis: true, ..ack }
     }
 
     /// The version of the view in force.

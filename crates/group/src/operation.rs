@@ -59,7 +59,7 @@ pub enum Action {
 pub struct Effect {
     /// False if a condition does not hold. Then nothing was changed.
     pub conditions_hold: bool,
-    /// The value before the operation. Without one, [`Action::Expire`] and [`Action::Remove`] do nothing.
+    /// The value before the operation. Without one, [`Action::Expire`] stores nothing.
     pub former: Option<Bytes>,
     /// The number that [`Action::Add`] has stored.
     pub sum: Option<i64>,
@@ -110,8 +110,9 @@ impl Operation {
         let mut effect = Effect { conditions_hold, former: former.cloned(), sum: None };
         let update = match (&self.action, former) {
             _ if !conditions_hold => Update::Keep,
-            (Action::Read, _) | (Action::Expire(_) | Action::Remove, None) => Update::Keep,
-            (Action::Remove | Action::Expire(Some(Duration::ZERO)), Some(_)) => Update::Remove,
+            // Also if the key seems to be missing: a frozen node may have a value, or a caller may be filling one in.
+            (Action::Remove | Action::Expire(Some(Duration::ZERO)), _) => Update::Remove,
+            (Action::Read, _) | (Action::Expire(_), None) => Update::Keep,
             (Action::Expire(ttl), Some(value)) => Update::Store(value.clone(), Expiry::After(*ttl)),
             (Action::Store(value, expiry), _) => Update::Store(value.clone(), *expiry),
             (Action::Add { amount, ttl }, _) => {

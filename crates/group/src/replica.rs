@@ -22,6 +22,16 @@ pub struct Change {
     pub step: Step,
     /// Only of an atomic change: what it was computed from (W8).
     pub basis: Option<Basis>,
+    /// True if another node has made the change, so that atomic changes which are only announced do not hinder it (W9).
+    pub prevails: bool,
+}
+
+impl Change {
+    /// A step of a change that is not atomic, and that says nothing more.
+    #[must_use]
+    pub fn new(number: u64, step: Step) -> Self {
+        Change { number, as_of: 0, step, basis: None, prevails: false }
+    }
 }
 
 /// What an atomic change was computed from.

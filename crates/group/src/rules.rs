@@ -50,6 +50,8 @@
 //!   had ended has the higher number, also if the caller of that one had only given up.
 //! * W8: an atomic change names the change whose result it was computed from. A node refuses it after a later change,
 //!   and refuses changes in between after it. So of two such changes, at most one succeeds.
+//! * W9: a change that one node has made prevails at the others over atomic changes that are only announced: that node
+//!   refuses them. With a new number it would take effect twice, because callers may have seen it.
 //!
 //! **S, an Owned group without a loader, of which each node holds a share**
 //!

@@ -696,6 +696,10 @@ pub struct Change {
     /// Only of an atomic change: what its result was computed from.
     #[prost(message, optional, tag = "6")]
     pub basis: ::core::option::Option<Basis>,
+    /// True: another node has made this change. It refuses the atomic changes that lack this one, so the receiver ignores
+    /// their announcements. Absent: true for the step `stored`.
+    #[prost(bool, optional, tag = "8")]
+    pub prevails: ::core::option::Option<bool>,
     #[prost(oneof = "change::Step", tags = "2, 3, 4, 7")]
     pub step: ::core::option::Option<change::Step>,
 }
@@ -772,6 +776,10 @@ pub struct PurgeResponse {
     /// For `store` in an Owned group: true if the receiver counts as a holder. Otherwise the caller asks the next node.
     #[prost(bool, tag = "8")]
     pub holds: bool,
+    /// For a change: true if the receiver has made it as the latest one of its keys. See Change.prevails. Absent:
+    /// the same as `holds`.
+    #[prost(bool, optional, tag = "9")]
+    pub is_latest: ::core::option::Option<bool>,
 }
 /// StoreRequest sends a value to the owner of its key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -29,7 +29,16 @@ mod round;
 
 /// Concurrent Removes, Sets and Flushes that this node coordinates. Further ones wait for a permit until their
 /// deadline.
-pub(super) const MAX_REMOVES: usize = 1024;
+const MAX_REMOVES: usize = 1024;
+
+/// The same in a group without a loader, whose applications write far more. With more at a time, nodes that are short
+/// of processor time answer each other so late that they lose their grants.
+const MAX_CHANGES: usize = 256;
+
+/// How many Removes, Sets and Flushes of a group this node coordinates at a time.
+pub(super) fn most_at_a_time(has_no_loader: bool) -> usize {
+    if has_no_loader { MAX_CHANGES } else { MAX_REMOVES }
+}
 
 impl Group {
     /// Purges keys from every node by `deadline`. Values that are loaded later with a lower version of the source than
@@ -117,7 +126,7 @@ impl Removal {
         self.wait_for_permit().await?;
         self.restart();
         let mut first = self.round(1, &[].into()).await;
-        if self.renumber() {
+        if self.refusal().is_none() && self.renumber() {
             first = self.round(1, &[].into()).await;
         }
         let announced = match first.is_complete() {
@@ -137,7 +146,8 @@ impl Removal {
         if self.permit.is_none() {
             let permits = self.group.remove_permits.clone();
             let Ok(Ok(permit)) = timeout_at(self.deadline, permits.acquire_owned()).await else {
-                let reason = format!("{MAX_REMOVES} Removes are running at this node; try again later");
+                let most = most_at_a_time(self.group.has_no_loader());
+                let reason = format!("{most} Removes are running at this node; try again later");
                 return Err(RemoveError::Partial(vec![NodeFailure { node: self.me().to_owned(), reason }]));
             };
             self.permit = Some(permit);
@@ -151,6 +161,7 @@ impl Removal {
         loop {
             match self.attempt().await {
                 Ok(()) => return Ok(()),
+                Err(_) if self.insist() => {}
                 Err(AttemptError::Retry(_)) if Instant::now() + self.window < self.deadline => {}
                 Err(failed) => return Err(failed.into_failures()),
             }

@@ -7,7 +7,7 @@
 //! * `keeper`: makes sure that this node holds the whole group. `copy`: copies the group from another node.
 //! * `turns`: an owner lets one caller in the cluster fill a missing key in, or update it. `filling`: how callers get
 //!   that turn.
-//! * `update`: atomic changes, which depend on the present value.
+//! * `update`: atomic changes, which depend on the present value. `key_queues`: their callers wait for each other.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,9 +23,9 @@ use crate::group::whole::changes::ChangeLog;
 use crate::group::whole::copy::OutgoingCopies;
 use crate::group::whole::filling::TurnFlights;
 use crate::group::whole::finish::UnfinishedChanges;
+use crate::group::whole::key_queues::KeyQueues;
 use crate::group::whole::share::Share;
 use crate::group::whole::turns::{GivenTurns, answer_time};
-use crate::group::whole::update::UpdateLocks;
 use crate::group::{Group, Origin, Settings};
 use crate::loader::Loader;
 use crate::replica::{ReplicaAnswer, ReplicaQuestion};
@@ -39,6 +39,7 @@ mod copy;
 mod filling;
 mod finish;
 mod keeper;
+mod key_queues;
 pub(super) mod proposal;
 mod share;
 mod turns;
@@ -63,7 +64,10 @@ pub(super) struct WholeGroup {
     outgoing_copies: OutgoingCopies,
     turns: GivenTurns,
     update_turns: GivenTurns,
-    update_locks: UpdateLocks,
+    /// The callers at this node that update keys.
+    updates: KeyQueues,
+    /// The nodes that wait for an update turn of this owner. Without an order, its own callers would always be first.
+    update_turn_waiters: KeyQueues,
     turn_flights: TurnFlights,
     /// The task that keeps the group whole. It ends with the group.
     keeper: Mutex<Option<AbortOnDropHandle<()>>>,

@@ -87,6 +87,8 @@ pub struct PurgeAck {
     pub checks_basis: bool,
     /// For a value in an Owned group without a loader: true if the peer counts as one of its holders.
     pub holds: bool,
+    /// True if the peer has made the change as the latest one of its keys (W9).
+    pub is_latest: bool,
 }
 
 /// See [`crate::peer::Request::Store`].

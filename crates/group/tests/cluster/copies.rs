@@ -88,7 +88,7 @@ async fn a_node_that_returns_gets_the_entries_of_the_others() {
         id: RemoveId(7),
         round: 2,
         store_follows: false,
-        change: Some(Change { number, as_of: 0, step, basis: None }),
+        change: Some(Change::new(number, step)),
     };
     let highest = ask(&cluster.nodes[2], "n9", change(0, Step::Announce)).await.highest;
     ask(&cluster.nodes[2], "n9", change(highest + (1 << 30), Step::Remove)).await;

@@ -198,9 +198,7 @@ async fn a_holder_fetches_a_value_that_a_coordinator_with_another_ring_has_store
     let cluster = Cluster::without_loader(4, owned(1)).await;
     let key = cluster.key_owned_by(&[3, 1]);
     // The steps of that coordinator. Real ones would learn of each other's rings before the Set.
-    let send = async |at, number, step| {
-        cluster.send_step(at, &key, Change { number, as_of: 0, step, basis: None }).await
-    };
+    let send = async |at, number, step| cluster.send_step(at, &key, Change::new(number, step)).await;
     let number = send(0, 1, Step::Announce).await + 1;
     let entry = Entry {
         outcome: Outcome::Value("one".into()),

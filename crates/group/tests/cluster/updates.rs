@@ -6,11 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use groupcache_group::group::{Expiry, Settings, Update, UpdateError};
+use groupcache_group::operation::{Action, Operation};
 use groupcache_group::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, sleep};
 
-use crate::network::{Cluster, Message, default_deadline, key};
-use crate::random::random_below;
+use crate::network::{Cluster, Message, WINDOW, default_deadline, key};
+use crate::random::{random_below, seed_random};
 use crate::shares::owned;
 use crate::whole::{replicated, wait_until_whole};
 
@@ -95,6 +96,58 @@ async fn update_and_set(settings: Settings) {
         distinct.dedup();
         assert_eq!(distinct.len(), words.len(), "round {round}: {words:?}");
     }
+}
+
+/// Catches: a Set that one node has made and another has refused, and that is made anew after an update has used its
+/// value (W9); a refused change that waits for a whole window; and an owner whose own caller gets every turn.
+#[tokio::test(start_paused = true)]
+async fn the_value_of_a_set_is_taken_at_most_once() {
+    for (seed, settings) in (0..9).zip([replicated(), owned(1), owned(2)].into_iter().cycle()) {
+        seed_random(seed);
+        let (cluster, key) = (&Cluster::without_loader(3, settings).await, &key("taken"));
+        cluster.network.delay_up_to(Message::Purge, 20);
+        let sets = async |at: usize| {
+            for number in 0..300 {
+                let (value, began) = (Bytes::from(format!("{at}-{number}")), Instant::now());
+                cluster.group(at).set(key.clone(), value, None, None, default_deadline()).await.unwrap();
+                assert!(began.elapsed() < WINDOW, "a Set took {:?}", began.elapsed());
+                sleep(Duration::from_millis(random_below(150))).await;
+            }
+        };
+        let takes = async |at: usize| {
+            let mut taken = Vec::new();
+            for _ in 0..200 {
+                let take = |present: Option<&Entry>| (Update::Remove, text(present));
+                let began = Instant::now();
+                let value = cluster.group(at).update(key.clone(), take, default_deadline()).await;
+                taken.push(
+                    value.unwrap_or_else(|error| panic!("seed {seed}, after {:?}: {error}", began.elapsed())),
+                );
+            }
+            taken
+        };
+        let (_, taken) = futures::join!(join_all([0, 1].map(sets)), join_all([0, 1, 2].map(takes)));
+        let mut taken: Vec<String> = taken.into_iter().flatten().filter(|value| !value.is_empty()).collect();
+        taken.sort();
+        let twice: Vec<&[String]> = taken.windows(2).filter(|pair| pair[0] == pair[1]).collect();
+        assert!(twice.is_empty() && taken.len() > 100, "of {} values these twice: {twice:?}", taken.len());
+    }
+}
+
+/// Catches: a value that comes back with its frozen owner, because it was missing when it was to be taken.
+#[tokio::test(start_paused = true)]
+async fn a_key_that_is_taken_while_its_only_holder_is_away_stays_removed() {
+    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let (key, take) = (cluster.key_owned_by(&[2]), Operation::from(Action::Remove));
+    assert!(cluster.put(0, &key, "old").await);
+    cluster.network.isolate("n2");
+    let deadline = Instant::now() + WINDOW * 30;
+    let taken = cluster.group(0).update(key.clone(), |present| take.decide(present), deadline).await;
+    assert_eq!(taken.unwrap().unwrap().former, None);
+    cluster.network.rejoin("n2");
+    cluster.wait_until_serving().await;
+    wait_until_whole(&cluster, 2).await;
+    assert_eq!(cluster.words(&key).await, Vec::<String>::new());
 }
 
 /// Catches: an update that is lost or made twice because the coordinator, or the owner that gives the turns, is lost.

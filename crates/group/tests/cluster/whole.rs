@@ -292,7 +292,7 @@ async fn with_a_loader_each_node_keeps_the_keys_that_it_was_asked_for() {
 async fn a_late_message_brings_no_removed_key_back_to_a_node_that_has_copied_the_group() {
     for is_restarted in [false, true] {
         let (mut cluster, key) = (replicated_cluster(3).await, key("k"));
-        let change = |number, as_of, step| Change { number, as_of, step, basis: None };
+        let change = |number, as_of, step| Change { as_of, ..Change::new(number, step) };
         assert!(cluster.put(0, &key, "first").await);
         cluster.network.isolate("n2");
         assert!(cluster.put(0, &key, "old").await);

@@ -66,16 +66,35 @@ impl RequestMessage for wire::PurgeRequest {
     }
 
     fn new_answer(Reply { version, answer }: Reply<PurgeAck>, _: Instant) -> wire::PurgeResponse {
-        let PurgeAck { barred, generation, highest, refused, checks_basis, holds } = answer;
-        let version = Some(convert::version_to_wire(version));
-        wire::PurgeResponse { version, boot: 0, barred, generation, highest, refused, checks_basis, holds }
+        let PurgeAck { barred, generation, highest, refused, checks_basis, holds, is_latest } = answer;
+        let (version, is_latest) = (Some(convert::version_to_wire(version)), Some(is_latest));
+        wire::PurgeResponse {
+            version,
+            boot: 0,
+            barred,
+            generation,
+            highest,
+            refused,
+            checks_basis,
+            holds,
+            is_latest,
+        }
     }
 
     fn read_answer(answer: wire::PurgeResponse, _: Instant) -> Option<Reply<PurgeAck>> {
         let wire::PurgeResponse {
-            version, barred, generation, highest, refused, checks_basis, holds, ..
+            version,
+            barred,
+            generation,
+            highest,
+            refused,
+            checks_basis,
+            holds,
+            is_latest,
+            ..
         } = answer;
-        let answer = PurgeAck { barred, generation, highest, refused, checks_basis, holds };
+        let is_latest = is_latest.unwrap_or(holds);
+        let answer = PurgeAck { barred, generation, highest, refused, checks_basis, holds, is_latest };
         Some(Reply { version: convert::version(version.as_ref()), answer })
     }
 }
@@ -88,7 +107,13 @@ fn change_to_wire(change: &Change, now: Instant) -> wire::Change {
         Step::Remove => change::Step::Remove(wire::Removal {}),
     };
     let basis = change.basis.map(basis_to_wire);
-    wire::Change { number: change.number, as_of: change.as_of, step: Some(step), basis }
+    wire::Change {
+        number: change.number,
+        as_of: change.as_of,
+        step: Some(step),
+        basis,
+        prevails: Some(change.prevails),
+    }
 }
 
 /// `None` if this release does not know the kind of the change.
@@ -100,7 +125,9 @@ fn change_from_wire(change: wire::Change, now: Instant) -> Option<Change> {
         change::Step::Remove(_) => Step::Remove,
     };
     let basis = change.basis.map(basis_from_wire);
-    Some(Change { number: change.number, as_of: change.as_of, step, basis })
+    // In earlier releases a stored value always prevails.
+    let prevails = change.prevails.unwrap_or(step == Step::Stored);
+    Some(Change { number: change.number, as_of: change.as_of, step, basis, prevails })
 }
 
 pub(super) fn basis_to_wire(Basis { change, since, is_missing, keeps_expiry }: Basis) -> wire::Basis {

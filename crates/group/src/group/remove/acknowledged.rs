@@ -8,7 +8,9 @@ use crate::group::remove::failure::NodeFailure;
 pub(super) struct Round {
     /// The nodes that acknowledged in time.
     pub(super) acknowledged: BTreeSet<String>,
-    /// Why the other nodes did not.
+    /// The nodes that answered, and did not make the change.
+    pub(super) refusing: BTreeSet<String>,
+    /// Why the other nodes did not acknowledge.
     pub(super) reasons: BTreeMap<String, String>,
     /// By grantor, the nodes that it bars.
     pub(super) confirmed: BTreeMap<String, Vec<String>>,

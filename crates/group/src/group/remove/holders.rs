@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::expiry::after;
 use crate::group::remove::failure::{NodeFailure, TOO_LATE};
 use crate::group::remove::removal::{AttemptError, Removal};
-use crate::peer::{PeerError, PurgeTarget};
+use crate::peer::{PeerError, PurgeAck, PurgeTarget};
 use crate::replica::Step;
 use crate::rules;
 
@@ -44,8 +44,10 @@ impl Removal {
                 break;
             }
             let answers = join_all(next.iter().map(|member| self.store_at(member))).await;
-            for (member, answer) in next.into_iter().zip(answers) {
-                stored += usize::from(self.note_stored(member, answer)?);
+            // All answers are noted before one of them ends the attempt.
+            let note = |(member, answer)| self.note_stored(member, answer);
+            for holds in next.into_iter().zip(answers).map(note).collect::<Vec<_>>() {
+                stored += usize::from(holds?);
             }
         }
         if stored == 0 {
@@ -57,27 +59,27 @@ impl Removal {
         Ok(())
     }
 
-    /// Sends the value to one node. Returns the highest number that it knows, and whether it holds the value.
-    async fn store_at(&self, member: &Member) -> Result<(u64, bool), PeerError> {
+    /// Sends the value to one node.
+    async fn store_at(&self, member: &Member) -> Result<PurgeAck, PeerError> {
         if let Some(proposal) = self.proposal.as_ref().filter(|_| member.name == self.me()) {
             return Ok(self.group.receive_change(&self.what, &proposal.for_round(2)));
         }
         let deadline = self.deadline.min(after(Instant::now(), self.window));
         let (_, ack) = self.send_purge(member.clone(), self.what.clone(), 2, deadline).await;
-        ack.map(|ack| (ack.answer.highest, ack.answer.holds))
+        ack.map(|ack| ack.answer)
     }
 
     /// Returns whether the node holds the value. A node that does not answer is barred by the next attempt.
     fn note_stored(
         &mut self,
         member: &Member,
-        answer: Result<(u64, bool), PeerError>,
+        answer: Result<PurgeAck, PeerError>,
     ) -> Result<bool, AttemptError> {
         let failures = |reason: String| vec![NodeFailure { node: member.name.clone(), reason }];
-        let (highest, holds) = answer.map_err(|error| AttemptError::Retry(failures(error.to_string())))?;
-        if self.proposal.as_mut().is_some_and(|proposal| !proposal.note_answer(highest)) {
+        let ack = answer.map_err(|error| AttemptError::Retry(failures(error.to_string())))?;
+        if self.proposal.as_mut().is_some_and(|proposal| !proposal.note_answer(&ack)) {
             return Err(AttemptError::Failed(failures(TOO_LATE.to_owned())));
         }
-        Ok(holds)
+        Ok(ack.holds)
     }
 }

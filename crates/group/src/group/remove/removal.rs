@@ -65,7 +65,7 @@ pub(in crate::group) struct Removal {
     pub(super) proposal: Option<Proposal>,
     /// The first round, if it has announced a change that is not made yet.
     pub(super) announced: Option<Round>,
-    /// See [`super::MAX_REMOVES`].
+    /// See [`super::most_at_a_time`].
     pub(super) permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -155,6 +155,11 @@ impl Removal {
     pub(super) fn renumber(&mut self) -> bool {
         let random = self.id.0;
         self.proposal.as_mut().is_some_and(|proposal| proposal.renumber(random))
+    }
+
+    /// See [`Proposal::insist`].
+    pub(super) fn insist(&mut self) -> bool {
+        self.proposal.as_mut().is_some_and(Proposal::insist)
     }
 
     /// From now on the change keeps its number, whatever the members know.

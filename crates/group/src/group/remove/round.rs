@@ -45,9 +45,10 @@ impl Removal {
             }
             contacted.extend(self.members.keys().cloned());
             round.required = self.required(contacted.iter(), optional);
-            // In an Owned group the next try reads the key at all members. In a Replicated group it needs the other
-            // change to arrive here first, which an early try would refuse again.
-            let is_refused = number == 1 && self.refusal().is_some() && self.group.copies().is_some();
+            // The first announcement has failed with one refusal. Later rounds need all answers: members without one
+            // are barred.
+            let is_refused =
+                self.refusal().is_some() && self.proposal.as_ref().is_some_and(|proposal| !proposal.fixed);
             let Some(patience) = self.patience(&round).filter(|_| !is_refused) else { break };
             let wait_end = deadline.min(after(started, patience));
             tokio::select! {
@@ -86,8 +87,11 @@ impl Removal {
     /// How long after its start the round waits for answers; `None` if none is missing that may still come.
     fn patience(&self, round: &Round) -> Option<Duration> {
         let grants = &self.group.grants;
-        let (silent, others): (Vec<&String>, Vec<&String>) =
-            round.required.difference(&round.acknowledged).partition(|node| grants.is_silent(node));
+        let (silent, others): (Vec<&String>, Vec<&String>) = round
+            .required
+            .difference(&round.acknowledged)
+            .filter(|node| !round.refusing.contains(*node))
+            .partition(|node| grants.is_silent(node));
         if !others.is_empty() || self.newer_membership().is_some() {
             return Some(self.window);
         }
@@ -118,13 +122,13 @@ impl Removal {
     /// Purges this node, and begins the round's result with that.
     fn purge_here(&mut self, number: u32) -> Round {
         let me = self.me().to_owned();
-        let mut acknowledged = BTreeSet::from([me.clone()]);
+        let (mut acknowledged, mut refusing) = (BTreeSet::from([me.clone()]), BTreeSet::new());
         if let Some(proposal) = &mut self.proposal {
-            let highest = self.group.apply_change(&self.what, &proposal.for_round(number));
+            let ack = self.group.apply_change(&self.what, &proposal.for_round(number));
             proposal.as_of =
                 if number > 1 { self.group.latest_as_of(&self.what, proposal.number) } else { 0 };
-            if !proposal.note_answer(highest) {
-                acknowledged.clear();
+            if !proposal.note_answer(&ack) {
+                refusing.append(&mut acknowledged);
             }
         } else {
             let generation =
@@ -137,6 +141,7 @@ impl Removal {
         }
         Round {
             acknowledged,
+            refusing,
             reasons: BTreeMap::new(),
             confirmed,
             required: BTreeSet::new(),
@@ -193,7 +198,8 @@ impl Removal {
                     round.reasons.insert(node, OLD_RELEASE.to_owned());
                     return;
                 }
-                if self.proposal.as_mut().is_some_and(|proposal| !proposal.note_answer(ack.highest)) {
+                if self.proposal.as_mut().is_some_and(|proposal| !proposal.note_answer(&ack)) {
+                    round.refusing.insert(node.clone());
                     round.reasons.insert(node, TOO_LATE.to_owned());
                     return;
                 }

@@ -13,42 +13,41 @@ use crate::group::state::State;
 use crate::group::whole::WholeGroup;
 use crate::group::whole::changes::{ChangeLog, Verdict};
 use crate::group::{CacheKind, Group};
-use crate::peer::PurgeTarget;
+use crate::peer::{PurgeAck, PurgeTarget};
 use crate::replica::{Change, Step};
 use crate::stats::Count;
 use crate::value::{Entry, Key};
 use crate::view::View;
 
 impl Group {
-    /// Like [`Group::apply_change`]. Also returns whether this node counts as a holder of a value in an Owned group. A
+    /// Like [`Group::apply_change`]. Also says whether this node counts as a holder of a value in an Owned group. A
     /// node that is not whole does not, because it may be about to drop all its entries.
-    pub(crate) fn receive_change(&self, what: &PurgeTarget, change: &Change) -> (u64, bool) {
+    pub(crate) fn receive_change(&self, what: &PurgeTarget, change: &Change) -> PurgeAck {
         let is_for_holders = self.share().is_some() && matches!(change.step, Step::Store(_));
         match &self.whole {
             Some(whole) if is_for_holders && !whole.may_answer() => {
-                (whole.changes.lock().note_highest(change.number), false)
+                PurgeAck { highest: whole.changes.lock().note_highest(change.number), ..PurgeAck::default() }
             }
-            _ => (self.apply_change(what, change), is_for_holders),
+            _ => PurgeAck { holds: is_for_holders, ..self.apply_change(what, change) },
         }
     }
 
-    /// Makes a change at this node, for this or another coordinator. Returns the highest number that this node knows,
-    /// or 0 if the change was not made.
-    pub(in crate::group) fn apply_change(&self, what: &PurgeTarget, change: &Change) -> u64 {
-        let Some(whole) = &self.whole else { return 0 };
+    /// Makes a change at this node, for this or another coordinator.
+    pub(in crate::group) fn apply_change(&self, what: &PurgeTarget, change: &Change) -> PurgeAck {
+        let Some(whole) = &self.whole else { return PurgeAck::default() };
         let now = self.grants.clock().now();
         if change.step == Step::Announce {
-            return self.announce_here(whole, what, change, now);
+            return PurgeAck { highest: self.announce_here(whole, what, change, now), ..PurgeAck::default() };
         }
         let (applied, keys) = match what {
-            PurgeTarget::Group => (self.apply_flush(whole, change.number), 0),
+            PurgeTarget::Group => (self.apply_flush(whole, change.number).then_some(false), 0),
             PurgeTarget::Keys(keys) => {
-                (keys.iter().all(|key| self.apply_to_key(whole, key, change, now)), keys.len() as u64)
+                let apply =
+                    |are_latest: bool, key| Some(self.apply_to_key(whole, key, change, now)? && are_latest);
+                (keys.iter().try_fold(true, apply), keys.len() as u64)
             }
         };
-        if !applied {
-            return 0;
-        }
+        let Some(is_latest) = applied else { return PurgeAck::default() };
         // The holders of a value get the last step, too.
         if !whole.has_shares() || !matches!(change.step, Step::Store(_)) {
             self.counters.add_many(Count::PurgedKeys, keys);
@@ -59,12 +58,18 @@ impl Group {
         if !self.grants.is_standalone() {
             whole.unfinished.note(change.number, what, &change.step, now);
         }
-        whole.changes.lock().note_highest(change.number)
+        PurgeAck {
+            highest: whole.changes.lock().note_highest(change.number),
+            is_latest,
+            ..PurgeAck::default()
+        }
     }
 
     /// Notes the number of a change. Returns the highest known one, or 0 if the change is atomic and cannot be made.
     fn announce_here(&self, whole: &WholeGroup, what: &PurgeTarget, change: &Change, now: Instant) -> u64 {
         let mut changes = whole.changes.lock();
+        // Also if it is refused: the next try needs a higher number, or a late announcement would hinder it.
+        let highest = changes.note_highest(change.number);
         if let (Some(basis), PurgeTarget::Keys(keys)) = (change.basis, what) {
             let caches = &self.state.load().caches;
             let is_possible = keys.iter().all(|key| {
@@ -80,7 +85,7 @@ impl Group {
                 return 0;
             }
         }
-        changes.note_highest(change.number)
+        highest
     }
 
     /// See [`Change::as_of`].
@@ -123,25 +128,29 @@ impl Group {
         Some(Entry { source_version: Some(change.number), expires, ..entry.clone() })
     }
 
-    /// Makes a change of one key. Returns false if it came too late to tell whether it is the latest.
-    fn apply_to_key(&self, whole: &WholeGroup, key: &Key, change: &Change, now: Instant) -> bool {
+    /// Makes a change of one key. Returns whether it is the latest one; `None` if it is refused: because of an atomic
+    /// change, or because it came too late to tell.
+    fn apply_to_key(&self, whole: &WholeGroup, key: &Key, change: &Change, now: Instant) -> Option<bool> {
         let &Change { number, as_of, basis, .. } = change;
         let (hash, entry) = (self.change_hash(key.as_bytes()), self.entry_of(key, change, now));
         let apply = |changes: &mut ChangeLog, state: &State, prepared: Option<PreparedEntry>| {
             let present = state.caches.version(key.as_bytes());
             if changes.refuses(hash, present, change) {
-                return false;
+                return None;
             }
-            match changes.compare(hash, present, number, as_of) {
-                Verdict::Superseded if !whole.has_shares() => return true,
+            let verdict = changes.compare(hash, present, number, as_of);
+            match verdict {
+                Verdict::Superseded if !whole.has_shares() => return Some(false),
                 // Other nodes may ask for it (S6), and the later change may never reach them.
                 Verdict::Superseded => {
                     changes.note(hash, number, now, state.settings.purge_timeout);
-                    return true;
+                    return Some(false);
                 }
                 // A node that holds the whole group, but not this key, has nothing to remove.
-                Verdict::TooLate if !whole.has_shares() => return entry.is_none() && whole.may_answer(),
-                Verdict::TooLate if entry.is_some() => return false,
+                Verdict::TooLate if !whole.has_shares() => {
+                    return (entry.is_none() && whole.may_answer()).then_some(false);
+                }
+                Verdict::TooLate if entry.is_some() => return None,
                 // There is nothing to remove, but an older entry may be on its way from another node.
                 Verdict::TooLate => changes.note_unremembered(now),
                 Verdict::Newest => {
@@ -159,9 +168,9 @@ impl Group {
             if let Some(share) = &whole.share {
                 share.note_change(state.view(), &state.caches.main, key, change, whole.may_answer());
             }
-            true
+            Some(verdict == Verdict::Newest)
         };
-        self.update_in_order(whole, CacheKind::Main, key, entry.as_ref(), now, apply).unwrap_or(true)
+        self.update_in_order(whole, CacheKind::Main, key, entry.as_ref(), now, apply).unwrap_or(Some(false))
     }
 
     /// Runs `change` on a key, in order with all other changes and on the present caches. It gets the `entry` prepared
@@ -226,8 +235,7 @@ mod tests {
             changes.forget();
         }
         let what = PurgeTarget::Keys(Arc::from([Key::new("k", 9).unwrap()]));
-        let applied =
-            |number, step| group.apply_change(&what, &Change { number, as_of: 0, step, basis: None }) > 0;
+        let applied = |number, step| group.apply_change(&what, &Change::new(number, step)).highest > 0;
         let outcome = Outcome::Value("v".into());
         let entry = Entry { outcome, loaded: Instant::now(), expires: None, source_version: None };
         assert!(!applied(5, Step::Store(entry.clone())) && applied(5, Step::Remove));

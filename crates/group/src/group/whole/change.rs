@@ -107,6 +107,8 @@ impl Group {
             basis,
             highest: 0,
             refusal: None,
+            is_made_somewhere: false,
+            prevails: false,
         });
         let announced = removal.announce().await;
         announced.map_err(|error| ChangeError { error, is_refused: removal.may_be_made_anew() })?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::expiry::after;
-use crate::replica::{Basis, Change, RecentChanges, Step};
+use crate::replica::{Basis, Change, RecentChanges};
 use crate::rules;
 
 /// Most keys whose latest change is remembered, also after their entries are gone. That takes about 5 MiB.
@@ -104,7 +104,10 @@ impl ChangeLog {
     /// The basis of an atomic change that is computed now.
     pub(super) fn basis(&self, hash: u64, present: Option<u64>) -> Basis {
         let change = self.known(hash, present);
-        let since = match self.atomic.get(&hash).filter(|atomic| atomic.number == change) {
+        // An announcement replaces the record of the atomic change before it, and has the same beginning.
+        let knows_beginning =
+            |atomic: &&AtomicChange| atomic.number == change || atomic.basis.change == change;
+        let since = match self.atomic.get(&hash).filter(knows_beginning) {
             Some(atomic) => atomic.basis.since,
             None if self.latest.contains_key(&hash) => change,
             // Its record is forgotten. Earlier changes that still arrive are then made anew.
@@ -140,9 +143,9 @@ impl ChangeLog {
     /// True if a change must be refused because it, or a later atomic one, lacks the other's result (W8).
     pub(super) fn refuses(&self, hash: u64, present: Option<u64>, change: &Change) -> bool {
         let (known, &Change { number, basis, .. }) = (self.known(hash, present), change);
-        // A value that its holders have stored wins over an atomic change that is only announced: they refuse that one.
-        let counts = |atomic: &&AtomicChange| change.step != Step::Stored || atomic.number <= known;
-        self.atomic.get(&hash).filter(counts).is_some_and(|atomic| atomic.lacks(number))
+        // An atomic change that is only announced fails at the nodes that have made this one (W9).
+        let prevails = change.prevails && known <= number;
+        self.atomic.get(&hash).is_some_and(|atomic| atomic.lacks(number) && !prevails)
             || basis.is_some_and(|basis| basis.change < known && known < number)
     }
 
@@ -243,6 +246,7 @@ pub(super) fn number_above(highest: u64, random: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::replica::Step;
 
     const WINDOW: Duration = Duration::from_secs(1);
 
@@ -262,6 +266,23 @@ mod tests {
         assert!(!changes.accepts_copy(1, None, first) && changes.accepts_copy(2, None, first));
         changes.flush(second);
         assert_eq!(changes.compare(2, None, first, 0), Verdict::Superseded);
+    }
+
+    /// Catches: a Set that counts as replaced by an atomic change which was computed without it, and so is lost.
+    #[test]
+    fn a_change_that_an_update_lacks_is_refused_also_after_further_announcements() {
+        let (mut changes, now) = (ChangeLog::default(), Instant::now());
+        let [first, late, made, abandoned, next] = [(); 5].map(|()| changes.new_number(0));
+        changes.note(1, first, now, WINDOW);
+        let prevailing = Change { prevails: true, ..Change::new(late, Step::Remove) };
+        assert!(changes.announce(1, None, made, changes.basis(1, None), now));
+        assert!(changes.refuses(1, None, &Change::new(late, Step::Remove)));
+        assert!(!changes.refuses(1, None, &prevailing));
+        changes.note(1, made, now, WINDOW);
+        for number in [abandoned, next] {
+            assert!(changes.announce(1, None, number, changes.basis(1, None), now));
+            assert!(changes.refuses(1, None, &prevailing));
+        }
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use crate::group::remove::failure::RemoveError;
 use crate::group::whole::changes;
+use crate::peer::PurgeAck;
 use crate::replica::{Basis, Change, Step};
 use crate::rules;
 
@@ -23,6 +24,10 @@ pub(in crate::group) struct Proposal {
     pub(in crate::group) highest: u64,
     /// Set if a member has refused it.
     pub(in crate::group) refusal: Option<Refusal>,
+    /// True once a member has made it as the latest change of its keys.
+    pub(in crate::group) is_made_somewhere: bool,
+    /// See [`Change::prevails`].
+    pub(in crate::group) prevails: bool,
 }
 
 /// Why a member has refused a change.
@@ -42,16 +47,28 @@ impl Proposal {
             _ if self.is_stored => Step::Stored,
             _ => self.step.clone(),
         };
-        Change { number: self.number, as_of: self.as_of, step, basis: self.basis }
+        Change { number: self.number, as_of: self.as_of, step, basis: self.basis, prevails: self.prevails }
     }
 
-    /// Notes the highest number that a member knows. Returns false if the member has not made the change.
-    pub(in crate::group) fn note_answer(&mut self, highest: u64) -> bool {
+    /// Notes the answer of a member. Returns false if the member has not made the change.
+    pub(in crate::group) fn note_answer(&mut self, &PurgeAck { highest, is_latest, .. }: &PurgeAck) -> bool {
+        self.is_made_somewhere |= is_latest;
         self.highest = self.highest.max(highest);
         if highest == 0 {
             self.refusal.get_or_insert(Refusal::Order);
         }
         highest > 0
+    }
+
+    /// Lets a change prevail that one member has made and another has refused (W9). Returns true if it is to be sent
+    /// again.
+    pub(in crate::group) fn insist(&mut self) -> bool {
+        let is_contested = self.is_made_somewhere && self.refusal == Some(Refusal::Order);
+        let insists = is_contested && self.basis.is_none() && !self.prevails;
+        if insists {
+            (self.prevails, self.refusal) = (true, None);
+        }
+        insists
     }
 
     /// Takes a number above all that the members know, if one of them knows a higher one. Returns true if the number

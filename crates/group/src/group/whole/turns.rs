@@ -200,6 +200,9 @@ impl Group {
     /// deadline.
     pub(super) async fn update_turn_here(&self, key: &Key, deadline: Instant) -> ReplicaAnswer {
         let Some(whole) = &self.whole else { return ReplicaAnswer::NotWhole };
+        let Some(_first) = whole.update_turn_waiters.enter(self.hasher.hash_one(key), deadline).await else {
+            return ReplicaAnswer::Lapsed;
+        };
         loop {
             let duration = self.state.load().settings.load_timeout;
             let give = || {

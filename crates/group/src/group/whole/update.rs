@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thiserror::Error;
-use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::group::set::SetError;
@@ -20,11 +19,10 @@ use crate::replica::{Reading, ReplicaQuestion, Step};
 use crate::stats::Count;
 use crate::value::{Entry, Key};
 
-/// Callers at this node wait here for each other, by the hash of the key.
-const LOCKS: usize = 1024;
-
-/// The pause after an attempt that another change has hindered.
-const PAUSE: Duration = Duration::from_millis(2);
+/// The first and the longest pause after an attempt that another change has hindered. That change usually arrives here
+/// soon, but takes a second if its coordinator has died.
+const MIN_PAUSE: Duration = Duration::from_millis(2);
+const MAX_PAUSE: Duration = Duration::from_millis(128);
 
 /// What to do with a key after its present value was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,14 +63,6 @@ impl From<RemoveError> for UpdateError {
     }
 }
 
-pub(super) struct UpdateLocks(Box<[Mutex<()>]>);
-
-impl Default for UpdateLocks {
-    fn default() -> Self {
-        UpdateLocks((0..LOCKS).map(|_| Mutex::default()).collect())
-    }
-}
-
 impl Group {
     /// Reads a key and replaces it. No other change of the key comes in between. `decide` gets the present entry, and
     /// returns what to do and the result of the call; it is called again if another change was faster.
@@ -89,10 +79,9 @@ impl Group {
     ) -> Result<T, UpdateError> {
         let Some(whole) = &self.whole else { return Err(UpdateError::HasLoader(self.name.clone())) };
         let timeout = || UpdateError::from(self.failed_here("other callers update this key all the time"));
-        let lock = &whole.update_locks.0[self.hasher.hash_one(&key) as usize % LOCKS];
-        let _lock = timeout_at(deadline, lock.lock()).await.map_err(|_| timeout())?;
+        let _first = whole.updates.enter(self.hasher.hash_one(&key), deadline).await.ok_or_else(timeout)?;
         let turn = timeout_at(deadline, self.wait_for_update_turn(&key)).await.map_err(|_| timeout())?;
-        let mut was_refused = false;
+        let (mut was_refused, mut pause) = (false, MIN_PAUSE);
         loop {
             if !self.may_change() {
                 self.grants.wait_after_change(deadline).await;
@@ -128,9 +117,10 @@ impl Group {
                     return made.map(|()| result).map_err(|failed| failed.error.into());
                 }
                 // Nothing has changed yet.
-                Err(ChangeError { is_refused: true, .. }) if Instant::now() + PAUSE < deadline => {
+                Err(ChangeError { is_refused: true, .. }) if Instant::now() + pause < deadline => {
                     was_refused = true;
-                    sleep(PAUSE).await;
+                    sleep(pause).await;
+                    pause = MAX_PAUSE.min(pause * 2);
                 }
                 Err(ChangeError { error, .. }) => return Err(error.into()),
             }
