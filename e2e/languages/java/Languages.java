@@ -8,6 +8,7 @@ import com.google.protobuf.ByteString;
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
 import io.grpc.CallOptions;
+import io.grpc.ConnectivityState;
 import io.grpc.EquivalentAddressGroup;
 import io.grpc.ManagedChannel;
 import io.grpc.MethodDescriptor;
@@ -206,6 +207,12 @@ final class Languages {
                 .defaultServiceConfig(config)
                 .usePlaintext()
                 .build();
+        // On a busy machine, loading the classes for the first connection takes longer than a call may.
+        for (ConnectivityState state; (state = channel.getState(true)) != ConnectivityState.READY; ) {
+            CountDownLatch changed = new CountDownLatch(1);
+            channel.notifyWhenStateChanged(state, changed::countDown);
+            changed.await();
+        }
         return (group, key) -> {
             DynamicMessage message = DynamicMessage.newBuilder(request)
                     .setField(request.findFieldByName("group"), group)
