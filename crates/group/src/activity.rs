@@ -3,7 +3,7 @@
 //! Nothing here decides how a Get is answered. A group that is not used allocates nothing for it.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use ahash::RandomState;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::activity::recent::{Event, KeyRates, Recent};
-use crate::activity::sample::{ALL_HITS, SOME_HITS};
+use crate::activity::sample::STEP;
 use crate::explanation::{FailedRemove, LastLoad};
 
 pub(crate) mod recent;
@@ -22,8 +22,8 @@ const LAST_LOADS: u64 = 1024;
 
 /// The recent activity of one group at this node.
 pub(crate) struct Activity {
-    /// [`ALL_HITS`] while there are few hits, else [`SOME_HITS`]. Every hit reads this.
-    stride: AtomicU16,
+    /// Every so many hits one is noted: 1 while there are few, else [`STEP`]. Every hit reads this.
+    step: AtomicU8,
     /// Boxed, so that the lock does not share a cache line with fields that hits read.
     notes: Box<Mutex<Notes>>,
 }
@@ -50,19 +50,19 @@ impl Activity {
     pub(crate) fn new(hasher: RandomState) -> Self {
         let recent = Recent::new(hasher);
         let notes = Notes { recent, last_loads: HashMap::new(), emptied: None, failed_remove: None };
-        Activity { stride: AtomicU16::new(ALL_HITS), notes: Box::new(Mutex::new(notes)) }
+        Activity { step: AtomicU8::new(1), notes: Box::new(Mutex::new(notes)) }
     }
 
     /// Counts a hit, and returns whether it belongs to the sample: then call [`Activity::note_sampled_hit`]. `entry`: a
     /// number whose lowest bits differ between entries.
     #[inline(always)]
     pub(crate) fn samples_hit(&self, entry: usize) -> bool {
-        sample::is_due(entry, self.stride.load(Ordering::Relaxed))
+        sample::is_due(entry, self.step.load(Ordering::Relaxed))
     }
 
     /// Notes a hit that stands for all hits of its entry since the last one in the sample.
     pub(crate) fn note_sampled_hit(&self, key: &[u8], now: Instant) {
-        let is_single = self.stride.load(Ordering::Relaxed) == ALL_HITS;
+        let is_single = self.step.load(Ordering::Relaxed) == 1;
         self.note(if is_single { Event::Get } else { Event::ManyHits }, key, now);
     }
 
@@ -98,10 +98,10 @@ impl Activity {
         let recent = &mut self.notes.lock().recent;
         recent.advance(now);
         let result = visit(recent);
-        let stride = if recent.is_busy() { SOME_HITS } else { ALL_HITS };
+        let step = if recent.is_busy() { STEP } else { 1 };
         // Written only when it changes, because all cores read it.
-        if self.stride.load(Ordering::Relaxed) != stride {
-            self.stride.store(stride, Ordering::Relaxed);
+        if self.step.load(Ordering::Relaxed) != step {
+            self.step.store(step, Ordering::Relaxed);
         }
         result
     }

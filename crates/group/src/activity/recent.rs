@@ -9,7 +9,7 @@ use ahash::RandomState;
 use heavykeeper::BucketedTopK;
 use tokio::time::Instant;
 
-use crate::activity::sample::HITS_PER_SAMPLE;
+use crate::activity::sample::STEP;
 
 /// Rates are those of one to two periods.
 pub(super) const PERIOD: Duration = Duration::from_secs(30);
@@ -38,7 +38,7 @@ pub(crate) const MAX_KEY_BYTES: usize = 1024;
 pub(crate) enum Event {
     /// One Get of an application.
     Get,
-    /// [`HITS_PER_SAMPLE`] hits of applications.
+    /// [`STEP`] hits of applications.
     ManyHits,
     /// A Get of an application has to wait. It is also counted as a [`Event::Get`].
     Wait,
@@ -131,7 +131,7 @@ impl Recent {
                     self.periods.iter().filter_map(|period| period.sketches[event as usize].as_ref());
                 sketches.map(|sketch| sketch.count(&key[..])).sum::<u64>() as f64 / span.as_secs_f64()
             };
-            let gets = rate(Event::Get) + rate(Event::ManyHits) * HITS_PER_SAMPLE;
+            let gets = rate(Event::Get) + rate(Event::ManyHits) * f64::from(STEP);
             KeyRates { gets, waits: rate(Event::Wait), loads: rate(Event::Load), key }
         };
         keys.into_iter().map(rates).collect()

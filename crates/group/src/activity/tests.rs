@@ -77,7 +77,7 @@ fn keys_that_come_in_turns_and_share_a_counter_are_both_counted() {
     }
     for key in [b"a", b"b"] {
         let gets = gets_of(&activity, key, now).unwrap();
-        assert!((gets / (EXACT_GETS as f64 * 10.0) - 1.0).abs() < 0.01, "{gets}");
+        assert!((gets - EXACT_GETS as f64 * 10.0).abs() <= f64::from(STEP), "{gets}");
     }
 }
 
