@@ -11,13 +11,13 @@ use groupcache_member::join::gossip::traffic::Traffic;
 use groupcache_member::parts::Parts;
 use groupcache_process::metrics::Metric;
 use groupcache_process::readiness::Readiness;
+use groupcache_sources::loaders::breaker::Circuit;
+use groupcache_sources::loaders::metrics::GROUP;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use crate::metrics::Metrics;
 use crate::program::NodeProgram;
-use groupcache_sources::loaders::breaker::Circuit;
-use groupcache_sources::loaders::metrics::GROUP;
 
 /// Reads one metric.
 type Reader = fn(&Exporter) -> Vec<Series>;

@@ -5,12 +5,12 @@
 use groupcache_member::metrics::MemberMetrics;
 use groupcache_process::metrics::Metric;
 use groupcache_process::metrics::counted::MetricSet;
+use groupcache_sources::feeds::metrics::FeedMetrics;
+use groupcache_sources::loaders::metrics::LoadMetrics;
 use prometheus_client::registry::Registry;
 
 use crate::access::metrics::AccessMetrics;
 use crate::go_peers::metrics::GoMetrics;
-use groupcache_sources::feeds::metrics::FeedMetrics;
-use groupcache_sources::loaders::metrics::LoadMetrics;
 
 /// All metrics that the node counts itself. Cheap to clone; clones share the counts.
 #[derive(Clone, Debug, Default)]

@@ -11,6 +11,10 @@ use groupcache_member::configuration::{LoaderSettings, ValidConfiguration};
 use groupcache_member::peers::TonicPeers;
 use groupcache_member::program::{Groups, OwnGroups, Program};
 use groupcache_proto::cluster::{FeedState, LoaderState};
+use groupcache_sources::feeds::Feeds;
+use groupcache_sources::loaders::room::Room;
+use groupcache_sources::loaders::{CacheLimits, Loaders};
+use groupcache_sources::secrets::Secrets;
 use groupcache_tls::keeper::Keeper;
 use groupcache_tls::server_certificate::ServerCertificate;
 use tokio::task::JoinSet;
@@ -23,10 +27,6 @@ use crate::go_peers::owners::NodesAndGoProcesses;
 use crate::metrics::Metrics;
 use crate::redis::database::ChosenGroup;
 use crate::start::config::Config;
-use groupcache_sources::feeds::Feeds;
-use groupcache_sources::loaders::room::Room;
-use groupcache_sources::loaders::{CacheLimits, Loaders};
-use groupcache_sources::secrets::Secrets;
 
 /// What a node adds to a member.
 pub(crate) struct NodeProgram {

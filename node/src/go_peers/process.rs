@@ -11,17 +11,16 @@ use groupcache_member::metrics::PeerMetrics;
 use groupcache_member::peers::breaker::Breaker;
 use groupcache_process::causes::causes;
 use groupcache_ring::hash::xxh64;
+use groupcache_sources::loaders::AGENT;
+use groupcache_sources::loaders::dialer::Dialer;
+use groupcache_sources::loaders::pool::Pool;
+use groupcache_sources::loaders::resolver::Resolver;
 use http::header::{DATE, USER_AGENT};
 use http::{HeaderValue, Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use tokio::sync::Semaphore;
-
-use groupcache_sources::loaders::AGENT;
-use groupcache_sources::loaders::dialer::Dialer;
-use groupcache_sources::loaders::pool::Pool;
-use groupcache_sources::loaders::resolver::Resolver;
 
 /// The path prefix of all three libraries, unless a process sets another `BasePath`.
 pub(crate) const BASE: &str = "/_groupcache/";

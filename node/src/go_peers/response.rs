@@ -11,6 +11,7 @@ use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_process::causes::one_line;
 use groupcache_proto::family::GetResponse;
 use groupcache_settings::go_peers::Library;
+use groupcache_sources::loaders::failure::UNKNOWN;
 use http::StatusCode;
 use prost::Message;
 use tokio::time::Instant;
@@ -19,7 +20,6 @@ use crate::go_peers::GoPeers;
 use crate::go_peers::faults::Fault;
 use crate::go_peers::moment::{Expiry, clock_difference, expiry};
 use crate::go_peers::process::Response;
-use groupcache_sources::loaders::failure::UNKNOWN;
 
 /// The beginning of every library's response for an unknown group. Two libraries use the same status for a missing key.
 const UNKNOWN_GROUP: &str = "no such group: ";

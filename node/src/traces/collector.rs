@@ -7,6 +7,7 @@ use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use groupcache_process::causes::causes;
 use groupcache_process::log_limiter::LogLimiter;
+use groupcache_sources::loaders::dialer::anonymous_config;
 use groupcache_tls::expected::ServerRequirements;
 use http::{Request, Response, Uri};
 use http_body_util::{BodyExt, Full, Limited};
@@ -26,7 +27,6 @@ use tonic::transport::Endpoint;
 
 use crate::start::file_text;
 use crate::traces::flags::TraceArgs;
-use groupcache_sources::loaders::dialer::anonymous_config;
 
 /// The port at which collectors serve gRPC.
 const GRPC_PORT: u16 = 4317;
