@@ -38,8 +38,8 @@
 //! * [`loader`] and [`peer`]: the interfaces to the source and to the other nodes. `answers`: what other nodes get.
 //! * [`view`]: a membership, as one node sees it.
 //! * `generation`: the fence between loads and purges. `flight`: one load or fetch per key, however many Gets wait.
-//! * `cache`: the main and the hot cache. `hot`: which keys are worth a hot copy. `expiry`: when entries expire.
-//!   `freshness`: early refreshes and stale entries.
+//! * `hot`: which keys are worth a hot copy. `expiry`: when entries expire. The caches themselves are the crate
+//!   `groupcache-store`.
 //! * [`group`]: one group. [`groups`]: all groups of a node, by name. [`stats`]: their statistics. [`grants`]: the
 //!   right to serve copies.
 //! * [`operation`]: conditions, additions and the other atomic operations.
@@ -56,12 +56,10 @@
 
 mod activity;
 mod answers;
-mod cache;
 pub mod clock;
 mod expiry;
 pub mod explanation;
 mod flight;
-mod freshness;
 mod generation;
 pub mod grants;
 pub mod group;
@@ -78,5 +76,6 @@ pub mod simulation;
 pub mod stats;
 mod sync;
 pub mod trace;
-pub mod value;
 pub mod view;
+
+pub use groupcache_store::value;

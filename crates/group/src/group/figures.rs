@@ -2,7 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::cache::Cache;
+use groupcache_store::cache::Cache;
+
 use crate::group::Group;
 use crate::stats::{Sizes, Stats};
 

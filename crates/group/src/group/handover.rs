@@ -7,7 +7,8 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
-use crate::cache::{Cache, StoredEntry};
+use groupcache_store::cache::{Cache, StoredEntry};
+
 use crate::group::{Group, Origin};
 use crate::simulation::WORKS_ASIDE;
 use crate::value::{Entry, Key};

@@ -4,7 +4,8 @@
 
 use std::sync::Arc;
 
-use crate::cache::{Cache, Caches};
+use groupcache_store::cache::{Cache, Caches};
+
 use crate::generation::Generation;
 use crate::group::{CacheKind, Group};
 use crate::stats::Count;

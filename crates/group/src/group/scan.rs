@@ -7,9 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use groupcache_ring::hash::xxh64;
+use groupcache_store::cache::StoredEntry;
 use tokio::time::{Instant, sleep_until};
 
-use crate::cache::StoredEntry;
 use crate::group::{Group, Origin};
 use crate::simulation::WORKS_ASIDE;
 use crate::value::Key;

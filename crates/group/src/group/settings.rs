@@ -8,9 +8,10 @@ pub use groupcache_settings::group::{AbandonedLoads, Mode, OnQuorumLoss as Quoru
 use groupcache_settings::group::{DEFAULT_HOT_CACHE_PERCENT, Group};
 use groupcache_settings::quantity::Quantity;
 use groupcache_settings::seconds::Seconds;
+use groupcache_store::cache::Caches;
 
-use crate::cache::Caches;
 use crate::named::GroupName;
+use crate::simulation::random_state;
 
 /// The hot cache's share of the memory in a Replicated group, where every node keeps copies of most keys.
 const REPLICATED_HOT_PERCENT: u32 = 50;
@@ -147,6 +148,6 @@ impl Settings {
             Mode::Replicated => REPLICATED_HOT_PERCENT,
             Mode::Owned => self.hot_percent,
         };
-        Caches::new(self.max_bytes, hot, self.largest_entry(), self.max_keys)
+        Caches::new(self.max_bytes, hot, self.largest_entry(), self.max_keys, random_state)
     }
 }

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_store::cache::{Cache, StoredEntry};
+use groupcache_store::freshness::AgingPolicy;
+use groupcache_store::timestamp::Timestamp;
 use tokio::time::Instant;
 
-use crate::cache::{Cache, StoredEntry};
-use crate::clock::Timestamp;
-use crate::freshness::AgingPolicy;
 use crate::group::state::State;
 use crate::group::{Answer, CacheKind, Group, Origin, Settings, Source, is_asked_by_peers, is_mine};
 use crate::value::Key;

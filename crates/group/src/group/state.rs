@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use groupcache_store::cache::{Cache, Caches, Hit};
+use groupcache_store::timestamp::Timestamp;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::cache::{Cache, Caches, Hit};
-use crate::clock::Timestamp;
 use crate::flight::JoinPolicy;
 use crate::generation::Generations;
 use crate::grants::Grants;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_ring::hash::xxh64;
+use groupcache_store::cache::PreparedEntry;
+use groupcache_store::freshness::AgingPolicy;
 use tokio::time::Instant;
 
-use crate::cache::PreparedEntry;
-use crate::freshness::AgingPolicy;
 use crate::group::keep::cache_of;
 use crate::group::state::State;
 use crate::group::whole::WholeGroup;

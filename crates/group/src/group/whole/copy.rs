@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use groupcache_ring::Member;
+use groupcache_store::cache::{Cache, Caches, Position, StoredEntry};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::cache::{Cache, Caches, Position, StoredEntry};
 use crate::group::keep::cache_of;
 use crate::group::whole::WholeGroup;
 use crate::group::whole::share::Holdings;
@@ -35,7 +35,7 @@ const ENTRY_OVERHEAD: usize = 32;
 
 /// The size of an entry in a part. One that is left out counts a little, so that no part takes long to read.
 pub(super) fn size_in_part(entry: &StoredEntry, is_wanted: bool) -> usize {
-    ENTRY_OVERHEAD + if is_wanted { entry.len() } else { 0 }
+    ENTRY_OVERHEAD + if is_wanted { entry.size() } else { 0 }
 }
 
 /// Most copies that other nodes make from this one at the same time, and how long an unused one is kept. A node that

@@ -13,10 +13,10 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use groupcache_ring::{Member, Ring, State};
+use groupcache_store::cache::Cache;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use crate::cache::Cache;
 use crate::group::Group;
 use crate::replica::{Change, Step};
 use crate::rules;

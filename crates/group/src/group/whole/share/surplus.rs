@@ -5,9 +5,9 @@
 use std::sync::Arc;
 
 use groupcache_ring::State;
+use groupcache_store::cache::StoredEntry;
 use tokio::time::sleep;
 
-use crate::cache::StoredEntry;
 use crate::group::Group;
 use crate::group::whole::WholeGroup;
 use crate::group::whole::copy::{PART_BYTES, size_in_part};

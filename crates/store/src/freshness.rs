@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::clock::Timestamp;
+use crate::timestamp::Timestamp;
 use crate::value::{Entry, Outcome};
 
 /// The unit of [`Freshness::next_refresh`]: it covers 248 days before and after the expiry.
@@ -24,7 +24,7 @@ const LOADS_BEFORE_EXPIRY: u32 = 2;
 ///
 /// Each entry has one, so its size matters.
 #[derive(Debug)]
-pub(crate) struct Freshness {
+pub struct Freshness {
     /// When its load started.
     loaded: Timestamp,
     /// When it expires.
@@ -38,17 +38,17 @@ pub(crate) struct Freshness {
 
 /// How long entries may be used after they expired, and how early they are refreshed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct AgingPolicy {
+pub struct AgingPolicy {
     /// For how long an entry is usable after it expired.
-    pub(crate) stale: Duration,
+    pub stale: Duration,
     /// The last percent of the ttl in which a use refreshes the entry.
-    pub(crate) early_percent: u32,
+    pub early_percent: u32,
 }
 
 impl Freshness {
     /// The freshness of an entry that is inserted `now`. "No such key" is never usable after it expired: a row that was
     /// created since must be seen.
-    pub(crate) fn new(entry: &Entry, policy: AgingPolicy, now: Instant) -> Self {
+    pub fn new(entry: &Entry, policy: AgingPolicy, now: Instant) -> Self {
         let loaded = Timestamp::of(entry.loaded);
         let Some(expires) = entry.expires else {
             return Freshness {
@@ -68,13 +68,13 @@ impl Freshness {
 
     /// When its load started.
     #[inline]
-    pub(crate) fn loaded(&self) -> Timestamp {
+    pub fn loaded(&self) -> Timestamp {
         self.loaded
     }
 
     /// When it expires.
     #[inline]
-    pub(crate) fn expires(&self) -> Timestamp {
+    pub fn expires(&self) -> Timestamp {
         self.expires
     }
 
@@ -88,12 +88,12 @@ impl Freshness {
     }
 
     /// True if the entry may no longer be used as a fresh one.
-    pub(crate) fn is_expired(&self, now: Instant) -> bool {
+    pub fn is_expired(&self, now: Instant) -> bool {
         self.expires <= Timestamp::of(now)
     }
 
     /// True if the entry has expired, but less than `time` ago, and is still usable.
-    pub(crate) fn is_stale_within(&self, time: Duration, now: Instant) -> bool {
+    pub fn is_stale_within(&self, time: Duration, now: Instant) -> bool {
         self.is_expired(now) && Timestamp::of(now) < self.expires.after(time) && !self.is_dead(now)
     }
 
@@ -104,7 +104,7 @@ impl Freshness {
 
     /// Returns true to the one caller that has to refresh the entry now. No other caller gets true until
     /// [`Freshness::postpone_refresh`], or until `time` has passed.
-    pub(crate) fn claim_refresh(&self, time: Duration, now: Instant) -> bool {
+    pub fn claim_refresh(&self, time: Duration, now: Instant) -> bool {
         let now = Timestamp::of(now);
         let next_refresh = self.next_refresh.load(Ordering::Relaxed);
         let until = now.after(time).units_since(self.expires, REFRESH_UNIT);
@@ -116,7 +116,7 @@ impl Freshness {
     }
 
     /// Allows the next refresh after `pause`. Call it when a refresh has ended without replacing the entry.
-    pub(crate) fn postpone_refresh(&self, pause: Duration, now: Instant) {
+    pub fn postpone_refresh(&self, pause: Duration, now: Instant) {
         let next_refresh = Timestamp::of(now).after(pause).units_since(self.expires, REFRESH_UNIT);
         self.next_refresh.store(next_refresh, Ordering::Relaxed);
     }

@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use crate::cache::ghosts::{Ghosts, Queue};
-use crate::clock::Timestamp;
+use crate::timestamp::Timestamp;
 
 /// The shares of all bytes that the queue of new entries may have.
 const MIN_NEW_SHARE: f64 = 0.1;

@@ -1,18 +1,19 @@
 //! The main cache and the hot cache of a group, each within its bytes.
 //!
-//! The [`Store`] decides which entries it evicts. Bytes are counted here, because entries that are about to be inserted
+//! The `Store` decides which entries it evicts. Bytes are counted here, because entries that are about to be inserted
 //! count, too. This module knows nothing of generations: its callers keep and drop entries inside the fence.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ahash::RandomState;
 use tokio::time::Instant;
 
 use crate::cache::entry::{Account, Age, Charge, ENTRY_OVERHEAD};
 use crate::cache::store::Store;
-use crate::clock::Timestamp;
 use crate::freshness::{AgingPolicy, Freshness};
+use crate::timestamp::Timestamp;
 use crate::value::{Entry, Key, Outcome};
 
 mod buffer;
@@ -22,8 +23,8 @@ mod queues;
 mod shard;
 mod store;
 
-pub(crate) use entry::{Hit, StoredEntry};
-pub(crate) use store::Position;
+pub use entry::{Hit, StoredEntry};
+pub use store::Position;
 
 /// An entry may take up to an eighth of its cache, so that a single value does not push out all others.
 const MAX_ENTRY_SHARE: u64 = 8;
@@ -40,7 +41,7 @@ const OVERSHOOT_BYTES: u64 = 1 << 20;
 const TAKE_OVER_RESERVE_SHARE: u64 = 8;
 
 /// One of the two caches.
-pub(crate) struct Cache {
+pub struct Cache {
     store: Store,
     capacity: u64,
     /// The most that one entry may be charged with.
@@ -48,21 +49,32 @@ pub(crate) struct Cache {
     account: Arc<Account>,
 }
 
+impl std::fmt::Debug for Cache {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cache").field("capacity", &self.capacity).finish_non_exhaustive()
+    }
+}
+
 impl Cache {
     /// `largest`: bytes of the largest key and value together that the group allows. `max_keys`: the most entries.
-    fn new(capacity: u64, largest: usize, max_keys: Option<u64>) -> Self {
+    fn new(capacity: u64, largest: usize, max_keys: Option<u64>, hasher: RandomState) -> Self {
         let allowed = allowed_entry_bytes(largest, capacity);
         let max_entry_bytes = allowed.max(capacity / MAX_ENTRY_SHARE);
-        Cache { store: Store::new(capacity, max_keys), capacity, max_entry_bytes, account: Arc::default() }
+        Cache {
+            store: Store::new(capacity, max_keys, hasher),
+            capacity,
+            max_entry_bytes,
+            account: Arc::default(),
+        }
     }
 
     /// True if keys and values of `largest` bytes together have as much room here as in a new cache of this capacity.
-    pub(crate) fn accepts_entries_of(&self, largest: usize) -> bool {
+    pub fn accepts_entries_of(&self, largest: usize) -> bool {
         allowed_entry_bytes(largest, self.capacity) <= self.max_entry_bytes
     }
 
     /// The longest value that fits into the cache under a key of that length.
-    pub(crate) fn max_value_bytes_for(&self, key_bytes: usize) -> usize {
+    pub fn max_value_bytes_for(&self, key_bytes: usize) -> usize {
         let max_bytes = self.max_entry_bytes.saturating_sub(key_bytes as u64 + ENTRY_OVERHEAD);
         usize::try_from(max_bytes).unwrap_or(usize::MAX)
     }
@@ -70,7 +82,7 @@ impl Cache {
     /// The key's entry if it is a plain hit: it has not expired, and no refresh is due. `second`: the time of this use.
     /// `now` is called only for entries that expire.
     #[inline]
-    pub(crate) fn get(&self, key: &[u8], second: u32, now: impl Fn() -> Timestamp) -> Option<Hit> {
+    pub fn get(&self, key: &[u8], second: u32, now: impl Fn() -> Timestamp) -> Option<Hit> {
         self.store.read(key, |entry| {
             entry.note_use(second);
             entry.freshness.is_plain_hit(&now).then(|| entry.hit())
@@ -78,22 +90,22 @@ impl Cache {
     }
 
     /// The key's entry, fresh or stale, unless it is too old for any use.
-    pub(crate) fn find(&self, key: &[u8], now: Instant) -> Option<StoredEntry> {
+    pub fn find(&self, key: &[u8], now: Instant) -> Option<StoredEntry> {
         self.store.read(key, |entry| (!entry.freshness.is_dead(now)).then(|| entry.clone()))
     }
 
     /// The key's entry if it has not expired. This does not count as a use of the entry.
-    pub(crate) fn peek(&self, key: &[u8], now: Instant) -> Option<Entry> {
+    pub fn peek(&self, key: &[u8], now: Instant) -> Option<Entry> {
         self.store.read(key, |entry| (!entry.freshness.is_expired(now)).then(|| entry.entry()))
     }
 
     /// The source's version of the key's entry, also if the entry has expired.
-    pub(crate) fn version(&self, key: &[u8]) -> Option<u64> {
+    pub fn version(&self, key: &[u8]) -> Option<u64> {
         self.store.read(key, StoredEntry::source_version)
     }
 
     /// Returns true to the one caller that has to refresh the entry now: see [`Freshness::claim_refresh`].
-    pub(crate) fn claim_refresh(&self, found: &StoredEntry, time: Duration, now: Instant) -> bool {
+    pub fn claim_refresh(&self, found: &StoredEntry, time: Duration, now: Instant) -> bool {
         let claim = |entry: &StoredEntry| {
             entry.freshness.loaded() == found.freshness.loaded() && entry.freshness.claim_refresh(time, now)
         };
@@ -101,7 +113,7 @@ impl Cache {
     }
 
     /// See [`Freshness::postpone_refresh`]. Does nothing if the entry was replaced meanwhile.
-    pub(crate) fn postpone_refresh(&self, found: &StoredEntry, pause: Duration, now: Instant) {
+    pub fn postpone_refresh(&self, found: &StoredEntry, pause: Duration, now: Instant) {
         let postpone = |entry: &StoredEntry| {
             (entry.freshness.loaded() == found.freshness.loaded())
                 .then(|| entry.freshness.postpone_refresh(pause, now))
@@ -118,30 +130,30 @@ impl Cache {
         });
     }
 
-    /// Visits every entry; see [`Store::for_each`].
-    pub(crate) fn for_each(&self, visit: &mut dyn FnMut(StoredEntry)) {
+    /// Visits every entry. Entries that are inserted or removed meanwhile may be visited or not.
+    pub fn for_each(&self, visit: &mut dyn FnMut(StoredEntry)) {
         self.store.for_each(visit);
     }
 
-    /// Cuts the cache into ranges; see [`Store::cut`].
-    pub(crate) fn cut(&self, bytes: usize, size_of: impl Fn(&StoredEntry) -> usize) -> Vec<Position> {
+    /// Cuts the cache into ranges whose entries have about `bytes` together, and returns where each range begins.
+    pub fn cut(&self, bytes: usize, size_of: impl Fn(&StoredEntry) -> usize) -> Vec<Position> {
         self.store.cut(bytes, size_of)
     }
 
-    /// Visits the entries of a range; see [`Store::visit`].
-    pub(crate) fn visit(&self, from: Position, to: Option<Position>, visit: &mut dyn FnMut(&StoredEntry)) {
+    /// Visits the entries of a range. An entry keeps its position until it is removed.
+    pub fn visit(&self, from: Position, to: Option<Position>, visit: &mut dyn FnMut(&StoredEntry)) {
         self.store.visit(from, to, visit);
     }
 
     /// True if take-overs have to leave the remaining space free.
-    pub(crate) fn is_nearly_full(&self) -> bool {
+    pub fn is_nearly_full(&self) -> bool {
         let is_reached = |used: u64, limit: u64| used >= limit - limit / TAKE_OVER_RESERVE_SHARE;
         is_reached(self.bytes(), self.capacity) || is_reached(self.entries(), self.store.max_keys())
     }
 
     /// Prepares an entry for [`Cache::insert`]; `None` if there is no room for it. Call it outside the fence, because
     /// it copies the value.
-    pub(crate) fn prepare(
+    pub fn prepare(
         &self,
         key: &Key,
         entry: &Entry,
@@ -168,7 +180,7 @@ impl Cache {
 
     /// Inserts a prepared entry. Call it inside the fence. Returns false if the present entry is newer and still of
     /// use: of two results that race, the older one may arrive last.
-    pub(crate) fn insert(&self, PreparedEntry { entry, charge }: PreparedEntry, now: Instant) -> bool {
+    pub fn insert(&self, PreparedEntry { entry, charge }: PreparedEntry, now: Instant) -> bool {
         let stays =
             |present: &StoredEntry| !present.freshness.is_dead(now) && is_older(entry.age(), present.age());
         if self.store.matches(entry.key_bytes(), stays) {
@@ -186,7 +198,7 @@ impl Cache {
     }
 
     /// Drops the key's entry unless it is newer than `new`. Call it inside the fence.
-    pub(crate) fn remove_older(&self, key: &[u8], new: &Entry) {
+    pub fn remove_older(&self, key: &[u8], new: &Entry) {
         let new_age = (new.source_version, Timestamp::of(new.loaded));
         let is_superseded = |entry: &StoredEntry| !is_older(new_age, entry.age());
         if self.store.matches(key, is_superseded) {
@@ -202,17 +214,17 @@ impl Cache {
     }
 
     /// Bytes charged now, for entries and for those that are about to be inserted.
-    pub(crate) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.account.bytes.load(Ordering::Relaxed)
     }
 
     /// The number of entries.
-    pub(crate) fn entries(&self) -> u64 {
+    pub fn entries(&self) -> u64 {
         self.account.entries.load(Ordering::Relaxed)
     }
 
     /// The number of entries that were evicted to make room.
-    pub(crate) fn evictions(&self) -> u64 {
+    pub fn evictions(&self) -> u64 {
         self.account.evictions.load(Ordering::Relaxed)
     }
 }
@@ -223,7 +235,8 @@ fn allowed_entry_bytes(largest: usize, capacity: u64) -> u64 {
 }
 
 /// An entry whose bytes are already charged to its cache.
-pub(crate) struct PreparedEntry {
+#[derive(Debug)]
+pub struct PreparedEntry {
     entry: StoredEntry,
     charge: Charge,
 }
@@ -238,17 +251,25 @@ fn is_older(new: Age, present: Age) -> bool {
 }
 
 /// Both caches of a group.
-pub(crate) struct Caches {
+#[derive(Debug)]
+pub struct Caches {
     /// Entries that this node loaded. They answer clients and peers.
-    pub(crate) main: Cache,
+    pub main: Cache,
     /// Copies of entries that other nodes own. They never answer peers (K6). `None`: the hot cache is switched off.
-    pub(crate) hot: Option<Cache>,
+    pub hot: Option<Cache>,
 }
 
 impl Caches {
     /// Empty caches with `max_bytes` together, of which `hot_percent` are for the hot one. `largest`: bytes of the
     /// largest key and value together that the group allows. `max_keys`: the most entries of both together.
-    pub(crate) fn new(max_bytes: u64, hot_percent: u32, largest: usize, max_keys: Option<u64>) -> Self {
+    /// `hasher` makes the hasher of each one.
+    pub fn new(
+        max_bytes: u64,
+        hot_percent: u32,
+        largest: usize,
+        max_keys: Option<u64>,
+        hasher: fn() -> RandomState,
+    ) -> Self {
         let share =
             |of: u64| u64::try_from(u128::from(of) * u128::from(hot_percent.min(50)) / 100).unwrap_or(of);
         let (hot, hot_keys) = (share(max_bytes), max_keys.map(share));
@@ -256,56 +277,57 @@ impl Caches {
         // With very few keys all of them go into main.
         let hot = if hot_keys == Some(0) { 0 } else { hot };
         Caches {
-            main: Cache::new(max_bytes - hot, largest, main_keys),
-            hot: (hot > 0).then(|| Cache::new(hot, largest, hot_keys)),
+            main: Cache::new(max_bytes - hot, largest, main_keys, hasher()),
+            hot: (hot > 0).then(|| Cache::new(hot, largest, hot_keys, hasher())),
         }
     }
 
     /// Takes over all entries of main from the caches that these replace. Both hold them for a moment, but the values
     /// are shared, not copied.
-    pub(crate) fn with_entries_of(mut self, present: &Caches, now: Instant) -> Self {
+    pub fn with_entries_of(mut self, present: &Caches, now: Instant) -> Self {
         self.main.account = present.main.account.clone();
         present.main.for_each(&mut |entry| self.main.put(entry, now));
         self
     }
 
     /// Drops the key's entries from both caches. Call it inside the fence.
-    pub(crate) fn remove(&self, key: &[u8]) {
+    pub fn remove(&self, key: &[u8]) {
         self.both().for_each(|cache| cache.remove(key));
     }
 
     /// See [`Cache::remove_older`].
-    pub(crate) fn remove_older(&self, key: &[u8], by: &Entry) {
+    pub fn remove_older(&self, key: &[u8], by: &Entry) {
         self.both().for_each(|cache| cache.remove_older(key, by));
     }
 
     /// Drops the key's entries whose versions are below `version`.
-    pub(crate) fn remove_before(&self, key: &[u8], version: u64) {
+    pub fn remove_before(&self, key: &[u8], version: u64) {
         let is_older = |entry: &StoredEntry| entry.source_version() < Some(version);
         self.both().filter(|cache| cache.store.matches(key, is_older)).for_each(|cache| cache.remove(key));
     }
 
     /// Drops all entries whose versions are not above `version`.
-    pub(crate) fn remove_up_to(&self, version: u64) {
+    pub fn remove_up_to(&self, version: u64) {
         self.both().for_each(|cache| cache.retain(|of_entry| of_entry > Some(version)));
     }
 
     /// The highest version of the key's entries, also of expired ones.
-    pub(crate) fn version(&self, key: &[u8]) -> Option<u64> {
+    pub fn version(&self, key: &[u8]) -> Option<u64> {
         self.both().filter_map(|cache| cache.version(key)).max()
     }
 
     /// The key's entry with the highest version, unless it has expired. This does not count as a use of the entry.
-    pub(crate) fn peek(&self, key: &[u8], now: Instant) -> Option<Entry> {
+    pub fn peek(&self, key: &[u8], now: Instant) -> Option<Entry> {
         self.both().filter_map(|cache| cache.peek(key, now)).max_by_key(|entry| entry.source_version)
     }
 
     /// True if either cache has an entry with this outcome for the key, fresh or stale.
-    pub(crate) fn holds_outcome(&self, key: &[u8], outcome: &Outcome) -> bool {
+    pub fn holds_outcome(&self, key: &[u8], outcome: &Outcome) -> bool {
         self.both().any(|cache| cache.store.matches(key, |entry| entry.entry().outcome == *outcome))
     }
 
-    pub(crate) fn both(&self) -> impl Iterator<Item = &Cache> {
+    /// The main cache, and the hot one if there is one.
+    pub fn both(&self) -> impl Iterator<Item = &Cache> {
         [&self.main].into_iter().chain(&self.hot)
     }
 }

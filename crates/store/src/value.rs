@@ -41,7 +41,10 @@ impl Key {
     }
 
     /// Checks the key against another limit.
-    pub(crate) fn check_length(&self, limit: usize) -> Result<(), KeyError> {
+    ///
+    /// # Errors
+    /// If it is empty or too long.
+    pub fn check_length(&self, limit: usize) -> Result<(), KeyError> {
         match self.0.len() {
             0 => Err(KeyError::Empty { limit }),
             len if len > limit => Err(KeyError::TooLong { len, limit }),
@@ -50,6 +53,7 @@ impl Key {
     }
 
     /// The key's bytes.
+    #[inline]
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
@@ -62,7 +66,7 @@ impl Key {
     }
 
     /// Copies the key to a buffer of its own, so that it does not keep a received message in memory.
-    pub(crate) fn compact(&self) -> Self {
+    pub fn compact(&self) -> Self {
         Key(Bytes::copy_from_slice(&self.0))
     }
 

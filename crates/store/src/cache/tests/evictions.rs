@@ -17,7 +17,7 @@ struct Timed {
 
 impl Timed {
     fn new(capacity: u64, max_keys: Option<u64>) -> Self {
-        Timed { cache: Cache::new(capacity, 0, max_keys), now: Instant::now() }
+        Timed { cache: Cache::new(capacity, 0, max_keys, RandomState::new()), now: Instant::now() }
     }
 
     fn keep(&self, name: u32, bytes: usize, ttl: Option<Duration>) -> bool {

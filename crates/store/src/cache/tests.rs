@@ -31,7 +31,7 @@ fn get(cache: &Cache, key: &str, second: u32, now: Instant) -> Option<Entry> {
 
 #[test]
 fn bytes_are_counted_when_entries_are_inserted_and_removed() {
-    let cache = Cache::new(MIB, 0, None);
+    let cache = Cache::new(MIB, 0, None, RandomState::new());
     assert!(keep(&cache, &key("a"), &entry(100)));
     assert!(keep(&cache, &key("bb"), &entry(200)));
     assert_eq!((cache.bytes(), cache.entries()), (303 + 2 * ENTRY_OVERHEAD, 2));
@@ -48,21 +48,21 @@ fn bytes_are_counted_when_entries_are_inserted_and_removed() {
 
 #[test]
 fn an_entry_that_is_prepared_but_not_inserted_is_not_charged() {
-    let cache = Cache::new(MIB, 0, None);
+    let cache = Cache::new(MIB, 0, None, RandomState::new());
     drop(cache.prepare(&key("a"), &entry(100), AgingPolicy::default(), 0, Instant::now()));
     assert_eq!((cache.bytes(), cache.entries(), cache.evictions()), (0, 0, 0));
 }
 
 #[test]
 fn an_entry_over_an_eighth_of_the_cache_is_refused() {
-    let cache = Cache::new(MIB, 0, None);
+    let cache = Cache::new(MIB, 0, None, RandomState::new());
     assert!(!keep(&cache, &key("a"), &entry(128 * 1024)));
     assert!(keep(&cache, &key("a"), &entry(127 * 1024)));
 }
 
 #[test]
 fn a_kept_value_does_not_keep_a_larger_buffer_alive() {
-    let cache = Cache::new(MIB, 0, None);
+    let cache = Cache::new(MIB, 0, None, RandomState::new());
     let message = Bytes::from(vec![1; 100_000]);
     let value = message.slice(10..20);
     let entry = Entry { outcome: Outcome::Value(value.clone()), ..entry(0) };
@@ -76,7 +76,7 @@ fn a_kept_value_does_not_keep_a_larger_buffer_alive() {
 
 #[test]
 fn entries_that_make_room_for_others_count_as_evictions() {
-    let cache = Cache::new(MIB, 0, None);
+    let cache = Cache::new(MIB, 0, None, RandomState::new());
     let kept = (0..10_000).filter(|n| keep(&cache, &key(&format!("{n}")), &entry(1_000))).count() as u64;
     assert!(cache.bytes() <= MIB);
     assert_eq!(cache.entries() + cache.evictions(), kept);
@@ -91,7 +91,7 @@ fn entries_that_make_room_for_others_count_as_evictions() {
 
 #[test]
 fn big_values_from_many_writers_stay_within_their_bound() {
-    let cache = Cache::new(64 * MIB, 0, None);
+    let cache = Cache::new(64 * MIB, 0, None, RandomState::new());
     let (peak, kept) = (AtomicU64::new(0), AtomicU64::new(0));
     std::thread::scope(|scope| {
         for writer in 0..8 {
@@ -116,7 +116,7 @@ fn big_values_from_many_writers_stay_within_their_bound() {
 /// A mix of inserts and removals with reused keys once stopped all evictions.
 #[test]
 fn removed_and_reused_keys_do_not_stop_evictions() {
-    let cache = Cache::new(4 * MIB, 0, None);
+    let cache = Cache::new(4 * MIB, 0, None, RandomState::new());
     for n in 0..60_000_u64 {
         let at = key(&format!("{}", n.wrapping_mul(0x9E37_79B1) % 12_000));
         keep(&cache, &at, &entry(500));
@@ -131,10 +131,10 @@ fn removed_and_reused_keys_do_not_stop_evictions() {
 
 #[test]
 fn the_hot_cache_takes_its_share_of_the_memory() {
-    let cache = Caches::new(100 * MIB, 10, 0, None);
+    let cache = Caches::new(100 * MIB, 10, 0, None, RandomState::new);
     assert_eq!(cache.main.capacity, 90 * MIB);
     assert_eq!(cache.hot.map(|hot| hot.capacity), Some(10 * MIB));
-    assert!(Caches::new(MIB, 0, 0, None).hot.is_none());
+    assert!(Caches::new(MIB, 0, 0, None, RandomState::new).hot.is_none());
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn an_older_version_does_not_replace_a_usable_newer_one() {
     let minute = std::time::Duration::from_secs(60);
     let of = |version, expires| Entry { source_version: version, expires, ..entry(1) };
     let policy = AgingPolicy { stale: minute, early_percent: 0 };
-    let cache = Cache::new(MIB, 0, None);
+    let cache = Cache::new(MIB, 0, None, RandomState::new());
     let put =
         |entry: &Entry, now| cache.insert(cache.prepare(&key("a"), entry, policy, 0, now).unwrap(), now);
     assert!(put(&of(Some(7), Some(now + minute)), now));
@@ -163,7 +163,7 @@ fn an_older_version_does_not_replace_a_usable_newer_one() {
 
 #[test]
 fn all_entries_are_visited_with_the_time_of_their_last_use() {
-    let cache = Cache::new(MIB, 0, None);
+    let cache = Cache::new(MIB, 0, None, RandomState::new());
     for name in ["a", "b", "c"] {
         let now = Instant::now();
         cache.insert(cache.prepare(&key(name), &entry(10), AgingPolicy::default(), 3, now).unwrap(), now);
@@ -181,7 +181,7 @@ fn all_entries_are_visited_with_the_time_of_their_last_use() {
 fn an_allowed_value_may_take_half_of_the_cache() {
     for capacity in [MIB, 2 * MIB, 4 * MIB, 10 * MIB, 64 * MIB, 256 * MIB] {
         for allowed in [100_000, MIB as usize, 8 * MIB as usize] {
-            let cache = Cache::new(capacity, allowed, None);
+            let cache = Cache::new(capacity, allowed, None, RandomState::new());
             let longest = cache.max_value_bytes_for(1);
             assert!(longest >= allowed.min(capacity as usize / 2 - 2_000) - 1, "{capacity} {allowed}");
             for name in ["a", "b", "c", "d", "e"] {

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use bytes::{Buf, Bytes};
 
 use crate::cache::buffer::concat;
-use crate::clock::Timestamp;
 use crate::freshness::Freshness;
+use crate::timestamp::Timestamp;
 use crate::value::{Entry, Key, Outcome};
 
 /// Bytes that an entry takes beside its key and value: its place in the store, and its buffer's header. Measured: 139
@@ -20,10 +20,11 @@ pub(super) type Age = (Option<u64>, Timestamp);
 /// An entry in a store, or about to be inserted. The store holds it in place, so that a hit follows only one pointer:
 /// to its bytes.
 #[derive(Debug)]
-pub(crate) struct StoredEntry {
+pub struct StoredEntry {
     /// The key, then the value.
     bytes: Bytes,
-    pub(crate) freshness: Freshness,
+    /// How the entry ages.
+    pub freshness: Freshness,
     source_version: u64,
     /// See [`StoredEntry::used`]; the lowest bits count the last uses, up to [`MAX_USES`].
     used: AtomicU32,
@@ -61,7 +62,7 @@ impl StoredEntry {
     }
 
     /// Bytes of key and value.
-    pub(crate) fn len(&self) -> usize {
+    pub fn size(&self) -> usize {
         self.bytes.len()
     }
 
@@ -72,7 +73,7 @@ impl StoredEntry {
 
     /// The key's bytes.
     #[inline]
-    pub(crate) fn key_bytes(&self) -> &[u8] {
+    pub fn key_bytes(&self) -> &[u8] {
         &self.bytes[..self.key_len()]
     }
 
@@ -82,12 +83,12 @@ impl StoredEntry {
     }
 
     /// The key. It shares the entry's memory.
-    pub(crate) fn key(&self) -> Key {
+    pub fn key(&self) -> Key {
         Key::from_entry(self.bytes.slice(..self.key_len()))
     }
 
     /// The entry. Its value shares the entry's memory.
-    pub(crate) fn entry(&self) -> Entry {
+    pub fn entry(&self) -> Entry {
         self.hit().entry()
     }
 
@@ -133,12 +134,12 @@ impl StoredEntry {
     }
 
     /// When it was last used, in seconds since the process began.
-    pub(crate) fn used(&self) -> u32 {
+    pub fn used(&self) -> u32 {
         self.used.load(Ordering::Relaxed) >> USES_BITS
     }
 
     /// The source's version of the entry.
-    pub(crate) fn source_version(&self) -> Option<u64> {
+    pub fn source_version(&self) -> Option<u64> {
         (self.key & HAS_VERSION != 0).then_some(self.source_version)
     }
 
@@ -150,23 +151,26 @@ impl StoredEntry {
 
 /// The part of an entry that is read under the store's lock. It is small, because it is moved several times on its way
 /// out.
-pub(crate) struct Hit {
-    pub(crate) outcome: Outcome,
+#[derive(Debug)]
+pub struct Hit {
+    /// The source's answer.
+    pub outcome: Outcome,
     loaded: Timestamp,
     expires: Timestamp,
-    pub(crate) source_version: Option<u64>,
+    /// The source's version, if it states one.
+    pub source_version: Option<u64>,
 }
 
 impl Hit {
     /// A number whose lowest bits differ between entries, and that costs nothing to compute.
     #[inline(always)]
-    pub(crate) fn entry_number(&self) -> usize {
+    pub fn entry_number(&self) -> usize {
         self.loaded.lowest_bits()
     }
 
     /// The entry.
     #[inline(always)]
-    pub(crate) fn entry(self) -> Entry {
+    pub fn entry(self) -> Entry {
         Entry {
             outcome: self.outcome,
             loaded: self.loaded.instant(),

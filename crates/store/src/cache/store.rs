@@ -13,8 +13,7 @@ use crate::cache::entry::StoredEntry;
 use crate::cache::ghosts::Queue;
 use crate::cache::queues::{Place, Queues};
 use crate::cache::shard::Shard;
-use crate::clock::Timestamp;
-use crate::simulation::random_state;
+use crate::timestamp::Timestamp;
 
 /// The number of shards: with more than cores, concurrent readers rarely wait for the same lock.
 const SHARDS: usize = 64;
@@ -39,7 +38,7 @@ struct Lane(RwLock<Shard>);
 
 /// Where an entry is in the store.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Position {
+pub struct Position {
     shard: usize,
     slot: usize,
 }
@@ -55,11 +54,11 @@ pub(super) struct Removed {
 
 impl Store {
     /// A store for entries that are charged with `bound` together, and for at most `max_keys` of them.
-    pub(super) fn new(bound: u64, max_keys: Option<u64>) -> Self {
+    pub(super) fn new(bound: u64, max_keys: Option<u64>, hasher: RandomState) -> Self {
         Store {
             shards: (0..SHARDS).map(|_| Lane::default()).collect(),
             queues: Mutex::new(Queues::new()),
-            hasher: random_state(),
+            hasher,
             bound,
             max_keys: max_keys.unwrap_or(u64::MAX),
         }
