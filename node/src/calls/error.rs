@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use crate::access::Denied;
 use crate::calls::MAX_MANY_BYTES;
-use crate::calls::incoming::NoRoom;
+use crate::calls::incoming::{Late, NoRoom};
 
 /// Why a call failed: one variant for each thing a caller can do about it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -96,6 +96,15 @@ impl From<Refusal> for CallError {
         match refusal {
             Refusal::InvalidTimeout(_) => CallError::Invalid(refusal.to_string()),
             Refusal::DeadlineExceeded => GetError::DeadlineExceeded.into(),
+        }
+    }
+}
+
+impl From<Late> for CallError {
+    fn from(late: Late) -> Self {
+        match late {
+            Late::Timeout => GetError::DeadlineExceeded.into(),
+            Late::Slow => NoRoom.into(),
         }
     }
 }

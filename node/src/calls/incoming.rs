@@ -2,17 +2,29 @@
 //!
 //! Otherwise a few slow clients could fill any amount of memory with requests that are half received. No request waits
 //! for memory: its client would be stuck in the middle of sending. Large requests leave a part of the budget to others,
-//! which a client that stops within a large one would otherwise block.
+//! which a client that stops within a large one would otherwise block. Several such clients could still take all of it,
+//! so a request that arrives slowly loses its memory once another one was refused.
 
-use thiserror::Error;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use groupcache_member::memory::{ByteBudget, Reserved};
+use groupcache_member::ports::deadlines::MAX_DEADLINE;
+use thiserror::Error;
+use tokio::time::{Instant, Sleep, sleep};
 
 /// Smaller requests are not counted. Nearly all are smaller, and those of a thousand connections take a few megabytes.
 const SMALL_BYTES: u64 = 4 << 10;
 
 /// A request is large if it needs more than this part of the budget, an eighth. Large requests leave such a part free.
 const SHARES: u64 = 8;
+
+/// While others are refused, so many bytes of an incomplete request must arrive in each interval.
+const PRESSED_BYTES: usize = 1 << 20;
+const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The memory budget for requests. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
@@ -21,6 +33,8 @@ pub struct Incoming {
     /// The part of the budget that large requests may use together.
     large: ByteBudget,
     share: u64,
+    /// How often a request has found no room.
+    refusals: Arc<AtomicU64>,
 }
 
 /// There is not enough memory for a request or its response now.
@@ -28,12 +42,33 @@ pub struct Incoming {
 #[error("this node has no room for a call of this size now; try again later, or at another node")]
 pub struct NoRoom;
 
+/// Why the node waits no longer for the rest of a request. The text follows the request's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub(crate) enum Late {
+    #[error("did not arrive completely within {} s", MAX_DEADLINE.as_secs())]
+    Timeout,
+    #[error("arrived too slowly while this node had no room for other requests")]
+    Slow,
+}
+
 /// Memory reserved for one request; released when dropped.
 #[derive(Debug)]
 pub(crate) struct Room {
     incoming: Incoming,
     reserved: Reserved,
     reserved_as_large: Reserved,
+    holds_memory: bool,
+    arrival: Option<Arrival>,
+}
+
+/// A request whose rest the node has had to wait for.
+#[derive(Debug)]
+struct Arrival {
+    deadline: Instant,
+    interval: Pin<Box<Sleep>>,
+    /// The bytes of the request and the refusals of all requests, when the interval began.
+    received: usize,
+    refusals: u64,
 }
 
 impl Incoming {
@@ -41,7 +76,12 @@ impl Incoming {
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         let share = bytes / SHARES;
-        Incoming { budget: ByteBudget::new(bytes), large: ByteBudget::new(bytes - share), share }
+        Incoming {
+            budget: ByteBudget::new(bytes),
+            large: ByteBudget::new(bytes - share),
+            share,
+            refusals: Arc::default(),
+        }
     }
 
     /// Bytes of the requests that are being received now.
@@ -53,7 +93,7 @@ impl Incoming {
     /// Room for a new request, empty at first.
     pub(crate) fn room(&self) -> Room {
         let (reserved, reserved_as_large) = Default::default();
-        Room { incoming: self.clone(), reserved, reserved_as_large }
+        Room { incoming: self.clone(), reserved, reserved_as_large, holds_memory: false, arrival: None }
     }
 }
 
@@ -63,7 +103,7 @@ impl Room {
         if bytes <= SMALL_BYTES {
             return Ok(());
         }
-        let Incoming { budget, large, share } = &self.incoming;
+        let Incoming { budget, large, share, refusals } = &self.incoming;
         let fits = if bytes <= *share {
             budget.grow(&mut self.reserved, bytes)
         } else {
@@ -71,11 +111,84 @@ impl Room {
             let bytes = bytes.min(share * (SHARES - 1));
             large.grow(&mut self.reserved_as_large, bytes) && budget.grow(&mut self.reserved, bytes)
         };
-        fits.then_some(()).ok_or(NoRoom)
+        if !fits {
+            refusals.fetch_add(1, Ordering::Relaxed);
+            return Err(NoRoom);
+        }
+        self.holds_memory = true;
+        Ok(())
+    }
+
+    /// Call this whenever the rest of a request is not there yet. `received`: its bytes so far.
+    pub(crate) fn poll_late(&mut self, received: usize, cx: &mut Context<'_>) -> Poll<Late> {
+        let refusals = self.incoming.refusals.load(Ordering::Relaxed);
+        let arrival = self.arrival.get_or_insert_with(|| Arrival {
+            deadline: Instant::now() + MAX_DEADLINE,
+            interval: Box::pin(sleep(INTERVAL)),
+            received,
+            refusals,
+        });
+        let late = loop {
+            ready!(arrival.interval.as_mut().poll(cx));
+            let now = Instant::now();
+            if now >= arrival.deadline {
+                break Late::Timeout;
+            }
+            if self.holds_memory
+                && refusals != arrival.refusals
+                && received < arrival.received + PRESSED_BYTES
+            {
+                break Late::Slow;
+            }
+            (arrival.received, arrival.refusals) = (received, refusals);
+            arrival.interval.as_mut().reset(arrival.deadline.min(now + INTERVAL));
+        };
+        self.stop_waiting();
+        Poll::Ready(late)
+    }
+
+    /// Ends the wait for the rest of a request. The next one has the whole time again.
+    pub(crate) fn stop_waiting(&mut self) {
+        self.arrival = None;
     }
 
     /// Releases all of the memory.
     pub(crate) fn release(&mut self) {
-        (self.reserved, self.reserved_as_large) = Default::default();
+        (self.reserved, self.reserved_as_large, self.holds_memory) = Default::default();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+
+    use tokio::time::timeout;
+
+    use super::*;
+
+    /// When and why a request of `bytes` is late that arrives at this rate, while others are refused or not.
+    async fn lateness(bytes: u64, bytes_per_second: usize, is_pressed: bool) -> (u64, Late) {
+        let (incoming, began) = (Incoming::new(16 << 20), Instant::now());
+        let (mut room, mut others) = (incoming.room(), [incoming.room(), incoming.room()]);
+        room.grow_to(bytes).unwrap();
+        // Beside these, no request of the largest size has room.
+        others.iter_mut().for_each(|other| other.grow_to(2 << 20).unwrap());
+        let mut received = 0;
+        loop {
+            let late = poll_fn(|cx| room.poll_late(received, cx));
+            if let Ok(late) = timeout(Duration::from_secs(1), late).await {
+                return (began.elapsed().as_secs(), late);
+            }
+            assert!(!is_pressed || incoming.room().grow_to(16 << 20).is_err());
+            received += bytes_per_second;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_slow_request_with_memory_that_others_lack_ends_early() {
+        assert_eq!(lateness(8 << 20, 100_000, true).await, (5, Late::Slow));
+        assert_eq!(lateness(8 << 20, 270_000, true).await, (30, Late::Timeout));
+        assert_eq!(lateness(8 << 20, 0, false).await, (30, Late::Timeout));
+        assert_eq!(lateness(SMALL_BYTES, 0, true).await, (30, Late::Timeout));
     }
 }

@@ -3,27 +3,20 @@
 //! Otherwise a few clients that never finish their messages could fill any amount of memory until their connections
 //! reach their maximum age. Complete messages are counted by the handler of the stream, because a stream may never end.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
-use groupcache_member::ports::deadlines::MAX_DEADLINE;
 use http_body::{Frame, SizeHint};
-use tokio::time::{Sleep, sleep};
 use tonic::Status;
 
 use crate::calls::incoming::{Incoming, NoRoom, Room};
 use crate::calls::responses::status;
 use crate::grpc::unary_body::PREFIX_BYTES;
-
-/// How long a message may take to arrive completely: as long as a call.
-const MESSAGE_TIMEOUT: Duration = MAX_DEADLINE;
 
 /// Refuses messages for which there is not enough memory. Larger ones than `max_message_bytes` are left to tonic.
 pub(crate) async fn reserve_memory(
@@ -33,14 +26,7 @@ pub(crate) async fn reserve_memory(
 ) -> Response {
     let with_room = |inner| {
         let room = incoming.room();
-        Body::new(StreamBody {
-            inner,
-            room,
-            max_message_bytes,
-            received: 0,
-            prefix: [0; PREFIX_BYTES],
-            timeout: None,
-        })
+        Body::new(StreamBody { inner, room, max_message_bytes, received: 0, prefix: [0; PREFIX_BYTES] })
     };
     next.run(request.map(with_room)).await
 }
@@ -55,8 +41,6 @@ struct StreamBody {
     /// Bytes received of the incomplete message, with its prefix.
     received: usize,
     prefix: [u8; PREFIX_BYTES],
-    /// Runs while this node waits for the rest of a message, not while it reads nothing itself.
-    timeout: Option<Pin<Box<Sleep>>>,
 }
 
 impl StreamBody {
@@ -85,7 +69,7 @@ impl StreamBody {
                 return self.room.grow_to(total as u64);
             }
             self.received = 0;
-            self.timeout = None;
+            self.room.stop_waiting();
             self.room.release();
             data = rest;
         }
@@ -112,13 +96,9 @@ impl http_body::Body for StreamBody {
                 }
             }
             Poll::Pending if self.received > 0 => {
-                ready!(
-                    self.timeout.get_or_insert_with(|| Box::pin(sleep(MESSAGE_TIMEOUT))).as_mut().poll(cx)
-                );
-                let text = format!(
-                    "a message of this stream did not arrive completely within {} s",
-                    MESSAGE_TIMEOUT.as_secs()
-                );
+                let received = self.received;
+                let late = ready!(self.room.poll_late(received, cx));
+                let text = format!("a message of this stream {late}");
                 return refused(Status::deadline_exceeded(text));
             }
             Poll::Ready(_) | Poll::Pending => {}

@@ -94,7 +94,10 @@ impl http_body::Body for UnaryBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let polled = ready!(Pin::new(&mut self.inner).poll_frame(cx));
+        let Poll::Ready(polled) = Pin::new(&mut self.inner).poll_frame(cx) else {
+            let late = ready!(self.room.lock().poll_late(self.received, cx));
+            return Poll::Ready(Some(Err(axum::Error::new(status(&late.into())))));
+        };
         if let Some(Ok(frame)) = &polled
             && let Some(data) = frame.data_ref()
             && let Err(error) = self.reserve_for(data)

@@ -1,5 +1,6 @@
 //! Reads the body of a PUT: within the group's limit, and within the memory for requests.
 
+use std::future::poll_fn;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -32,6 +33,7 @@ pub(crate) async fn read(
     let read = timeout_at(deadline, read_all(&mut body, limit, room)).await;
     let result = read.unwrap_or(Err(GetError::DeadlineExceeded.into()));
     if matches!(result, Err(CallError::ValueTooLarge { .. } | CallError::NoRoom(_))) {
+        room.release();
         drain(head, &mut body, deadline).await;
     }
     result
@@ -46,7 +48,13 @@ async fn read_all(body: &mut Body, limit: usize, room: &mut Room) -> Result<Byte
     // each other.
     room.grow_to(declared)?;
     let mut value = Vec::with_capacity(usize::try_from(declared).unwrap_or_default());
-    while let Some(frame) = body.frame().await {
+    loop {
+        let frame = tokio::select! {
+            biased;
+            frame = body.frame() => frame,
+            late = poll_fn(|cx| room.poll_late(value.len(), cx)) => return Err(late.into()),
+        };
+        let Some(frame) = frame else { return Ok(Bytes::from(value)) };
         let frame = frame.map_err(|error| CallError::Invalid(format!("the body ended early: {error}")))?;
         let Ok(data) = frame.into_data() else { continue };
         if value.len() + data.len() > limit {
@@ -56,7 +64,6 @@ async fn read_all(body: &mut Body, limit: usize, room: &mut Room) -> Result<Byte
         room.grow_to((value.len() + data.len()).max(value.capacity()) as u64)?;
         value.extend_from_slice(&data);
     }
-    Ok(Bytes::from(value))
 }
 
 /// Reads and drops the body of a client that is still sending. A client that sent `Expect: 100-continue` has not begun

@@ -3,17 +3,14 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
-use groupcache_member::ports::deadlines;
 use tokio::io::{AsyncRead, ReadHalf};
 use tokio::time::{Instant, timeout};
 
-use crate::calls::incoming::{NoRoom, Room};
+use crate::calls::incoming::{Late, NoRoom, Room};
 use crate::redis::request::{MAX_COMMAND_BYTES, ProtocolError, ReceiveBuffer, Words};
-
-/// How long a command may take to arrive completely: as long as a call.
-pub(super) const COMMAND_TIMEOUT: Duration = deadlines::MAX_DEADLINE;
 
 /// How long the end of the input may take to be reported after a suspension of the process.
 const NOTICE_TIME: Duration = Duration::from_millis(10);
@@ -36,8 +33,10 @@ pub(super) struct Input<I> {
     pub(super) has_left: bool,
     /// Since when there was nothing to read.
     silent_since: Option<Instant>,
-    /// When the rest of an incomplete command must have arrived.
-    pub(super) arrives_by: Option<Instant>,
+    /// True if the session waits for the rest of a command.
+    is_incomplete: bool,
+    /// Why it waits no longer.
+    late: Option<Late>,
 }
 
 impl<I: AsyncRead> Input<I> {
@@ -51,7 +50,8 @@ impl<I: AsyncRead> Input<I> {
             has_ended: false,
             has_left: false,
             silent_since: None,
-            arrives_by: None,
+            is_incomplete: false,
+            late: None,
         }
     }
 
@@ -60,17 +60,25 @@ impl<I: AsyncRead> Input<I> {
         if self.has_ended || self.is_full {
             std::future::pending::<()>().await;
         }
-        self.has_ended = {
+        let received = self.received.len();
+        let has_more = {
             let mut read = pin!(self.received.read(&mut self.io));
             let noting_silence = poll_fn(|cx| {
-                let read = read.as_mut().poll(cx);
-                if read.is_pending() {
-                    self.silent_since.get_or_insert_with(Instant::now);
+                if let Poll::Ready(has_more) = read.as_mut().poll(cx) {
+                    return Poll::Ready(Ok(has_more));
                 }
-                read
+                self.silent_since.get_or_insert_with(Instant::now);
+                if self.is_incomplete { self.room.poll_late(received, cx).map(Err) } else { Poll::Pending }
             });
-            !noting_silence.await?
+            noting_silence.await
         };
+        match has_more {
+            Ok(has_more) => self.has_ended = !has_more?,
+            Err(late) => {
+                self.late = Some(late);
+                return Ok(());
+            }
+        }
         let silent_since = self.silent_since.take();
         self.has_left = self.has_ended && silent_since.is_some_and(|since| since.elapsed() > PATIENCE);
         self.is_full = self.received.len() > MAX_COMMAND_BYTES || self.reserve(in_use).is_err();
@@ -91,13 +99,17 @@ impl<I: AsyncRead> Input<I> {
     /// The next command; `None` if it has not arrived completely.
     ///
     /// # Errors
-    /// Why the connection must end: the command is invalid, or there is no memory for it although no earlier one is
-    /// running.
+    /// Why the connection must end: the command is invalid or late, or there is no memory for it although no earlier
+    /// one is running.
     pub(super) fn next(&mut self, in_use: usize, is_idle: bool) -> Result<Option<Words>, String> {
         let words = self.received.next().map_err(|ProtocolError(message)| message)?;
         if words.is_some() {
-            (self.is_full, self.arrives_by) = (false, None);
+            (self.is_full, self.is_incomplete, self.late) = (false, false, None);
+            self.room.stop_waiting();
             return Ok(words);
+        }
+        if let Some(late) = self.late {
+            return Err(format!("ERR Protocol error: the command {late}"));
         }
         self.received.shrink();
         let has_room = self.reserve(in_use);
@@ -105,10 +117,9 @@ impl<I: AsyncRead> Input<I> {
         if is_idle {
             has_room.map_err(|no_room| format!("ERR {no_room}"))?;
         }
-        if self.received.len() == 0 || self.is_full {
-            self.arrives_by = None;
-        } else {
-            self.arrives_by.get_or_insert_with(|| Instant::now() + COMMAND_TIMEOUT);
+        self.is_incomplete = self.received.len() > 0 && !self.is_full;
+        if !self.is_incomplete {
+            self.room.stop_waiting();
         }
         Ok(None)
     }

@@ -12,14 +12,13 @@ use futures::future::Either;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, WriteHalf};
-use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::redis::RedisServer;
 use crate::redis::call::{Call, CallResult, CommandResult, Connection};
 use crate::redis::client::Client;
 use crate::redis::commands::{Action, Command, RunTransaction};
-use crate::redis::input::{COMMAND_TIMEOUT, Input};
+use crate::redis::input::Input;
 use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::queue::{Queue, Started, lacked_memory};
 use crate::redis::reply::Reply;
@@ -97,8 +96,6 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 }
             }
             let queue = &self.work.queue;
-            let waits_for_input = self.end.is_none() && self.postponed.is_none() && !queue.is_full();
-            let arrives_by = self.work.input.arrives_by.filter(|_| waits_for_input);
             // Further changes are told in one message, and none within the reply of a transaction.
             let takes_message = self.postponed.is_none()
                 && !self.client.transactions.are_executing()
@@ -109,11 +106,6 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 message = next_message(&self.client), if takes_message => {
                     self.last_message = Some(self.work.queue.next_number());
                     self.finish(Ok(message.into())).await?;
-                }
-                () = wait_until(arrives_by) => {
-                    let seconds = COMMAND_TIMEOUT.as_secs();
-                    let late = format!("the command did not arrive completely within {seconds} s");
-                    self.end = Some(format!("ERR Protocol error: {late}"));
                 }
                 // Only between commands, so that each command gets its reply.
                 () = closing.cancelled(), if is_idle => return self.output.shutdown().await,
@@ -377,14 +369,6 @@ impl<I: AsyncRead> Work<I> {
 /// sending, so the connection must end.
 fn is_http(words: &[Bytes]) -> bool {
     words[0].eq_ignore_ascii_case(b"post") || words[0].eq_ignore_ascii_case(b"host:")
-}
-
-/// Waits until this time; forever without one.
-async fn wait_until(time: Option<Instant>) {
-    match time {
-        Some(time) => sleep_until(time).await,
-        None => std::future::pending().await,
-    }
 }
 
 /// Waits for the next message to a client that tracks keys. For other clients it waits forever.

@@ -263,3 +263,43 @@ async fn services_with_small_requests_refuse_large_messages() {
         assert_eq!(status, expected, "{path}");
     }
 }
+
+/// Fails if clients that stop within their requests keep all memory from the others until their deadlines.
+#[tokio::test]
+async fn clients_that_stop_sending_lose_their_memory_when_another_one_is_refused() {
+    const BYTES: usize = 1 << 20;
+    let source = Source::start().await;
+    // An eighth of the memory is for data in flight, and a quarter of that for requests: eight of these.
+    let cluster = start_nodes(1, &source, 256 << 20).await;
+    let node = &cluster.nodes[0];
+    let start_call = |path| start_partial_call(node.data, path, BYTES - 5, 1);
+    let calls = ["groupcache.v1.CacheService/Set"; 3].map(start_call);
+    let streams = ["groupcache.v1.CacheService/Stream"; 3].map(start_call);
+    let mut http = TcpStream::connect(node.data).await.unwrap();
+    let head = format!("PUT /v1/groups/users/keys/k HTTP/1.1\r\nhost: x\r\ncontent-length: {BYTES}\r\n\r\n");
+    http.write_all(head.as_bytes()).await.unwrap();
+    let mut redis = TcpStream::connect(node.redis.unwrap()).await.unwrap();
+    redis.write_all(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2000000\r\n").await.unwrap();
+    redis.write_all(&vec![b'x'; BYTES - 100]).await.unwrap();
+    while metric(node, "groupcache_incoming_bytes").await < (8 << 20) - 1_000 {
+        tokio::task::yield_now().await;
+    }
+    let mut other = client(node).await;
+    let refused = other.set(set("k", vec![b'v'; 100_000])).await.unwrap_err();
+    assert_eq!(refused.code(), Code::ResourceExhausted);
+
+    for (calls, code) in [(calls, Code::ResourceExhausted), (streams, Code::DeadlineExceeded)] {
+        for call in calls {
+            assert_eq!(
+                timeout(Duration::from_secs(20), call).await.unwrap().unwrap(),
+                Some((code as i32).to_string())
+            );
+        }
+    }
+    let (mut status, mut error) = ([0; 12], String::new());
+    http.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 503");
+    redis.read_to_string(&mut error).await.unwrap();
+    assert!(error.contains("the command arrived too slowly"), "{error}");
+    other.set(set("k", vec![b'v'; 100_000])).await.unwrap();
+}
