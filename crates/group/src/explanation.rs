@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_store::value::{Entry, Key};
 use thiserror::Error;
 use tokio::time::Instant;
-
-use crate::value::{Entry, Key};
 
 /// The use of a key at this node in the last 30 to 60 seconds. The rates are estimates, per second.
 #[derive(Clone, Debug, PartialEq)]

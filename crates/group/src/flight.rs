@@ -22,13 +22,13 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
 
 use futures::task::AtomicWaker;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::generation::{Generation, PurgeState};
 use crate::simulation::{self, FlightInfo, watch};
 use crate::sync::{self, AtomicBool, AtomicUsize, Mutex, MutexGuard, shards};
 use crate::trace::{self, KeyValue, Span, SpanLink};
-use crate::value::Key;
 
 mod waiting;
 

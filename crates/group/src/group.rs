@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use ahash::RandomState;
 use arc_swap::ArcSwap;
 use groupcache_ring::Version;
+use groupcache_store::value::{IntoKey, Key, Outcome};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -30,7 +31,6 @@ use crate::rules;
 use crate::simulation::{self, watch};
 use crate::stats::{Count, Counters};
 use crate::sync::Mutex;
-use crate::value::{IntoKey, Key, Outcome};
 use crate::view::{Place, View};
 
 pub(crate) mod answer;

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use groupcache_store::value::{Key, KeyError, Outcome};
 use thiserror::Error;
 use tokio::time::Instant;
-
-use crate::value::{Key, KeyError, Outcome};
 
 /// Loads keys that no node holds. Applications that embed the library can use a closure: see [`FnLoader`].
 pub trait Loader: Send + Sync + 'static {

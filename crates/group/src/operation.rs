@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use groupcache_ring::etag::{ETag, InvalidETag};
+use groupcache_store::value::{Entry, Outcome};
 use thiserror::Error;
 
 use crate::group::{Expiry, Update};
-use crate::value::{Entry, Outcome};
 
 /// An action on one key, which is taken only if all conditions hold.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_ring::{Member, Version};
+use groupcache_store::value::{Entry, Key};
 use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::named::GroupName;
 use crate::replica::{Change, Part, Reading, ReplicaAnswer, ReplicaQuestion, Step};
-use crate::value::{Entry, Key};
 
 mod requests;
 

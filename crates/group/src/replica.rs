@@ -7,8 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::value::{Entry, Key, Outcome};
+use groupcache_store::value::{Entry, Key, Outcome};
 
 /// A change, as it is sent with the purges of a Set, Remove or Flush.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -20,7 +20,7 @@ struct Restricted {
 }
 
 const INDEPENDENT: &[Independent] = &[
-    Independent { unit: "crates/group/src", modules: &["cache", "flight", "hot"], joined_by: "group" },
+    Independent { unit: "crates/group/src", modules: &["flight", "hot"], joined_by: "group" },
     Independent {
         unit: "crates/member/src",
         modules: &["cluster", "peers", "membership"],
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_rule_for_a_missing_module_is_found() {
-        let faults = check(&Tree::of(&[("crates/group/src/cache.rs", "//! A.\n")]));
+        let faults = check(&Tree::of(&[("crates/group/src/hot.rs", "//! A.\n")]));
 
         assert!(
             faults

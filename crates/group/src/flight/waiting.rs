@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
 use crate::flight::{Flight, Flights, SHARDS, WaitError};
 use crate::simulation::watch;
 use crate::trace;
-use crate::value::Key;
 
 impl<T: Clone + Send + Sync + 'static> Flights<T> {
     pub(super) fn waiter(self: &Arc<Self>, flight: Arc<Flight<T>>, joined: bool) -> Waiter<T> {

@@ -1,9 +1,9 @@
 //! Requests and results of Gets.
 
+use groupcache_store::value::Entry;
 use thiserror::Error;
 
 use crate::loader::LoadError;
-use crate::value::Entry;
 
 /// Where a Get comes from. A client's Get may be fetched from the owner; a peer's Get is always answered here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use groupcache_ring::Version;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::{Answer, GetError, Group, Origin, ValueRoom};
 use crate::peer::{Call, FetchOutcome, PeerError};
-use crate::value::Key;
 
 impl Group {
     /// A call about this group to another node.

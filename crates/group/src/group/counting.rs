@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use groupcache_store::value::{Key, Outcome};
+
 use crate::activity::recent::Event;
 use crate::explanation::{FailedRemove, LastLoad, NotCached};
 use crate::group::miss::KeyRequest;
 use crate::group::{FlightResult, Group, Origin, RemoveError, miss_count};
 use crate::peer::PurgeTarget;
 use crate::stats::{Count, GetInProgress};
-use crate::value::{Key, Outcome};
 
 /// The longest part of a loader's message that is remembered.
 const MAX_FAILURE_CHARS: usize = 200;

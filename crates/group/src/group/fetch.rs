@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use groupcache_ring::Member;
+use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::after;
@@ -17,7 +18,6 @@ use crate::group::{Answer, CacheKind, FlightResult, GetError, Group, Origin, Sou
 use crate::peer::{FetchManyRequest, FetchOutcome, FetchRequest, PeerError};
 use crate::rules;
 use crate::stats::Count;
-use crate::value::{Entry, Key, Outcome};
 use crate::view::{Place, View};
 
 /// Time for a fetch beyond the owner's load timeout, so that the owner's error about a slow loader still arrives.

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_ring::{Member, Placement, State};
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::expiry::after;
-use crate::value::Key;
 use crate::view::View;
 
 /// How long a former ring is remembered. A pod that leaves lives for about 40 seconds, and keys in use were requested

@@ -8,10 +8,10 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use groupcache_store::cache::{Cache, StoredEntry};
+use groupcache_store::value::{Entry, Key};
 
 use crate::group::{Group, Origin};
 use crate::simulation::WORKS_ASIDE;
-use crate::value::{Entry, Key};
 use crate::view::{Place, View};
 
 /// Most bytes of values in an answer for several keys; a single value may be larger.

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::activity::recent::{KeyRates, MAX_KEY_BYTES};
 use crate::explanation::{Explanation, FailedRemove, HotKey, LastLoad, NotCached};
 use crate::group::fetch::OWNERS_ASKED;
 use crate::group::{Group, is_mine};
-use crate::value::Key;
 use crate::view::{Place, View};
 
 impl Group {

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use groupcache_store::cache::{Cache, Caches};
+use groupcache_store::value::{Entry, Key};
 
 use crate::generation::Generation;
 use crate::group::{CacheKind, Group};
 use crate::stats::Count;
-use crate::value::{Entry, Key};
 
 impl Group {
     /// True if a value of that length is within the group's limit.

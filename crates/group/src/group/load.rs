@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
+use groupcache_store::value::{Entry, Outcome};
 use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::{NON_OWNER_TTL, after, expiry_time};
@@ -20,7 +21,6 @@ use crate::loader::{LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
 use crate::rules;
 use crate::stats::Count;
 use crate::trace;
-use crate::value::{Entry, Outcome};
 
 /// The gRPC status code DEADLINE_EXCEEDED.
 const DEADLINE_EXCEEDED: i32 = 4;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_store::value::Key;
 
 use crate::group::{Group, is_mine};
 use crate::peer::PurgeTarget;
-use crate::value::Key;
 
 impl Group {
     /// Drops keys at this node, and fences results that are under way: like a Remove, but for one node.

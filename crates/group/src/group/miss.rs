@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::flight::{FlightLeader, Flights, JoinPolicy, TooManyFlights, Waiter};
@@ -11,7 +12,6 @@ use crate::group::stale::FoundEntry;
 use crate::group::{FlightResult, GetError, Group, MAX_FLIGHTS, Origin};
 use crate::loader::LoadError;
 use crate::stats::Count;
-use crate::value::Key;
 
 /// When a caller may retry that was refused because of too many flights.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

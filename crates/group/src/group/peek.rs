@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use groupcache_ring::{Member, Version};
+use groupcache_store::value::Entry;
 use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::after;
@@ -15,7 +16,6 @@ use crate::group::{Answer, CacheKind, Group, Source, is_mine};
 use crate::peer::{PeekManyRequest, PeekRequest, PeerError};
 use crate::rules;
 use crate::stats::Count;
-use crate::value::Entry;
 use crate::view::View;
 
 /// The longest time that peeks may delay a load: as long as an owner may stay silent before it counts as unreachable.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_store::value::{Entry, Key};
 use tokio::time::Instant;
 
 use crate::generation::{Generation, Generations, PurgeEffect, TooManyChanges};
@@ -11,7 +12,6 @@ use crate::peer::PurgeTarget;
 use crate::purges::{Purge, PurgeNotifier};
 use crate::rules;
 use crate::stats::Count;
-use crate::value::{Entry, Key};
 
 impl Group {
     /// Drops keys at this node and opens their windows, for a purge of this or another node (K1, K2).

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::expiry::after;
@@ -17,7 +18,6 @@ use crate::group::stale::FoundEntry;
 use crate::group::state::State;
 use crate::group::{FlightResult, Group, Origin, Source, is_mine};
 use crate::stats::Count;
-use crate::value::Key;
 
 /// Concurrent refreshes of one group at this node: half of the calls that a loader allows by default, so that loads for
 /// which callers wait have room.

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use groupcache_ring::hash::xxh64;
 use groupcache_store::cache::StoredEntry;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep_until};
 
 use crate::group::{Group, Origin};
 use crate::simulation::WORKS_ASIDE;
-use crate::value::Key;
 
 /// The values that are read at the same time while keys are counted may have this size together.
 const COUNTING_BYTES: usize = 8 << 20;

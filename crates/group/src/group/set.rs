@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_ring::SharedRing;
+use groupcache_store::value::{Entry, Key, Outcome};
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
@@ -21,7 +22,6 @@ use crate::group::remove::failure::{NodeFailure, RemoveError};
 use crate::peer::{PeerError, PurgeTarget, StoreRequest};
 use crate::stats::Count;
 use crate::trace;
-use crate::value::{Entry, Key, Outcome};
 use crate::view::Place;
 
 /// Why a Set failed. Entries that it has purged stay purged: the next Get loads the key.

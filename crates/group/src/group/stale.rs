@@ -8,11 +8,11 @@ use std::time::Duration;
 use groupcache_store::cache::{Cache, StoredEntry};
 use groupcache_store::freshness::AgingPolicy;
 use groupcache_store::timestamp::Timestamp;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::group::state::State;
 use crate::group::{Answer, CacheKind, Group, Origin, Settings, Source, is_asked_by_peers, is_mine};
-use crate::value::Key;
 
 /// A cached entry of a key, and the cache in which it was found.
 #[derive(Clone)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use groupcache_store::cache::{Cache, Caches, Hit};
 use groupcache_store::timestamp::Timestamp;
+use groupcache_store::value::Key;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -22,7 +23,6 @@ use crate::peer::PurgeTarget;
 use crate::rules;
 use crate::simulation::WORKS_ASIDE;
 use crate::stats::Count;
-use crate::value::Key;
 use crate::view::View;
 
 /// The parts of a group that may change while it serves. They are replaced together, so that a hit reads them once.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
 use groupcache_ring::State;
+use groupcache_store::value::{Entry, Key};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -23,7 +24,6 @@ use crate::group::{CacheKind, Group, is_mine};
 use crate::peer::{KeysRequest, PeekManyRequest, PeerError, Reply};
 use crate::rules;
 use crate::stats::Count;
-use crate::value::{Entry, Key};
 use crate::view::View;
 
 /// Most keys in the list of one member; it also holds at most 4 MiB of keys. Keys beyond that are peeked when they are

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_ring::Member;
+use groupcache_store::value::Entry;
 use proptest::prelude::*;
 
 use super::*;
 use crate::generation::PurgeState;
 use crate::loader::{FnLoader, Loaded};
 use crate::peer::{Call, PeerError, PurgeTarget, Reply};
-use crate::value::Entry;
 
 #[derive(Clone, Debug)]
 enum Step {

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_store::value::{Entry, Key};
+
 use crate::group::answer::Answer;
 use crate::loader::LoadError;
 use crate::replica::Change;
-use crate::value::{Entry, Key};
 
 /// See [`crate::peer::Request::Fetch`].
 #[derive(Clone, Debug)]

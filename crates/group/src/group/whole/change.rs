@@ -18,6 +18,7 @@
 
 use std::sync::Arc;
 
+use groupcache_store::value::{Entry, Key};
 use tokio::time::Instant;
 
 use crate::group::remove::caller;
@@ -30,7 +31,6 @@ use crate::peer::PurgeTarget;
 use crate::replica::{Basis, Step};
 use crate::stats::Count;
 use crate::trace;
-use crate::value::{Entry, Key};
 
 /// A change whose number all members know.
 pub(super) struct AnnouncedChange(Removal);

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use groupcache_ring::Member;
 use groupcache_store::cache::{Cache, Caches, Position, StoredEntry};
+use groupcache_store::value::{Entry, Key};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -21,7 +22,6 @@ use crate::peer::PeerError;
 use crate::replica::{Part, ReplicaAnswer, ReplicaQuestion, WantedShare};
 use crate::simulation::{WORKS_ASIDE, random_state};
 use crate::stats::Count;
-use crate::value::{Entry, Key};
 use crate::view::View;
 
 /// Bytes of keys and values in one part; a single entry may be larger.
@@ -300,10 +300,11 @@ impl Group {
 mod tests {
     use std::sync::atomic::AtomicBool;
 
+    use groupcache_store::value::Outcome;
+
     use super::*;
     use crate::group::{Mode, Settings};
     use crate::loader::NoLoader;
-    use crate::value::Outcome;
 
     /// Fails if an entry goes into a cache that a new configuration has just replaced.
     #[test]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_store::value::{Entry, Key, Outcome};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::runtime::Handle;
@@ -26,7 +27,6 @@ use crate::loader::{LoadError, Loaded};
 use crate::peer::PeerError;
 use crate::replica::{Filling, ReplicaAnswer, ReplicaQuestion, Turn};
 use crate::stats::Count;
-use crate::value::{Entry, Key, Outcome};
 use crate::view::{Place, View};
 
 /// How many owners of a key are asked for a turn, one after the other.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -19,7 +20,6 @@ use crate::group::whole::proposal::ChangeError;
 use crate::peer::PurgeTarget;
 use crate::replica::{ReplicaQuestion, Step};
 use crate::rules;
-use crate::value::Key;
 
 /// Most changes on record. Beyond that the oldest is forgotten.
 const MAX_CHANGES: usize = 262_144;

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use groupcache_ring::{Member, Ring, State};
 use groupcache_store::cache::Cache;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::group::Group;
 use crate::replica::{Change, Step};
 use crate::rules;
-use crate::value::Key;
 use crate::view::View;
 
 mod catch_up;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use groupcache_ring::hash::xxh64;
+use groupcache_store::value::{Entry, Key, Outcome};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,7 +23,6 @@ use crate::replica::{Filling, ReplicaAnswer, Step, Turn};
 use crate::rules;
 use crate::simulation::{random_state, watch};
 use crate::trace;
-use crate::value::{Entry, Key, Outcome};
 
 /// Most turns that one node gives at the same time.
 const MAX_TURNS: usize = 16_384;

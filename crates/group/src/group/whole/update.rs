@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_store::value::{Entry, Key};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -17,7 +18,6 @@ use crate::group::{Group, RemoveError};
 use crate::peer::PurgeTarget;
 use crate::replica::{Reading, ReplicaQuestion, Step};
 use crate::stats::Count;
-use crate::value::{Entry, Key};
 
 /// The first and the longest pause after an attempt that another change has hindered. That change usually arrives here
 /// soon, but takes a second if its coordinator has died.

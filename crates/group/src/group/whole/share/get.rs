@@ -1,6 +1,7 @@
 //! Gets of an Owned group without a loader: answered by this node, by one of the key's holders, or by a search.
 
 use groupcache_ring::Member;
+use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::whole::WholeGroup;
@@ -9,7 +10,6 @@ use crate::group::{Answer, CacheKind, FlightResult, GetError, Group, Origin, Sou
 use crate::peer::{FetchOutcome, FetchRequest};
 use crate::replica::{Reading, ReplicaAnswer, ReplicaQuestion};
 use crate::stats::Count;
-use crate::value::{Entry, Key, Outcome};
 
 impl Reading {
     /// True if no other node needs to be asked.

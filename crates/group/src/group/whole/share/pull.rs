@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use groupcache_ring::State;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::group::whole::WholeGroup;
@@ -13,7 +14,6 @@ use crate::group::whole::share::Share;
 use crate::group::whole::share::search::keepers;
 use crate::group::{CacheKind, Group};
 use crate::replica::WantedShare;
-use crate::value::Key;
 
 /// How long rollouts and readiness wait for members that do not answer. Copying goes on while they are members.
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use futures::future::join_all;
 use groupcache_ring::hash::xxh64;
 use groupcache_ring::{Member, State};
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::group::Group;
 use crate::group::whole::WholeGroup;
 use crate::group::whole::copy::PART_BYTES;
 use crate::replica::{KeyRange, Reading, ReplicaAnswer, ReplicaQuestion, Standing};
-use crate::value::Key;
 use crate::view::View;
 
 /// How long a member may take to answer. Its entries then count as missing.
