@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::activity::recent::{Event, KeyRates, Recent};
-use crate::activity::sample::STEP;
+use crate::activity::sample::stride;
 use crate::explanation::{FailedRemove, LastLoad};
 
 pub(crate) mod recent;
@@ -22,8 +22,8 @@ const LAST_LOADS: u64 = 1024;
 
 /// The recent activity of one group at this node.
 pub(crate) struct Activity {
-    /// Every so many hits one is noted: 1 while there are few, else [`STEP`]. Every hit reads this.
-    step: AtomicU8,
+    /// The [`stride`] of the present sample. Every hit reads this.
+    stride: AtomicU8,
     /// Boxed, so that the lock does not share a cache line with fields that hits read.
     notes: Box<Mutex<Notes>>,
 }
@@ -50,20 +50,21 @@ impl Activity {
     pub(crate) fn new(hasher: RandomState) -> Self {
         let recent = Recent::new(hasher);
         let notes = Notes { recent, last_loads: HashMap::new(), emptied: None, failed_remove: None };
-        Activity { step: AtomicU8::new(1), notes: Box::new(Mutex::new(notes)) }
+        Activity { stride: AtomicU8::new(stride(1)), notes: Box::new(Mutex::new(notes)) }
     }
 
     /// Counts a hit, and returns whether it belongs to the sample: then call [`Activity::note_sampled_hit`]. `entry`: a
     /// number whose lowest bits differ between entries.
     #[inline(always)]
     pub(crate) fn samples_hit(&self, entry: usize) -> bool {
-        sample::is_due(entry, self.step.load(Ordering::Relaxed))
+        sample::is_due(entry, self.stride.load(Ordering::Relaxed))
     }
 
     /// Notes a hit that stands for all hits of its entry since the last one in the sample.
     pub(crate) fn note_sampled_hit(&self, key: &[u8], now: Instant) {
-        let is_single = self.step.load(Ordering::Relaxed) == 1;
-        self.note(if is_single { Event::Get } else { Event::ManyHits }, key, now);
+        let present = self.stride.load(Ordering::Relaxed);
+        let event = Event::OF_HITS.into_iter().find(|event| stride(event.gets()) == present);
+        self.note(event.unwrap_or(Event::Get), key, now);
     }
 
     /// Notes one event of a key.
@@ -98,10 +99,10 @@ impl Activity {
         let recent = &mut self.notes.lock().recent;
         recent.advance(now);
         let result = visit(recent);
-        let step = if recent.is_busy() { STEP } else { 1 };
+        let wanted = stride(recent.event_of_hits().gets());
         // Written only when it changes, because all cores read it.
-        if self.step.load(Ordering::Relaxed) != step {
-            self.step.store(step, Ordering::Relaxed);
+        if self.stride.load(Ordering::Relaxed) != wanted {
+            self.stride.store(wanted, Ordering::Relaxed);
         }
         result
     }

@@ -26,9 +26,9 @@ struct Way {
     expected: u64,
 }
 
-/// `Group::get`, optimised as in a release.
+/// `Group::get`, optimised as in a release. The first 100,000 hits in half a minute cost more, because more are noted.
 const IN_THE_PROCESS: Way =
-    Way { name: "in the process", arguments: &[], runs: [10_000, 110_000], expected: 634 };
+    Way { name: "in the process", arguments: &[], runs: [110_000, 210_000], expected: 630 };
 
 /// Gets over the protocols of a node, through a connection in memory. The program is the one that was compiled with the
 /// tests: an optimised node takes minutes to build. So these numbers are only comparable with each other.

@@ -9,7 +9,7 @@ use ahash::RandomState;
 use heavykeeper::BucketedTopK;
 use tokio::time::Instant;
 
-use crate::activity::sample::STEP;
+use crate::activity::sample::{MANY_HITS, SOME_HITS};
 
 /// Rates are those of one to two periods.
 pub(super) const PERIOD: Duration = Duration::from_secs(30);
@@ -17,7 +17,8 @@ pub(super) const PERIOD: Duration = Duration::from_secs(30);
 /// Rates are computed for at least this time, so that the first Get of a group has no absurd rate.
 const MIN_SPAN: Duration = Duration::from_secs(1);
 
-/// Up to so many Gets in a period, every hit is noted. A person who tries a few keys sees exact counts.
+/// Up to so many Gets in a period, every hit is noted. A person who tries a few keys sees exact counts. As many
+/// notes then stand for some hits each, and all later ones for many.
 pub(super) const EXACT_GETS: u64 = 4096;
 
 /// The keys that a sketch names.
@@ -38,12 +39,28 @@ pub(crate) const MAX_KEY_BYTES: usize = 1024;
 pub(crate) enum Event {
     /// One Get of an application.
     Get,
-    /// [`STEP`] hits of applications.
+    /// [`SOME_HITS`] hits of applications.
+    SomeHits,
+    /// [`MANY_HITS`] of them.
     ManyHits,
     /// A Get of an application has to wait. It is also counted as a [`Event::Get`].
     Wait,
     /// A call of the loader.
     Load,
+}
+
+impl Event {
+    /// The events as which hits are noted, the most exact first.
+    pub(super) const OF_HITS: [Event; 3] = [Event::Get, Event::SomeHits, Event::ManyHits];
+
+    /// The Gets that it stands for.
+    pub(super) const fn gets(self) -> u8 {
+        match self {
+            Event::SomeHits => SOME_HITS,
+            Event::ManyHits => MANY_HITS,
+            Event::Get | Event::Wait | Event::Load => 1,
+        }
+    }
 }
 
 /// The events of a key per second.
@@ -59,17 +76,18 @@ pub(crate) struct KeyRates {
 #[derive(Default)]
 struct Period {
     /// By [`Event`]. A sketch is made for its first event.
-    sketches: [Option<Box<BucketedTopK<Vec<u8>>>>; 4],
+    sketches: [Option<Box<BucketedTopK<Vec<u8>>>>; 5],
     /// Loads by their rounded duration.
     load_times: BTreeMap<Duration, u64>,
-    gets: u64,
+    /// How often each [`Event`] was noted.
+    notes: [u64; 5],
 }
 
 pub(super) struct Recent {
     hasher: RandomState,
     /// The present period, and the one before.
     periods: [Period; 2],
-    /// When the first event that is still counted may have happened, and when the present period began.
+    /// When the first event that is still counted may have happened, and when the present period ends.
     times: Option<(Instant, Instant)>,
 }
 
@@ -82,18 +100,19 @@ impl Recent {
     pub(super) fn advance(&mut self, now: Instant) {
         let is_empty = self.periods.iter().flat_map(|period| &period.sketches).all(Option::is_none);
         match self.times.filter(|_| !is_empty) {
-            Some((_, began)) if now < began + PERIOD => {}
-            Some((_, began)) if now < began + PERIOD * 2 => {
+            Some((_, ends)) if now < ends => {}
+            Some((_, ends)) if now < ends + PERIOD => {
                 self.periods[1] = std::mem::take(&mut self.periods[0]);
-                self.times = Some((began, began + PERIOD));
+                self.times = Some((ends - PERIOD, ends + PERIOD));
             }
-            _ => (self.periods, self.times) = (Default::default(), Some((now, now))),
+            _ => (self.periods, self.times) = (Default::default(), Some((now, now + PERIOD))),
         }
     }
 
-    /// True if there are too many Gets in this period to note each hit.
-    pub(super) fn is_busy(&self) -> bool {
-        self.periods[0].gets >= EXACT_GETS
+    /// The event as which the next hits are noted: the more there were in this period, the fewer.
+    pub(super) fn event_of_hits(&self) -> Event {
+        let is_open = |event: &Event| self.periods[0].notes[*event as usize] < EXACT_GETS;
+        Event::OF_HITS.into_iter().find(is_open).unwrap_or(Event::ManyHits)
     }
 
     pub(super) fn add(&mut self, event: Event, key: &[u8]) {
@@ -107,7 +126,7 @@ impl Recent {
             ))
         };
         let period = &mut self.periods[0];
-        period.gets += u64::from(event == Event::Get);
+        period.notes[event as usize] += 1;
         period.sketches[event as usize]
             .get_or_insert_with(new)
             .add(&key[..key.len().min(MAX_KEY_BYTES + 1)], 1);
@@ -131,7 +150,7 @@ impl Recent {
                     self.periods.iter().filter_map(|period| period.sketches[event as usize].as_ref());
                 sketches.map(|sketch| sketch.count(&key[..])).sum::<u64>() as f64 / span.as_secs_f64()
             };
-            let gets = rate(Event::Get) + rate(Event::ManyHits) * f64::from(STEP);
+            let gets = Event::OF_HITS.into_iter().map(|event| rate(event) * f64::from(event.gets())).sum();
             KeyRates { gets, waits: rate(Event::Wait), loads: rate(Event::Load), key }
         };
         keys.into_iter().map(rates).collect()

@@ -6,6 +6,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::recent::{EXACT_GETS, PERIOD};
+use super::sample::{MANY_HITS, SOME_HITS};
 use super::*;
 
 fn activity(seed: u64) -> Activity {
@@ -70,14 +71,16 @@ fn few_hits_are_counted_exactly_and_forgotten_after_two_periods() {
 
 #[test]
 fn keys_that_come_in_turns_and_share_a_counter_are_both_counted() {
-    let (activity, now) = (activity(1), Instant::now());
-    for _ in 0..EXACT_GETS * 10 {
-        hit(&activity, b"a", 0, now);
-        hit(&activity, b"b", 0, now);
-    }
-    for key in [b"a", b"b"] {
-        let gets = gets_of(&activity, key, now).unwrap();
-        assert!((gets - EXACT_GETS as f64 * 10.0).abs() <= f64::from(STEP), "{gets}");
+    for (hits, step) in [(EXACT_GETS * 10, SOME_HITS), (EXACT_GETS * 100, MANY_HITS)] {
+        let (activity, now) = (activity(1), Instant::now());
+        for _ in 0..hits {
+            hit(&activity, b"a", 0, now);
+            hit(&activity, b"b", 0, now);
+        }
+        for key in [b"a", b"b"] {
+            let gets = gets_of(&activity, key, now).unwrap();
+            assert!((gets - hits as f64).abs() <= f64::from(step), "{gets} of {hits}");
+        }
     }
 }
 
@@ -88,7 +91,7 @@ fn an_unused_group_has_no_sketches_and_the_longest_keys_take_less_than_a_megabyt
     assert_eq!((activity.hot_keys(start), bytes()), (vec![], 0));
     for number in 0..10_000_u32 {
         let (key, now) = (number.to_be_bytes().repeat(2048), start + PERIOD * (number / 5_000));
-        [Event::Get, Event::ManyHits, Event::Wait]
+        [Event::Get, Event::SomeHits, Event::ManyHits, Event::Wait]
             .into_iter()
             .for_each(|event| activity.note(event, &key, now));
         let duration = Some(Duration::from_millis(number.into()));
