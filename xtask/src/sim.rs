@@ -16,36 +16,12 @@ pub(crate) const REPLICATED: &str = "--replicated";
 /// The same for an Owned group.
 pub(crate) const OWNED: &str = "--owned";
 
-/// The options of `cargo xtask sim`, which the simulation accepts, too.
+/// The options of `cargo xtask sim`.
 #[derive(Args)]
 pub(crate) struct SimCommand {
-    /// The first seed
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
-    /// Number of seeds to run [default: 200, or 10 with --wire]
-    #[arg(long, conflicts_with = "hours")]
-    seeds: Option<u64>,
-    /// Run seeds until this many cluster-hours have been simulated
-    #[arg(long)]
-    hours: Option<f64>,
-    /// Number of seeds to run at the same time [default: the number of processors]
-    #[arg(long)]
-    jobs: Option<usize>,
-    /// Print the events of the last minute before a promise was broken
-    #[arg(long)]
-    journal: bool,
-    /// Switch off one rule of the cache at a time, and fail unless the simulation notices a broken promise
-    #[arg(long)]
-    mutations: bool,
-    /// Run over the node's real transport, on a simulated network
-    #[arg(long, conflicts_with = "mutations")]
-    wire: bool,
-    /// Run with a group without a loader, of which every node holds all entries
-    #[arg(long, conflicts_with = "wire")]
-    replicated: bool,
-    /// Run with an Owned group without a loader, in which one or two nodes hold each entry
-    #[arg(long, conflicts_with_all = ["wire", "replicated"])]
-    owned: bool,
+    /// Options of the simulation, such as --seed, --hours, --journal, --mutations or --wire; `-- --help` lists all
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    options: Vec<String>,
 }
 
 /// Runs the simulation.
@@ -54,30 +30,7 @@ pub(crate) struct SimCommand {
 /// When the simulation does not build, a promise was broken, or a rule was switched off and nothing was noticed.
 pub(crate) fn run(command: &SimCommand) -> Result<()> {
     run::inherit_output(&mut build()?)?;
-    let mut sim = simulation()?;
-    sim.args(["--seed", &command.seed.to_string()]);
-    if let Some(seeds) = command.seeds {
-        sim.args(["--seeds", &seeds.to_string()]);
-    }
-    if let Some(hours) = command.hours {
-        sim.args(["--hours", &hours.to_string()]);
-    }
-    if let Some(jobs) = command.jobs {
-        sim.args(["--jobs", &jobs.to_string()]);
-    }
-    let flags = [
-        (command.journal, "--journal"),
-        (command.mutations, "--mutations"),
-        (command.wire, WIRE),
-        (command.replicated, REPLICATED),
-        (command.owned, OWNED),
-    ];
-    for (is_set, flag) in flags {
-        if is_set {
-            sim.arg(flag);
-        }
-    }
-    run::inherit_terminal(&mut sim)
+    run::inherit_terminal(simulation()?.args(&command.options))
 }
 
 /// The cargo command that builds the simulation.

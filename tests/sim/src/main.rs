@@ -18,7 +18,7 @@ struct Arguments {
     /// The first seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The number of seeds
+    /// The number of seeds [default: 200, or 10 with --wire]
     #[arg(long, conflicts_with = "hours")]
     seeds: Option<u64>,
     /// Run seeds until so many cluster-hours are simulated
@@ -37,7 +37,7 @@ struct Arguments {
     #[arg(long, value_name = "WORD", requires = "mutations")]
     only: Option<String>,
     /// Run over the node's real transport
-    #[arg(long)]
+    #[arg(long, conflicts_with = "mutations")]
     wire: bool,
     /// Run with a group that has no loader: every node holds all of it
     #[arg(long, conflicts_with = "wire")]
