@@ -79,15 +79,49 @@ impl Waiting {
 /// receives it again.
 pub(super) async fn read(
     feed: &Feed,
+    reader: Reader,
+    observer: &Observer,
+    groups: &Arc<Groups>,
+    progress: Progress,
+) -> Result<Infallible, Failures> {
+    // Side by side, because a check has several queries for each table, and changes must not wait for all of them.
+    tokio::select! {
+        failed = remove_changes(feed, reader, observer, groups) => failed,
+        failed = check_regularly(feed, observer, progress) => failed,
+    }
+}
+
+/// Asks how far the slot is, and now and then whether the database still sends all changes.
+async fn check_regularly(
+    feed: &Feed,
+    observer: &Observer,
+    mut progress: Progress,
+) -> Result<Infallible, Failures> {
+    let mut ticks = interval(POLL_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        for _ in 0..POLLS_PER_CHECK {
+            ticks.tick().await;
+            let slot = feed.note_progress(observer, &mut progress).await?;
+            if feed.failover(slot).is_some_and(|wanted| wanted != slot.fails_over) {
+                // A slot cannot be changed while it is read. The next reader changes it first.
+                return Err(Failures(Vec::new()));
+            }
+        }
+        feed.check(observer).await?;
+        // A node that got new settings late can have left the slot of the former ones.
+        observer.drop_slots(&feed.own_slots, &feed.slot).await?;
+    }
+}
+
+async fn remove_changes(
+    feed: &Feed,
     mut reader: Reader,
     observer: &Observer,
     groups: &Arc<Groups>,
-    mut progress: Progress,
 ) -> Result<Infallible, Failures> {
     let (mut waiting, mut pause) = (Waiting::default(), Duration::ZERO);
     let mut removal: Option<BoxFuture<'_, Result<Vec<u64>, Failures>>> = None;
-    let (mut polls, mut ticks) = (0u32, interval(POLL_INTERVAL));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             Some(ends) = OptionFuture::from(removal.as_mut()) => {
@@ -103,19 +137,6 @@ pub(super) async fn read(
                 let is_refused = matches!(transaction, Err(Error::Query(_)));
                 feed.cannot_continue.fetch_or(is_refused, Ordering::Relaxed);
                 waiting.add(transaction?);
-            }
-            _ = ticks.tick() => {
-                let slot = feed.note_progress(observer, &mut progress).await?;
-                if feed.failover(slot).is_some_and(|wanted| wanted != slot.fails_over) {
-                    // A slot cannot be changed while it is read. The next reader changes it first.
-                    return Err(Failures(Vec::new()));
-                }
-                polls += 1;
-                if polls.is_multiple_of(POLLS_PER_CHECK) {
-                    feed.check(observer).await?;
-                    // A node that got new settings late can have left the slot of the former ones.
-                    observer.drop_slots(&feed.own_slots, &feed.slot).await?;
-                }
             }
         }
         if removal.is_none() {

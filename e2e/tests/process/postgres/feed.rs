@@ -155,26 +155,29 @@ impl Fed {
 /// reads it. The times are reported, not checked: they depend on the machine.
 #[test]
 fn a_commit_is_gone_from_all_nodes() {
-    const ROUNDS: usize = 300;
     let time = || -> Result<String> {
         let mut fed = Fed::start("feed-time")?;
         let readers = Readers::begin(&fed.nodes.data());
         let mut callers: Vec<Caller> = fed.nodes.data().into_iter().map(Caller::of).collect();
-        let times = (0..ROUNDS).map(|round| fed.time_of_change(&mut callers, round));
+        let times = (0..ROWS).map(|row| fed.time_of_change(&mut callers, row));
         let mut times = times.collect::<Result<Vec<_>>>()?;
         times.sort();
-        let [median, p99] = [ROUNDS / 2, ROUNDS * 99 / 100].map(|at| times[at].as_secs_f64() * 1_000.0);
+        let [median, p99] = [ROWS / 2, ROWS * 99 / 100].map(|at| times[at].as_secs_f64() * 1_000.0);
 
         let reader = fed.reader()?;
         let before = fed.peak(reader)?;
         fed.server.client.run("insert into items select n, 0 from generate_series(1000, 1000999) n")?;
         let next = fed.time_of_change(&mut callers, 1)?;
+        let gets = readers.end()?;
+        // The callers take processor time from the database, which sends each row by itself.
+        fed.server.client.run("update items set version = version + 1 where id >= 1000")?;
+        let next_alone = fed.time_of_change(&mut callers, 2)?;
         let taken = (fed.peak(reader)? - before) >> 10;
         ensure!(taken <= 32, "the large transaction takes {taken} MiB");
         Ok(format!(
-            "{} at {NODES} nodes; a commit is gone from all of them after {median:.1} ms, p99 {p99:.1} ms; after a transaction of 1,000,000 rows the next one takes {}, and the node that reads {taken} MiB more",
-            readers.end()?,
-            format_time(next)
+            "{gets} at {NODES} nodes; a commit is gone from all of them after {median:.1} ms, p99 {p99:.1} ms; after a transaction of 1,000,000 rows the next one takes {}, without callers {}, and the node that reads {taken} MiB more",
+            format_time(next),
+            format_time(next_alone)
         ))
     };
     let scenario = Scenario::begin("postgres::feed, time");
