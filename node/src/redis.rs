@@ -37,6 +37,7 @@ use groupcache_member::metrics::ConnectionMetrics;
 use groupcache_member::ports::accepting::{Acceptor, Opening};
 use groupcache_member::ports::listener::{self, FIRST_BYTES_TIMEOUT, Limits, PortShutdown};
 use groupcache_member::ports::outgoing::{Outgoing, UnsentResponses};
+use groupcache_member::ports::woken::when_woken;
 use tokio::time::timeout;
 
 use crate::calls::Calls;
@@ -118,10 +119,11 @@ impl RedisServer {
                 listener::run_unless_stalled(served, unsent.stalled(), limits).await;
             }
         };
+        // Every purge wakes this task for the tracker.
         tokio::select! {
-            () = listener::accept_all(acceptor, limits, end, metrics, connection) => {}
+            () = when_woken(listener::accept_all(acceptor, limits, end, metrics, connection)) => {}
             () = tracker.run(purges) => {}
-            () = suspensions.watch() => {}
+            () = when_woken(suspensions.watch()) => {}
         }
     }
 }

@@ -30,4 +30,4 @@ mod preface;
 pub mod secured;
 pub mod serving;
 pub mod shared_port;
-mod woken;
+pub mod woken;

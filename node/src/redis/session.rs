@@ -11,6 +11,7 @@ use futures::FutureExt;
 use futures::future::Either;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
+use groupcache_member::ports::woken::when_woken;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, WriteHalf};
 use tokio_util::sync::CancellationToken;
 
@@ -75,6 +76,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
 
     /// Serves the connection until the client leaves or sends an invalid command, or the port closes.
     pub(super) async fn serve(mut self, closing: CancellationToken) -> io::Result<()> {
+        let mut closing = pin!(when_woken(closing.cancelled()));
         loop {
             self.run_commands().await?;
             self.write(None).await?;
@@ -108,7 +110,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                     self.finish(Ok(message.into())).await?;
                 }
                 // Only between commands, so that each command gets its reply.
-                () = closing.cancelled(), if is_idle => return self.output.shutdown().await,
+                () = &mut closing, if is_idle => return self.output.shutdown().await,
             }
         }
     }

@@ -5,6 +5,7 @@
 mod keys;
 
 use std::collections::{HashMap, VecDeque};
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -68,15 +69,14 @@ impl Tracker {
         // old value meanwhile, from a node that the Remove had not reached yet.
         let mut repeats: VecDeque<(Instant, Arc<Purge>)> = VecDeque::new();
         let mut has_missed = false;
+        // One timer, because its time seldom changes between two purges.
+        let mut due = pin!(sleep_until(Instant::now()));
         loop {
             let next_expiry = self.state.lock().keys.next_expiry();
             let next = repeats.front().map(|(at, _)| *at).into_iter().chain(next_expiry).min();
-            let due = async {
-                match next {
-                    Some(at) => sleep_until(at).await,
-                    None => std::future::pending().await,
-                }
-            };
+            if let Some(at) = next.filter(|at| *at != due.deadline()) {
+                due.as_mut().reset(at);
+            }
             tokio::select! {
                 purge = purges.recv() => match purge {
                     Ok(purge) => {
@@ -88,7 +88,7 @@ impl Tracker {
                     Err(RecvError::Lagged(_)) => has_missed = true,
                     Err(RecvError::Closed) => std::future::pending().await,
                 },
-                () = due => {
+                () = &mut due, if next.is_some() => {
                     let now = Instant::now();
                     while let Some((_, purge)) = repeats.pop_front_if(|(at, _)| *at <= now) {
                         self.handle_purge(&purge);
@@ -104,12 +104,12 @@ impl Tracker {
     }
 
     fn handle_purge(&self, purge: &Purge) {
-        let groups = self.database.groups_without_prefix();
-        let needs_no_prefix = groups.iter().any(|group| purge.names.contains(&group.settings().name));
         let mut state = self.state.lock();
         if state.clients.is_empty() {
             return;
         }
+        let groups = self.database.groups_without_prefix();
+        let needs_no_prefix = groups.iter().any(|group| purge.names.contains(&group.settings().name));
         let PurgeTarget::Keys(keys) = &purge.what else {
             state.keys.clear();
             return state.clients.values_mut().for_each(Client::forget_all);
