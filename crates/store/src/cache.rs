@@ -3,6 +3,7 @@
 //! The `Store` decides which entries it evicts. Bytes are counted here, because entries that are about to be inserted
 //! count, too. This module knows nothing of generations: its callers keep and drop entries inside the fence.
 
+use std::borrow::Borrow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -39,6 +40,9 @@ const OVERSHOOT_BYTES: u64 = 1 << 20;
 
 /// Take-overs from other nodes leave an eighth of a cache free, for keys that are requested here.
 const TAKE_OVER_RESERVE_SHARE: u64 = 8;
+
+/// With fewer keys, a second pass over them costs more than it saves.
+const MIN_PREFETCHED_KEYS: usize = 4;
 
 /// One of the two caches.
 pub struct Cache {
@@ -288,6 +292,13 @@ impl Caches {
         self.main.account = present.main.account.clone();
         present.main.for_each(&mut |entry| self.main.put(entry, now));
         self
+    }
+
+    /// Makes the next look-ups of these keys quicker. It has no other effect.
+    pub fn prefetch(&self, keys: &[impl Borrow<[u8]>]) {
+        if keys.len() >= MIN_PREFETCHED_KEYS {
+            self.both().filter(|cache| cache.entries() > 0).for_each(|cache| cache.store.prefetch(keys));
+        }
     }
 
     /// Drops the key's entries from both caches. Call it inside the fence.

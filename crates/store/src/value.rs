@@ -180,12 +180,14 @@ impl Entry {
     }
 
     /// The value; `None` for "no such key".
+    #[inline]
     #[must_use]
     pub fn value(&self) -> Option<&[u8]> {
         if let Outcome::Value(bytes) = &self.outcome { Some(bytes) } else { None }
     }
 
     /// Bytes of the value; 0 for "no such key".
+    #[inline]
     #[must_use]
     pub fn value_bytes(&self) -> usize {
         self.value().map_or(0, <[u8]>::len)

@@ -158,7 +158,7 @@ impl Batch {
     /// Goes on with the next group of the message, or with the next message. False if none has arrived.
     fn next_group(&mut self, cx: &mut Context<'_>) -> bool {
         if let Some(wire::GroupCalls { group, calls }) = self.groups.next() {
-            let readable = self.context.calls.of(self.context.caller).readable_group(&group);
+            let readable = self.context.calls.of(self.context.caller).readable(&group);
             self.current_group =
                 Some(CurrentGroup { name: group.into(), group: readable, calls: calls.into_iter() });
             return true;
@@ -340,7 +340,7 @@ impl CachedAnswers {
         } else {
             cached.results.reserve_exact(keys.len());
         }
-        group.cached_first(keys.iter().map(Bytes::as_ref), Origin::Client, |answer| {
+        group.cached_first(keys, Origin::Client, |answer| {
             let bytes = answer.entry.value_bytes();
             cached.bytes += bytes;
             if packs && bytes < SMALL_BYTES && cached.results.is_empty() {

@@ -105,7 +105,7 @@ pub(super) fn later(result: impl Future<Output = CallResult> + Send + 'static) -
 }
 
 /// The keys of one group, with their positions in the command.
-type GroupKeys<'k> = (Cow<'k, str>, Vec<usize>, Vec<Bytes>);
+type GroupKeys<'k> = (Cow<'k, str>, Vec<usize>, Vec<&'k [u8]>);
 
 impl Call {
     pub(super) fn calls(&self) -> CallerCalls<'_> {
@@ -166,18 +166,23 @@ impl Call {
             return Ok((vec![answer; keys.len()], bytes, Vec::new()));
         }
         let (calls, deadline) = (self.calls(), deadlines::deadline(None));
-        let mut answers: Vec<Option<Answer>> = keys.iter().map(|_| None).collect();
+        let (mut answers, mut places) = (Vec::with_capacity(keys.len()), Vec::with_capacity(keys.len()));
         let (mut all, mut buffers) = (0, Vec::new());
         for (group, at, keys) in self.by_group(keys)? {
-            let gathered = Box::pin(calls.gather(&group, keys, deadline, &self.connection.unsent)).await?;
+            let gathered = calls.gather(&group, &keys, deadline, &self.connection.unsent).await?;
             let Gathered { results, bytes, buffer } = gathered;
             all += bytes;
             buffers.push(buffer);
-            for (at, result) in at.into_iter().zip(results) {
-                answers[at] = Some(result?);
+            places.extend(at);
+            for result in results {
+                answers.push(result?);
             }
         }
-        let answers: Vec<_> = answers.into_iter().flatten().collect();
+        if !places.is_sorted() {
+            let mut placed: Vec<_> = places.into_iter().zip(answers).collect();
+            placed.sort_unstable_by_key(|(at, _)| *at);
+            answers = placed.into_iter().map(|(_, answer)| answer).collect();
+        }
         if let Some(watch) = &self.watch {
             for (name, answer) in keys.iter().zip(&answers) {
                 watch.note_read(&self.group_key(name)?, &answer.entry);
@@ -222,7 +227,7 @@ impl Call {
             };
             last = Some((prefix, (index, skipped)));
             groups[index].1.push(at);
-            groups[index].2.push(name.slice(skipped..));
+            groups[index].2.push(&name[skipped..]);
         }
         Ok(groups)
     }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use groupcache_member::cluster::MAX_KEYS;
@@ -25,8 +26,8 @@ const MAX_WORDS: usize = 16 * MAX_KEYS;
 /// Longest line with a number.
 const MAX_NUMBER_BYTES: usize = 32;
 
-/// The words of one command, its name first.
-pub(super) type Words = Vec<Bytes>;
+/// The words of one command, its name first. Cheap to clone.
+pub(super) type Words = Arc<[Bytes]>;
 
 /// Why the input is not a command. The connection ends, because the start of the next command cannot be found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,7 +118,9 @@ impl ReceiveBuffer {
             let words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
             return Ok(Some(words.map(|word| line.slice_ref(word)).collect()));
         }
-        quoted::words(&line).map(Some).ok_or_else(|| protocol_error("unbalanced quotes in request"))
+        quoted::words(&line)
+            .map(|words| Some(words.into()))
+            .ok_or_else(|| protocol_error("unbalanced quotes in request"))
     }
 }
 

@@ -2,6 +2,7 @@
 //! between.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use crate::redis::reply::Reply;
 use crate::redis::request::Words;
@@ -66,7 +67,7 @@ impl Transactions {
             return Some(refused);
         }
         if !transaction.is_invalid {
-            transaction.commands.push_back(words.clone());
+            transaction.commands.push_back(Arc::clone(words));
             self.bytes += bytes_of(words);
         }
         Some(Reply::Simple("QUEUED"))

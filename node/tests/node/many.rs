@@ -114,6 +114,27 @@ async fn a_fetch_many_sends_at_most_4_mib_in_messages_of_1_mib() {
     assert_eq!(fetches, "1", "values that do not fit into the response are not fetched");
 }
 
+/// Catches: cached values at the beginning of a call that do not count towards the size of its response.
+#[tokio::test]
+async fn a_response_has_the_same_limit_however_many_of_its_keys_are_cached() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(1, users(source.address)).await;
+    for cached in [0, 3, 7, 8, 9] {
+        let mut keys: Vec<String> = (0..9).map(|n| format!("big-{cached}-{n}")).collect();
+        keys.iter().for_each(|key| source.put(key, &"x".repeat(500 << 10)));
+        for key in keys[..cached].chunks(1) {
+            get_many(&cluster.nodes[0], key).await;
+        }
+        keys.push(String::new());
+        let values = get_many(&cluster.nodes[0], &keys).await;
+        assert!(values[..7].iter().all(|value| value.len() == 500 << 10), "{cached} were cached");
+        assert!(
+            values[7..] == ["ResourceExhausted", "ResourceExhausted", "InvalidArgument"],
+            "{cached} were cached"
+        );
+    }
+}
+
 #[tokio::test]
 async fn an_owner_sends_signs_of_life_while_it_loads_several_keys() {
     let source = Source::start().await;

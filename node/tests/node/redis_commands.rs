@@ -210,6 +210,7 @@ async fn keys_without_a_prefix_belong_to_the_chosen_group() {
         ("SET sessions:a 2", "+OK"),
         ("GET pages:a:b", "$1\r\n1"),
         ("MGET a:b sessions:a", "*2\r\n$1\r\n1\r\n$1\r\n2"),
+        ("MGET none sessions:a a:b", "*3\r\n$-1\r\n$1\r\n2\r\n$1\r\n1"),
         ("DBSIZE", ":1"),
         ("KEYS *", "*1\r\n$3\r\na:b"),
         ("FLUSHDB", "+OK"),

@@ -1,16 +1,17 @@
 //! Gets of several keys at once: missing keys are loaded or fetched together, and each key has a result of its own.
 
+use std::borrow::Borrow;
 use std::collections::hash_map::Entry as Slot;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::activity::recent::Event;
 use crate::group::gather::{Batch, ValueRoom};
 use crate::group::{Answer, FlightResult, GetError, Group, Origin, count_for_answer, miss_count};
 use crate::stats::{Count, GetInProgress};
-use crate::value::Key;
 
 /// One key of a GetMany.
 enum BatchKey<'a> {
@@ -106,30 +107,36 @@ impl Group {
 
     /// Answers keys as [`Group::cached`] does, up to the first one that is no plain hit. `see` returns whether to
     /// continue. Call [`Group::get_many`] for the remaining keys; if none remain, this was the whole GetMany.
-    pub fn cached_first<'a>(
-        &self,
-        keys: impl IntoIterator<Item = &'a [u8]>,
-        origin: Origin,
-        mut see: impl FnMut(Answer) -> bool,
-    ) {
-        let state = self.state.load();
-        let Some(at) = state.lookup_time(origin) else { return };
-        let mut keys = keys.into_iter();
-        for key in keys.by_ref() {
-            let Some(answer) = self.cached_at(&state, key, origin, at) else { return };
-            if !see(answer) {
-                break;
-            }
-        }
-        if keys.next().is_none() && origin == Origin::Client {
+    pub fn cached_first(&self, keys: &[impl Borrow<[u8]>], origin: Origin, see: impl FnMut(Answer) -> bool) {
+        if self.see_first_hits(keys, origin, see) == keys.len() && origin == Origin::Client {
             self.counters.add(Count::GetManys);
         }
+    }
+
+    /// The same without counting a GetMany. Returns the number of answers.
+    pub(super) fn see_first_hits(
+        &self,
+        keys: &[impl Borrow<[u8]>],
+        origin: Origin,
+        mut see: impl FnMut(Answer) -> bool,
+    ) -> usize {
+        let state = self.state.load();
+        let Some(at) = state.lookup_time(origin) else { return 0 };
+        state.caches.prefetch(keys);
+        for (seen, key) in keys.iter().enumerate() {
+            let Some(answer) = self.cached_at(&state, key.borrow(), origin, at) else { return seen };
+            if !see(answer) {
+                return seen + 1;
+            }
+        }
+        keys.len()
     }
 
     /// Looks up all keys. Also returns the missing ones: each once, in order.
     fn look_up_all(self: &Arc<Self>, keys: Vec<Key>, origin: Origin) -> (Vec<BatchKey<'_>>, Vec<Key>) {
         let (state, now) = (self.state.load(), self.grants.clock().now());
         let lookup_time = state.lookup_time(origin);
+        state.caches.prefetch(&keys);
         let (mut firsts, mut misses) = (HashMap::new(), Vec::new());
         let look_up = |(index, key): (usize, Key)| {
             let cached = |at| self.cached_at(&state, key.as_bytes(), origin, at);

@@ -1,5 +1,6 @@
 //! Entries as a store holds them, and the account of the memory that they take.
 
+use std::hint::black_box;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
@@ -31,6 +32,12 @@ pub struct StoredEntry {
     /// The key's length, combined with [`HAS_VERSION`] and [`IS_ABSENT`]: two more fields would cost eight bytes.
     key: u32,
 }
+
+/// Bytes that a processor fetches from memory at a time.
+const CACHE_LINE: usize = 64;
+
+/// The processor fetches the rest of a longer entry ahead by itself.
+const PREFETCHED_LINES: usize = 4;
 
 /// The most uses that are counted, in as many bits. More would keep an entry for long that is not used any more.
 const MAX_USES: u32 = 3;
@@ -104,6 +111,15 @@ impl StoredEntry {
         };
         let (loaded, expires) = (self.freshness.loaded(), self.freshness.expires());
         Hit { outcome, loaded, expires, source_version: self.source_version() }
+    }
+
+    /// Reads the beginning of key and value, so that they are in the processor's cache.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        let lines = self.bytes.iter().step_by(CACHE_LINE).take(PREFETCHED_LINES);
+        // An entry may lie in two cache lines, too.
+        black_box((self.key, self.freshness.expires()));
+        black_box(lines.chain(self.bytes.last()).fold(0, |all, byte| all | byte));
     }
 
     /// Notes a use. It is written only for the first uses and once a second, so that concurrent readers of one key do

@@ -28,7 +28,14 @@ impl Shard {
         Some(*found as usize)
     }
 
+    /// The slot of an entry that probably has this hash, without a look at the entry.
+    #[inline]
+    pub(super) fn likely_slot(&self, hash: u64) -> Option<usize> {
+        self.table.iter_hash(hash).next().map(|slot| *slot as usize)
+    }
+
     /// The entry in this slot.
+    #[inline]
     pub(super) fn get(&self, slot: usize) -> Option<&StoredEntry> {
         self.entries.get(slot)
     }

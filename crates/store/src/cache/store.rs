@@ -6,6 +6,9 @@
 //!
 //! `cargo run --release -p groupcache-bench -- trace` compares the policy with others.
 
+use std::array::from_fn;
+use std::borrow::Borrow;
+
 use ahash::RandomState;
 use parking_lot::{Mutex, RwLock};
 
@@ -21,6 +24,9 @@ const SHARDS: usize = 64;
 /// How many used entries an insert may pass over before it evicts one of them. Otherwise an insert into a large cache
 /// whose entries are all in use would visit each of them.
 const MAX_PASSED: usize = 64;
+
+/// So many keys are prefetched together: about as many reads as a processor has under way at a time.
+const PREFETCHED_KEYS: usize = 16;
 
 pub(super) struct Store {
     shards: Box<[Lane]>,
@@ -75,6 +81,23 @@ impl Store {
         let hash = self.hasher.hash_one(key);
         let shard = self.shards[shard_of(hash)].0.read();
         visit(shard.find(hash, key)?)
+    }
+
+    /// Brings the entries of these keys into the processor's cache. A read waits for memory three times in a row: for
+    /// the table, the entry and its bytes. Here each step is taken for several keys, whose waits then overlap.
+    pub(super) fn prefetch(&self, keys: &[impl Borrow<[u8]>]) {
+        for keys in keys.chunks(PREFETCHED_KEYS) {
+            // Locking waits for all earlier reads, so it comes first. It must not block, because other locks are held.
+            let shards: [_; PREFETCHED_KEYS] = from_fn(|at| {
+                let hash = self.hasher.hash_one(keys.get(at)?.borrow());
+                Some((self.shards[shard_of(hash)].0.try_read()?, hash))
+            });
+            let entries = shards.each_ref().map(|locked| {
+                let (shard, hash) = locked.as_ref()?;
+                shard.get(shard.likely_slot(*hash)?)
+            });
+            entries.into_iter().flatten().for_each(StoredEntry::prefetch);
+        }
     }
 
     /// True if the key has an entry that fulfils the predicate.

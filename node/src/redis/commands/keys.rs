@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use groupcache_group::operation::Action;
 use groupcache_group::value::Outcome;
 use groupcache_member::ports::deadlines;
@@ -59,6 +60,7 @@ async fn remove(call: Call) -> CallResult {
     }
     let (mut removed, deadline) = (0, deadlines::deadline(None));
     for (group, _, keys) in call.by_group(&call.words[1..])? {
+        let keys = keys.into_iter().map(Bytes::copy_from_slice).collect();
         removed += call.calls().remove_and_count(&group, keys, deadline).await?;
     }
     Ok(Reply::Integer(removed as i64).into())

@@ -47,7 +47,7 @@ impl Script {
 async fn evaluate(mut call: Call) -> CallResult {
     let script = Script::of(&call.words)?;
     // From here on the key is the second word, as in other commands.
-    call.words.drain(..2);
+    call.words = call.words[2..].into();
     let value = &call.words[2];
     Ok(match script {
         Script::Add => {

@@ -128,11 +128,11 @@ fn run_on_draft(call: &Call, steps: &[Step], draft: &Arc<Draft>) -> CallResult {
     let (mut replies, mut copies, mut bytes) = (Vec::new(), Vec::new(), 0);
     let mut room = call.connection.unsent.buffer_room(usize::MAX);
     for Step { run, words, .. } in steps {
-        let result = match run(&Call { words: words.clone(), draft: Some(Arc::clone(draft)), ..call.clone() })
-        {
-            Either::Left(result) => Some(result),
-            Either::Right(result) => result.now_or_never(),
-        };
+        let result =
+            match run(&Call { words: Arc::clone(words), draft: Some(Arc::clone(draft)), ..call.clone() }) {
+                Either::Left(result) => Some(result),
+                Either::Right(result) => result.now_or_never(),
+            };
         let result =
             result.ok_or_else(|| Reply::error("EXECABORT Transaction discarded: a command has waited"))?;
         let result = result.unwrap_or_else(|failure| Reply::from(failure).into());

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use futures::{StreamExt, stream};
+use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::state::State;
@@ -12,7 +13,6 @@ use crate::group::{Answer, FlightResult, GetError, Group, Origin, Source, ValueR
 use crate::peer::{FetchOutcome, FetchRequest};
 use crate::replica::{Basis, Reading};
 use crate::stats::Count;
-use crate::value::{Entry, Key, Outcome};
 
 /// Concurrent Gets of one call for several keys.
 const CONCURRENT_GETS: usize = 64;
@@ -127,13 +127,15 @@ impl Group {
             has_room
         };
         // Hits need no place among the Gets that run side by side.
-        let (mut keys, mut has_room) = (keys.into_iter().peekable(), true);
-        while has_room && let Some(hit) = keys.peek().and_then(|key| self.cached(key.as_bytes(), origin)) {
+        let mut has_room = true;
+        let hits = self.see_first_hits(&keys, origin, |hit| {
             has_room = take(Ok(hit));
-            keys.next();
-        }
-        let mut others =
-            stream::iter(keys).map(|key| self.get(key, origin, deadline)).buffered(CONCURRENT_GETS);
+            has_room
+        });
+        let mut others = stream::iter(keys)
+            .skip(hits)
+            .map(|key| self.get(key, origin, deadline))
+            .buffered(CONCURRENT_GETS);
         while has_room && let Some(answer) = others.next().await {
             has_room = take(answer);
         }
