@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use groupcache_store::value::{Entry, Outcome};
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::ValueRoom;
@@ -11,7 +12,6 @@ use crate::peer::{
     PeekManyRequest, PeekRequest, PeerError, Reply, Request, StoreRequest,
 };
 use crate::replica::{ReplicaAnswer, ReplicaQuestion};
-use crate::value::{Entry, Outcome};
 
 /// How long a peek may wait for this node's grants under a new view. The asker waits longer before it calls its loader.
 const PEEK_WAIT: Duration = Duration::from_millis(40);
@@ -24,13 +24,14 @@ impl Groups {
     pub async fn answer(&self, asker: &str, call: Call, room: impl ValueRoom) -> Result<Reply, PeerError> {
         let Call { group: name, version, deadline, request } = call;
         let group = self.get(&name);
+        // Large futures are boxed, so that a purge does not allocate and move their space.
         let answer = match request {
             Request::Fetch(FetchRequest { key }) => Answer::Fetch(match group {
-                Some(group) => group.answer_fetch(key, deadline).await?,
+                Some(group) => Box::pin(group.answer_fetch(key, deadline)).await?,
                 None => FetchOutcome::UnknownGroup,
             }),
             Request::FetchMany(FetchManyRequest { keys }) => Answer::FetchMany(match group {
-                Some(group) => group.answer_fetch_many(keys, deadline, room).await?,
+                Some(group) => Box::pin(group.answer_fetch_many(keys, deadline, room)).await?,
                 None => vec![FetchOutcome::UnknownGroup; keys.len()],
             }),
             Request::Purge(request) => Answer::Purge(self.purge(&name, &request)),
@@ -57,7 +58,7 @@ impl Groups {
                 // The version is read first, so that the group's view is not older.
                 let version = self.version();
                 let keys = match group {
-                    Some(group) => timeout_at(deadline, group.keys_owned_by(asker, limit)).await,
+                    Some(group) => timeout_at(deadline, Box::pin(group.keys_owned_by(asker, limit))).await,
                     None => Ok(Some(Vec::new())),
                 };
                 let keys = keys.map_err(|_| PeerError::DeadlineExceeded)?.ok_or_else(serves_no_copies)?;
@@ -66,7 +67,7 @@ impl Groups {
             Request::Heartbeat(HeartbeatRequest) => Answer::Heartbeat(self.answer_heartbeat(asker, version)),
             Request::Bar(BarRequest { id, nodes, lift }) => Answer::Bar(self.grants().bar(id, &nodes, lift)),
             Request::Replica(question) => Answer::Replica(match group {
-                Some(group) => group.answer_question(asker, question, deadline).await,
+                Some(group) => Box::pin(group.answer_question(asker, question, deadline)).await,
                 None => ReplicaAnswer::NotWhole,
             }),
         };

@@ -1,5 +1,6 @@
 //! A view: one membership, seen from one node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use groupcache_ring::{Fault, Member, Placement, Prior, Ring, SharedRing, Snapshot, State, Version};
@@ -22,6 +23,27 @@ pub struct View {
     go_processes: Arc<[Member]>,
     /// The memberships that bind, the oldest first and this one last.
     unsettled: Vec<Prior>,
+    /// The same as every Remove begins with them.
+    binding: Arc<Binding>,
+}
+
+/// Memberships that bind, and their members.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Binding {
+    pub(crate) priors: BTreeMap<Version, Prior>,
+    /// By name, with their newest known addresses.
+    pub(crate) members: BTreeMap<String, Arc<Member>>,
+}
+
+impl Binding {
+    /// Adds memberships, the oldest first.
+    pub(crate) fn add(&mut self, priors: &[Prior]) {
+        for prior in priors {
+            self.members
+                .extend(prior.members.iter().map(|member| (member.name.clone(), Arc::new(member.clone()))));
+            self.priors.insert(prior.version, prior.clone());
+        }
+    }
 }
 
 /// Which process owns a key.
@@ -53,10 +75,23 @@ impl View {
             |member: &&Member| !pod_uid.is_empty() && !member.pod_uid.is_empty() && member.pod_uid != pod_uid;
         let another_pods = mine.as_ref().is_some_and(other);
         let my_state = mine.map(|member| if another_pods { State::Joining } else { member.state });
-        let unsettled = snapshot.priors().iter().cloned().chain([snapshot.as_prior()]).collect();
+        let unsettled: Vec<Prior> = snapshot.priors().iter().cloned().chain([snapshot.as_prior()]).collect();
+        let mut binding = Binding::default();
+        binding.add(&unsettled);
         let (fleet, go_processes) = (None, Arc::from([]));
         let nodes = Ring::new(snapshot.members());
-        View { me, my_state, another_pods, snapshot, ring, nodes, fleet, go_processes, unsettled }
+        View {
+            me,
+            my_state,
+            another_pods,
+            snapshot,
+            ring,
+            nodes,
+            fleet,
+            go_processes,
+            unsettled,
+            binding: Arc::new(binding),
+        }
     }
 
     /// The same view in a process that is no member, because another process with its name is.
@@ -169,6 +204,11 @@ impl View {
     #[must_use]
     pub fn unsettled(&self) -> &[Prior] {
         &self.unsettled
+    }
+
+    /// The same with all their members.
+    pub(crate) fn binding(&self) -> &Arc<Binding> {
+        &self.binding
     }
 
     /// True if grants under one view also count under the other: the same memberships bind, and this node has the same

@@ -131,8 +131,9 @@ pub struct TonicPeers {
     patience: Patience,
     versions: mpsc::Sender<ShownVersion>,
     metrics: PeerMetrics,
-    /// The counter of successful fetches. It is kept here because it counts each Get of another node's key.
+    /// The counters of successful fetches and purges. They are kept here because they count most calls.
     fetched: Counter,
+    purged: Counter,
     /// The groups' clock, which the times of entries refer to.
     clock: Clock,
     /// By address. Locked only briefly, never over an await.
@@ -156,7 +157,7 @@ impl TonicPeers {
     ) -> Self {
         let (links, hints) = (Mutex::default(), Mutex::default());
         let agreement = Agreement::default();
-        let fetched = metrics.requests.with(["fetch", "ok"]);
+        let [fetched, purged] = ["fetch", "purge"].map(|call| metrics.requests.with([call, "ok"]));
         TonicPeers {
             name,
             boot,
@@ -165,6 +166,7 @@ impl TonicPeers {
             versions,
             metrics,
             fetched,
+            purged,
             clock,
             links,
             hints,
@@ -192,24 +194,32 @@ impl TonicPeers {
 
     /// The member with the boot id and address that it has announced last.
     pub fn current<'a>(&self, member: &'a Member) -> Cow<'a, Member> {
-        let hints = self.hints.lock();
-        match hints.get(&member.name) {
-            Some(hint) => {
-                Cow::Owned(Member { boot: hint.boot, address: hint.address.clone(), ..member.clone() })
-            }
-            None => Cow::Borrowed(member),
+        self.with_process(member, |boot, address| match (boot, address) == (member.boot, &member.address) {
+            true => Cow::Borrowed(member),
+            false => Cow::Owned(Member { boot, address: address.to_owned(), ..member.clone() }),
+        })
+    }
+
+    /// Shows the same boot id and address without a copy, for what every call needs.
+    pub fn with_process<T>(&self, member: &Member, see: impl FnOnce(u64, &str) -> T) -> T {
+        match self.hints.lock().get(&member.name) {
+            Some(hint) => see(hint.boot, &hint.address),
+            None => see(member.boot, &member.address),
         }
     }
 
     fn link(&self, member: &Member) -> Arc<Link> {
+        self.link_to(member.boot, &member.address)
+    }
+
+    fn link_to(&self, boot: u64, address: &str) -> Arc<Link> {
         let mut links = self.links.lock();
-        let existing =
-            links.get(&member.address).and_then(|boots| boots.iter().find(|l| l.boot == member.boot));
+        let existing = links.get(address).and_then(|boots| boots.iter().find(|link| link.boot == boot));
         if let Some(link) = existing {
             return Arc::clone(link);
         }
-        let link = Arc::new(Link::new(self.boot, member, &self.dialer, &self.metrics));
-        let boots = links.entry(member.address.clone()).or_default();
+        let link = Arc::new(Link::new(self.boot, boot, address, &self.dialer, &self.metrics));
+        let boots = links.entry(address.to_owned()).or_default();
         boots.insert(0, Arc::clone(&link));
         boots.truncate(BOOTS);
         link
@@ -236,9 +246,13 @@ impl TonicPeers {
         }
     }
 
-    fn report_version(&self, node: &str, version: Version) {
-        // A full queue is fine: every later answer reports the version again.
-        let _ = self.versions.try_send(ShownVersion { node: Arc::from(node), version });
+    /// Reports the version in an answer if it is newer than that of the call.
+    fn report_version(&self, to: &Target, version: Version) {
+        if version > to.version {
+            // A full queue is fine: every later answer reports the version again.
+            let _ =
+                self.versions.try_send(ShownVersion { node: Arc::from(&*to.caller.expected_node), version });
+        }
     }
 
     fn count<T>(&self, call: &'static str, answer: &Result<T, PeerError>) {
@@ -279,16 +293,24 @@ impl Peers for TonicPeers {
 impl TonicPeers {
     fn start_call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
         let Call { group, version, deadline, request } = call;
-        let peer = self.current(peer);
-        let caller = wire::Caller { known_as: group.known_as(), ..self.caller(&peer, version) };
-        let to = Target { link: self.link(&peer), caller, group, version, deadline };
+        let link = self.with_process(peer, |boot, address| self.link_to(boot, address));
+        let caller = wire::Caller {
+            known_as: group.known_as(),
+            expected_boot: link.boot,
+            ..self.caller(peer, version)
+        };
+        let to = Target { link, caller, group, version, deadline };
         match request {
             // These have a small future of their own, because they are most of the calls.
             Request::Fetch(request) => Box::pin(self.fetch(to, request)),
             request => Box::pin(async move {
-                let label = request.label();
+                let (label, is_purge) = (request.label(), matches!(request, Request::Purge(_)));
                 let reply = self.send(&to, request).await;
-                self.count(label, &reply);
+                if is_purge && reply.is_ok() {
+                    self.purged.inc();
+                } else {
+                    self.count(label, &reply);
+                }
                 reply
             }),
         }
@@ -296,15 +318,15 @@ impl TonicPeers {
 }
 
 impl Link {
-    fn new(me: u64, member: &Member, dialer: &Dialer, metrics: &PeerMetrics) -> Self {
-        let client = connect(&member.address, dialer);
-        let breaker = Arc::new(Breaker::new(me.rotate_left(32) ^ member.boot, metrics.clone()));
+    fn new(me: u64, boot: u64, address: &str, dialer: &Dialer, metrics: &PeerMetrics) -> Self {
+        let client = connect(address, dialer);
+        let breaker = Arc::new(Breaker::new(me.rotate_left(32) ^ boot, metrics.clone()));
         Link {
-            boot: member.boot,
-            exchange: Exchange::new(&client, &member.address, dialer, &breaker),
+            boot,
+            exchange: Exchange::new(&client, address, dialer, &breaker),
             client,
             has_answered_many: AtomicBool::new(false),
-            bulk: connect(&member.address, dialer),
+            bulk: connect(address, dialer),
             breaker,
             call_permits: Arc::new(Semaphore::new(CALLS_AT_ONCE)),
             purge_permits: Arc::new(Semaphore::new(PURGES_AT_ONCE)),

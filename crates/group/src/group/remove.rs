@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use groupcache_store::value::Key;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
@@ -16,7 +17,6 @@ use crate::peer::PurgeTarget;
 use crate::rules;
 use crate::stats::Count;
 use crate::trace;
-use crate::value::Key;
 
 mod acknowledged;
 mod bars;
@@ -134,7 +134,9 @@ impl Removal {
             false if self.refusal().is_some() || Instant::now() >= self.deadline => {
                 Err(first.failures(&BTreeMap::new()))
             }
-            false => self.bar(&first.missing(), &first.reasons).await.map_err(AttemptError::into_failures),
+            false => Box::pin(self.bar(&first.missing(), &first.reasons))
+                .await
+                .map_err(AttemptError::into_failures),
         };
         announced.map_err(RemoveError::Partial)?;
         self.fix_number();
@@ -191,7 +193,7 @@ impl Removal {
         let mut reasons = first.reasons;
         loop {
             if !self.has_blocked(&unreachable) {
-                self.bar(&unreachable, &reasons).await?;
+                Box::pin(self.bar(&unreachable, &reasons)).await?;
             }
             if !rules::needs_second_round() && !self.is_change() {
                 return Ok(());

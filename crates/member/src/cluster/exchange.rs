@@ -24,7 +24,7 @@ use crate::cluster::parked::Ticket;
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::ports::connection::Connection;
 use crate::ports::outgoing::buffered::Sendable;
-use crate::ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit, UnsentResponses};
+use crate::ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit};
 use crate::wire::{LARGE_BYTES, RequestMessage, StreamMessage, error_status, requested_group};
 
 /// Most calls of one stream in progress: a little more than a node makes to another one at a time. The next call is
@@ -123,22 +123,50 @@ impl Exchange {
             let reply = wire::FetchRequest::new_answer(found, self.server.now());
             return Some(response(id, Reply::Fetch(reply)));
         }
-        let (server, unsent) = (self.server.clone(), self.connection.unsent.clone());
-        let answer = async move { server.final_reply(fetch, &unsent).await };
+        let answer = self.final_reply(fetch);
         self.continue_fetch(id, PendingAnswer::begin(Box::pin(answer)));
         None
     }
 
     /// Answers a call at once, or as soon as its answer is ready.
     fn answer<M: StreamMessage>(&mut self, id: u64, message: M) -> Option<wire::ExchangeResponse> {
-        let (server, unsent) = (self.server.clone(), self.connection.unsent.clone());
         let mut answer: BoxFuture<'static, (u64, Step)> =
-            Box::pin(async move { (id, server.final_reply(message, &unsent).await.into()) });
+            Box::pin(self.final_reply(message).map(move |reply| (id, reply.into())));
         if let Some((id, step)) = (&mut answer).now_or_never() {
             return self.finish_step(id, step);
         }
         self.in_progress.push(answer);
         None
+    }
+
+    /// Answers a call. Its message is converted first, so that the future does not hold both.
+    fn final_reply<M: StreamMessage>(&self, message: M) -> impl Future<Output = FinalReply> + use<M> {
+        let (server, unsent) = (self.server.clone(), self.connection.unsent.clone());
+        let received = server.receive(message);
+        async move {
+            let (caller, call) = match &received {
+                Ok(received) => received,
+                Err(status) => {
+                    return FinalReply { reply: failure(status.clone()), permit: None, ticket: None };
+                }
+            };
+            let again = || server.answer(caller, call.clone(), usize::MAX);
+            let answered = match again().await {
+                Ok(reply) if reply.value_bytes() > LARGE_BYTES => return server.large_reply(reply),
+                Ok(reply) if reply.value_bytes() < SMALL_BYTES => Ok((reply, None)),
+                Ok(reply) => Box::pin(unsent.reserve_for(reply, call.deadline, again)).await,
+                Err(error) => Err(error),
+            };
+            let (reply, permit) = match answered {
+                Ok((reply, permit)) => (server.message_of::<M>(reply).map(M::wrap_answer), permit),
+                Err(error) => (Err(error_status(&error)), None),
+            };
+            let reply = match reply {
+                Ok(Reply::Purge(ack)) => Reply::Purge(server.with_boot(ack)),
+                reply => reply.unwrap_or_else(failure),
+            };
+            FinalReply { reply, permit, ticket: None }
+        }
     }
 
     /// Starts a fetch, or continues it after a sign of life.
@@ -219,29 +247,6 @@ impl Stream for Exchange {
 }
 
 impl ClusterServer {
-    /// Answers a call of a stream.
-    async fn final_reply<M: StreamMessage>(&self, message: M, unsent: &UnsentResponses) -> FinalReply {
-        let (caller, call) = match self.receive(message) {
-            Ok(received) => received,
-            Err(status) => return FinalReply { reply: failure(status), permit: None, ticket: None },
-        };
-        let again = || self.answer(&caller, call.clone(), usize::MAX);
-        let answered = match again().await {
-            Ok(reply) if reply.value_bytes() > LARGE_BYTES => return self.large_reply(reply),
-            Ok(reply) => unsent.reserve_for(reply, call.deadline, again).await,
-            Err(error) => Err(error),
-        };
-        let (reply, permit) = match answered {
-            Ok((reply, permit)) => (self.message_of::<M>(reply).map(M::wrap_answer), permit),
-            Err(error) => (Err(error_status(&error)), None),
-        };
-        let reply = match reply {
-            Ok(Reply::Purge(ack)) => Reply::Purge(self.with_boot(ack)),
-            reply => reply.unwrap_or_else(failure),
-        };
-        FinalReply { reply, permit, ticket: None }
-    }
-
     /// The reply for a large answer, which would delay others. The caller then gets it by a call of its own: from the
     /// main cache, or by a ticket if it is not cached.
     fn large_reply(&self, reply: peer::Reply) -> FinalReply {

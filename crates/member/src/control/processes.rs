@@ -113,6 +113,10 @@ impl NodeControl {
         let (node, boot) = (&caller.node, caller.boot);
         let Some(in_force) = self.membership.in_force() else { return Ok(()) };
         let Some(member) = in_force.view.snapshot().member(node) else { return Ok(()) };
+        if announced.is_empty() && self.peers.with_process(member, |known, _| known == boot) {
+            self.unheard_since.lock().remove(node);
+            return Ok(());
+        }
         let known = self.peers.current(member);
         let address = if is_callable(announced) { announced } else { &known.address };
         if boot == known.boot || boot == 0 {
@@ -122,7 +126,8 @@ impl NodeControl {
             }
             return Ok(());
         }
-        let answering = self.peers.process_at(&known, Instant::now() + QUESTION_TIMEOUT).await;
+        // Boxed, because every call of a member allocates this future, and nearly all have ended by now.
+        let answering = Box::pin(self.peers.process_at(&known, Instant::now() + QUESTION_TIMEOUT)).await;
         let present = answering.ok().filter(|(name, _)| name == node).map(|(_, boot)| boot);
         let has_replaced_former = match present {
             Some(other) if other != boot => {

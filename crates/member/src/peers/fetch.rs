@@ -22,9 +22,7 @@ impl TonicPeers {
         match &fetched {
             Ok(fetched) => {
                 self.fetched.inc();
-                if fetched.version > to.version {
-                    self.report_version(&to.caller.expected_node, fetched.version);
-                }
+                self.report_version(&to, fetched.version);
             }
             Err(_) => self.count("fetch", &fetched),
         }

@@ -60,8 +60,9 @@ impl Lane {
         if let Err(mpsc::error::TrySendError::Full(request)) = queue.try_send(request) {
             tokio::select! {
                 biased;
-                // If the stream has ended, the reason arrives as the answer below.
-                _ = queue.send(request) => {}
+                // If the stream has ended, the reason arrives as the answer below. Boxed, because the queue is seldom
+                // full, and the future holds the request twice.
+                _ = Box::pin(queue.send(request)) => {}
                 () = silence::wait(until, deadline) => return Err(silence_error(deadline <= until)),
             }
         }

@@ -22,11 +22,12 @@ use crate::wire::{
 const MAX_KEYS_BYTES: usize = 4 << 20;
 
 impl TonicPeers {
-    /// Sends any request but a fetch of one key.
+    /// Sends any request but a fetch of one key. Calls by a method are boxed: their futures are several times as large
+    /// as those of calls over a stream, which would pay for allocating and moving them.
     pub(super) async fn send(&self, to: &Target, request: Request) -> Result<Reply, PeerError> {
         let (purge_permits, call_permits) = (&to.link.purge_permits, &to.link.call_permits);
         match request {
-            Request::FetchMany(request) => self.fetch_many(to, &request).await,
+            Request::FetchMany(request) => Box::pin(self.fetch_many(to, &request)).await,
             Request::Purge(request) => {
                 let _permit = acquire(purge_permits, to.deadline).await?;
                 let value_bytes = match &request.change {
@@ -45,18 +46,18 @@ impl TonicPeers {
             }
             Request::PeekMany(request) => {
                 let _permit = acquire(call_permits, to.deadline).await?;
-                self.by_method::<wire::PeekManyRequest>(to, &to.link.client, MARGIN, &request).await
+                Box::pin(self.by_method::<wire::PeekManyRequest>(to, &to.link.client, MARGIN, &request)).await
             }
-            Request::Keys(request) => self.list_keys(to, request).await,
+            Request::Keys(request) => Box::pin(self.list_keys(to, request)).await,
             Request::Heartbeat(request) => {
                 let reply = self.over_stream::<wire::BeatRequest>(to, &request, 0).await;
                 self.agreement.learn(&to.caller.expected_node, &reply);
                 reply
             }
             Request::Bar(request) => {
-                self.by_method::<wire::BarRequest>(to, &to.link.client, MARGIN, &request).await
+                Box::pin(self.by_method::<wire::BarRequest>(to, &to.link.client, MARGIN, &request)).await
             }
-            request => self.ask(to, &request).await,
+            request => Box::pin(self.ask(to, &request)).await,
         }
     }
 
@@ -119,7 +120,7 @@ impl TonicPeers {
                 }
             }
         }
-        self.by_method::<M>(to, &to.link.bulk, MARGIN, request).await
+        Box::pin(self.by_method::<M>(to, &to.link.bulk, MARGIN, request)).await
     }
 
     /// Sends a request by a method of its own.
@@ -162,6 +163,6 @@ impl TonicPeers {
     /// Notes the sign of life and the version in an answer.
     pub(super) fn note_answer(&self, to: &Target, version: Version) {
         to.link.breaker.note_sign_of_life();
-        self.report_version(&to.caller.expected_node, version);
+        self.report_version(to, version);
     }
 }

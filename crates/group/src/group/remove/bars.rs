@@ -79,13 +79,14 @@ impl Removal {
     /// The grantors that can bar the unreachable nodes and were not asked yet. Grantors that are unreachable themselves
     /// do not count.
     fn grantors_to_ask(&self, unreachable: &BTreeSet<String>, contacted: &BTreeSet<String>) -> Vec<Member> {
-        let names: BTreeSet<&String> = self.priors.values().flat_map(|prior| &prior.grantors).collect();
+        let names: BTreeSet<&String> =
+            self.binding.priors.values().flat_map(|prior| &prior.grantors).collect();
         if unreachable.is_empty() {
             return Vec::new();
         }
         let names =
             names.into_iter().filter(|name| !unreachable.contains(*name) && !contacted.contains(*name));
-        names.filter_map(|name| self.members.get(name)).cloned().collect()
+        names.filter_map(|name| self.binding.members.get(name)).map(|member| Member::clone(member)).collect()
     }
 
     fn send_bar(&mut self, grantor: Member, unreachable: &BTreeSet<String>, deadline: Instant) -> PendingBar {

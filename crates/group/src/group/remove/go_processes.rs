@@ -3,15 +3,17 @@
 //! Go processes have no fence, so the order matters. The owner of a key comes first: what nodes fetch from it after
 //! their own purge is then new. The other Go processes come last, because they refill their copies from owners.
 
+use std::sync::Arc;
+
 use futures::future::join_all;
 use groupcache_ring::Member;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::expiry::after;
 use crate::group::remove::failure::NodeFailure;
 use crate::group::remove::removal::Removal;
 use crate::peer::{PeerError, PurgeTarget};
-use crate::value::Key;
 use crate::view::Place;
 
 /// Stands for the generation of a key at a Go process, which has none. It is not 0, which would mean that the value is
@@ -45,8 +47,9 @@ impl Removal {
         let purges = self.view.go_processes().iter().filter_map(|process| {
             let concerned = keys.iter().filter(|key| self.is_owner(process, key) == owned);
             let keys: Vec<Key> = concerned.cloned().collect();
-            (!keys.is_empty())
-                .then(|| self.send_purge(process.clone(), PurgeTarget::Keys(keys.into()), 1, deadline))
+            (!keys.is_empty()).then(|| {
+                self.send_purge(Arc::new(process.clone()), PurgeTarget::Keys(keys.into()), 1, deadline)
+            })
         });
         let acks = join_all(purges).await.into_iter();
         let failure = |(node, ack): (String, Result<_, _>)| {

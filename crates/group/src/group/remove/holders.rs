@@ -4,6 +4,7 @@
 //! former value while no other one had the new.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -65,7 +66,7 @@ impl Removal {
             return Ok(self.group.receive_change(&self.what, &proposal.for_round(2)));
         }
         let deadline = self.deadline.min(after(Instant::now(), self.window));
-        let (_, ack) = self.send_purge(member.clone(), self.what.clone(), 2, deadline).await;
+        let (_, ack) = self.send_purge(Arc::new(member.clone()), self.what.clone(), 2, deadline).await;
         ack.map(|ack| ack.answer)
     }
 

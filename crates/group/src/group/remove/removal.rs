@@ -1,7 +1,7 @@
 //! The state of a running Remove: what it purges, which members must acknowledge, and which memberships it has learned
 //! of.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::group::whole::proposal::{Proposal, Refusal};
 use crate::peer::{BarRequest, PurgeTarget, RemoveId};
 use crate::rules;
 use crate::simulation::random_state;
-use crate::view::View;
+use crate::view::{Binding, View};
 
 /// The timeout for lifting bars. It may fail, because a bar ends by itself soon after.
 const LIFT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,9 +49,7 @@ pub(in crate::group) struct Removal {
     pub(super) deadline: Instant,
     pub(super) view: Arc<View>,
     /// Every binding membership, from the one that was settled at the call to the newest known one (R1, R2).
-    pub(super) priors: BTreeMap<Version, Prior>,
-    /// All members of these memberships, with their newest known addresses.
-    pub(super) members: BTreeMap<String, Member>,
+    pub(super) binding: Arc<Binding>,
     /// The newest version of a membership in an answer, and the node that sent it.
     pub(super) newest: Option<(Version, String)>,
     /// The grantors that were asked to bar nodes.
@@ -77,7 +75,7 @@ impl Removal {
         source_version: Option<u64>,
         deadline: Instant,
     ) -> Self {
-        let mut removal = Removal {
+        Removal {
             window: group.settings().purge_timeout,
             group,
             what,
@@ -86,9 +84,8 @@ impl Removal {
             // Each process seeds its randomness differently, so no two Removes have the same id.
             id: RemoveId(random_state().hash_one(0u8)),
             deadline,
+            binding: Arc::clone(view.binding()),
             view,
-            priors: BTreeMap::new(),
-            members: BTreeMap::new(),
             newest: None,
             barring_grantors: BTreeSet::new(),
             barred_nodes: BTreeSet::new(),
@@ -97,19 +94,15 @@ impl Removal {
             proposal: None,
             announced: None,
             permit: None,
-        };
-        removal.note_view();
-        removal
+        }
     }
 
     /// Starts an attempt from the present view.
     pub(super) fn restart(&mut self) {
-        self.priors.clear();
-        self.members.clear();
         self.newest = None;
         self.blocked = None;
         self.adopt_newer_view();
-        self.note_view();
+        self.binding = Arc::clone(self.view.binding());
     }
 
     /// Makes this a change of a group without a loader.
@@ -188,20 +181,11 @@ impl Removal {
     pub(super) fn adopt_newer_view(&mut self) -> bool {
         match self.group.view() {
             Some(newer) if newer.version() > self.view.version() => {
+                Arc::make_mut(&mut self.binding).add(newer.unsettled());
                 self.view = newer;
-                self.note_view();
                 true
             }
             _ => false,
-        }
-    }
-
-    fn note_view(&mut self) {
-        for prior in self.view.unsettled() {
-            for member in &prior.members {
-                self.members.insert(member.name.clone(), member.clone());
-            }
-            self.priors.insert(prior.version, prior.clone());
         }
     }
 
@@ -225,21 +209,21 @@ impl Removal {
 
     /// Notes that enough grantors of every binding membership have barred these nodes.
     pub(super) fn note_blocked(&mut self, nodes: &BTreeSet<String>) {
-        self.blocked = Some((nodes.clone(), self.priors.keys().copied().collect()));
+        self.blocked = Some((nodes.clone(), self.binding.priors.keys().copied().collect()));
     }
 
     /// True if that was noted for all these nodes, and no newer membership binds since.
     pub(super) fn has_blocked(&self, nodes: &BTreeSet<String>) -> bool {
-        self.blocked
-            .as_ref()
-            .is_some_and(|(blocked, versions)| nodes.is_subset(blocked) && self.priors.keys().eq(versions))
+        self.blocked.as_ref().is_some_and(|(blocked, versions)| {
+            nodes.is_subset(blocked) && self.binding.priors.keys().eq(versions)
+        })
     }
 
     /// True if enough grantors bar the unreachable nodes, so that these cannot get a majority in any binding membership
     /// (R2). `holds`: whether a grantor has a bar.
     pub(super) fn are_blocked(&self, unreachable: &BTreeSet<String>, holds: impl Fn(&str) -> bool) -> bool {
         unreachable.is_empty()
-            || self.priors.values().filter(|prior| self.binds(prior)).all(|prior| {
+            || self.binding.priors.values().filter(|prior| self.binds(prior)).all(|prior| {
                 let bars =
                     prior.grantors.iter().filter(|grantor| holds(grantor) && !unreachable.contains(*grantor));
                 !prior.grantors.is_empty() && bars.count() >= prior.blocking()
@@ -265,8 +249,8 @@ impl Removal {
         let me = self.me().to_owned();
         let request = BarRequest { id: self.id, nodes: nodes.into(), lift: true };
         let call = group.call_to_peer(self.view.version(), Instant::now() + LIFT_TIMEOUT, request);
-        let grantors: Vec<Member> =
-            self.barring_grantors.iter().filter_map(|name| self.members.get(name)).cloned().collect();
+        let grantors: Vec<Arc<Member>> =
+            self.barring_grantors.iter().filter_map(|name| self.binding.members.get(name)).cloned().collect();
         for grantor in grantors {
             if grantor.name == me {
                 group.grants.bar(self.id, nodes, true);

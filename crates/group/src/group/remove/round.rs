@@ -1,6 +1,8 @@
 //! One round of a Remove: purges all members, and collects the acknowledgements that arrive within one window.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -15,7 +17,7 @@ use crate::group::remove::removal::Removal;
 use crate::group::whole::proposal::Refusal;
 use crate::peer::{PeerError, PurgeAck, PurgeRequest, PurgeTarget, Reply};
 use crate::rules;
-use crate::view::Place;
+use crate::view::{Binding, Place};
 
 /// The pause before a node that refuses or is unreachable is tried again. It may be starting, so it has until the end
 /// of the window (R1).
@@ -37,20 +39,20 @@ impl Removal {
         let deadline = self.deadline.min(after(started, self.window));
         let mut round = self.purge_here(number);
         let mut adopted = self.group.adopted.subscribe();
-        let mut contacted = BTreeSet::from([self.me().to_owned()]);
         let mut pending: FuturesUnordered<PendingPurge> = FuturesUnordered::new();
+        let mut contacted = self.contact(None, &pending, number, deadline);
+        round.required = self.required(optional);
+        let mut timeout = pin!(sleep_until(deadline));
         loop {
-            for member in self.members.values().filter(|member| !contacted.contains(&member.name)) {
-                pending.push(self.send_purge(member.clone(), self.what.clone(), number, deadline));
-            }
-            contacted.extend(self.members.keys().cloned());
-            round.required = self.required(contacted.iter(), optional);
             // The first announcement has failed with one refusal. Later rounds need all answers: members without one
             // are barred.
             let is_refused =
                 self.refusal().is_some() && self.proposal.as_ref().is_some_and(|proposal| !proposal.fixed);
             let Some(patience) = self.patience(&round).filter(|_| !is_refused) else { break };
             let wait_end = deadline.min(after(started, patience));
+            if wait_end != timeout.deadline() {
+                timeout.as_mut().reset(wait_end);
+            }
             tokio::select! {
                 biased;
                 Some((node, ack)) = pending.next() => {
@@ -63,9 +65,12 @@ impl Removal {
                     if changed.is_err() {
                         break;
                     }
-                    self.adopt_newer_view();
+                    if self.adopt_newer_view() {
+                        contacted = self.contact(Some(&contacted), &pending, number, deadline);
+                        round.required = self.required(optional);
+                    }
                 }
-                () = sleep_until(wait_end) => break,
+                () = &mut timeout => break,
             }
             if Instant::now() >= wait_end {
                 break;
@@ -75,8 +80,9 @@ impl Removal {
             // Optional and silent members are still purged until the end of the window (R4).
             tokio::spawn(async move { while pending.next().await.is_some() {} });
         }
-        self.adopt_newer_view();
-        round.required = self.required(self.members.keys(), optional);
+        if self.adopt_newer_view() {
+            round.required = self.required(optional);
+        }
         for node in round.missing() {
             round.reasons.entry(node).or_insert_with(|| PeerError::DeadlineExceeded.to_string());
         }
@@ -87,25 +93,36 @@ impl Removal {
     /// How long after its start the round waits for answers; `None` if none is missing that may still come.
     fn patience(&self, round: &Round) -> Option<Duration> {
         let grants = &self.group.grants;
-        let (silent, others): (Vec<&String>, Vec<&String>) = round
-            .required
-            .difference(&round.acknowledged)
-            .filter(|node| !round.refusing.contains(*node))
-            .partition(|node| grants.is_silent(node));
-        if !others.is_empty() || self.newer_membership().is_some() {
+        let mut missing =
+            round.required.difference(&round.acknowledged).filter(|node| !round.refusing.contains(*node));
+        if !missing.clone().all(|node| grants.is_silent(node)) || self.newer_membership().is_some() {
             return Some(self.window);
         }
-        // Such a member is tried only once.
-        silent.iter().any(|node| !round.reasons.contains_key(*node)).then_some(SILENT_PATIENCE)
+        // A silent member is tried only once.
+        missing.any(|node| !round.reasons.contains_key(node)).then_some(SILENT_PATIENCE)
     }
 
-    /// Which of these nodes must acknowledge.
-    fn required<'a>(
+    /// Sends the purge to the other members, except those that were contacted `before`. Returns all that are now.
+    fn contact(
         &self,
-        of: impl Iterator<Item = &'a String>,
-        optional: &BTreeSet<String>,
-    ) -> BTreeSet<String> {
-        of.filter(|node| !optional.contains(*node) && rules::must_purge(|| self.owns(node)))
+        before: Option<&Binding>,
+        pending: &FuturesUnordered<PendingPurge>,
+        number: u32,
+        deadline: Instant,
+    ) -> Arc<Binding> {
+        for (name, member) in &self.binding.members {
+            if name != self.me() && !before.is_some_and(|before| before.members.contains_key(name)) {
+                pending.push(self.send_purge(Arc::clone(member), self.what.clone(), number, deadline));
+            }
+        }
+        Arc::clone(&self.binding)
+    }
+
+    /// The members that must acknowledge.
+    fn required(&self, optional: &BTreeSet<String>) -> BTreeSet<String> {
+        let names = self.binding.members.keys();
+        names
+            .filter(|node| !optional.contains(*node) && rules::must_purge(|| self.owns(node)))
             .cloned()
             .collect()
     }
@@ -133,7 +150,8 @@ impl Removal {
         } else {
             let generation =
                 self.group.purge(&self.what, self.window, self.source_version, self.store_follows);
-            self.generations = [(me.clone(), generation)].into();
+            self.generations.clear();
+            self.note_generation(&me, generation);
         }
         let mut confirmed = BTreeMap::new();
         if number > 1 {
@@ -153,7 +171,7 @@ impl Removal {
     /// Remove gets it only once.
     pub(super) fn send_purge(
         &self,
-        member: Member,
+        member: Arc<Member>,
         what: PurgeTarget,
         number: u32,
         deadline: Instant,
@@ -181,10 +199,17 @@ impl Removal {
                 let late = Instant::now() + PAUSE >= deadline || group.grants.is_silent(&member.name);
                 match ack {
                     Err(PeerError::Unreachable(_) | PeerError::Refused(_)) if !late => sleep(PAUSE).await,
-                    ack => return (member.name, ack),
+                    ack => return (member.name.clone(), ack),
                 }
             }
         })
+    }
+
+    /// Only the store of a Set needs the generations.
+    fn note_generation(&mut self, node: &str, generation: u64) {
+        if self.store_follows {
+            self.generations.insert(node.to_owned(), generation);
+        }
     }
 
     fn handle_ack(&mut self, node: String, ack: Result<Reply<PurgeAck>, PeerError>, round: &mut Round) {
@@ -203,8 +228,10 @@ impl Removal {
                     round.reasons.insert(node, TOO_LATE.to_owned());
                     return;
                 }
-                self.generations.insert(node.clone(), ack.generation);
-                round.confirmed.insert(node.clone(), ack.barred);
+                self.note_generation(&node, ack.generation);
+                if !ack.barred.is_empty() {
+                    round.confirmed.insert(node.clone(), ack.barred);
+                }
                 round.acknowledged.insert(node);
             }
             Err(error) => {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use groupcache_ring::hash::xxh64;
 use groupcache_store::cache::PreparedEntry;
 use groupcache_store::freshness::AgingPolicy;
+use groupcache_store::value::{Entry, Key};
 use tokio::time::Instant;
 
 use crate::group::keep::cache_of;
@@ -16,8 +17,17 @@ use crate::group::{CacheKind, Group};
 use crate::peer::{PurgeAck, PurgeTarget};
 use crate::replica::{Change, Step};
 use crate::stats::Count;
-use crate::value::{Entry, Key};
 use crate::view::View;
+
+/// The result of a change at this node, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Applied {
+    /// It is refused: because of an atomic change, or because it came too late to tell.
+    Refused,
+    /// It holds here, but may not be the key's latest change.
+    Holds,
+    Latest,
+}
 
 impl Group {
     /// Like [`Group::apply_change`]. Also says whether this node counts as a holder of a value in an Owned group. A
@@ -40,14 +50,20 @@ impl Group {
             return PurgeAck { highest: self.announce_here(whole, what, change, now), ..PurgeAck::default() };
         }
         let (applied, keys) = match what {
-            PurgeTarget::Group => (self.apply_flush(whole, change.number).then_some(false), 0),
+            PurgeTarget::Group if self.apply_flush(whole, change.number) => (Applied::Holds, 0),
+            PurgeTarget::Group => (Applied::Refused, 0),
             PurgeTarget::Keys(keys) => {
-                let apply =
-                    |are_latest: bool, key| Some(self.apply_to_key(whole, key, change, now)? && are_latest);
-                (keys.iter().try_fold(true, apply), keys.len() as u64)
+                let apply = |worst: Applied, key| match worst {
+                    Applied::Refused => worst,
+                    _ => worst.min(self.apply_to_key(whole, key, change, now)),
+                };
+                (keys.iter().fold(Applied::Latest, apply), keys.len() as u64)
             }
         };
-        let Some(is_latest) = applied else { return PurgeAck::default() };
+        if applied == Applied::Refused {
+            return PurgeAck::default();
+        }
+        let is_latest = applied == Applied::Latest;
         // The holders of a value get the last step, too.
         if !whole.has_shares() || !matches!(change.step, Step::Store(_)) {
             self.counters.add_many(Count::PurgedKeys, keys);
@@ -128,29 +144,32 @@ impl Group {
         Some(Entry { source_version: Some(change.number), expires, ..entry.clone() })
     }
 
-    /// Makes a change of one key. Returns whether it is the latest one; `None` if it is refused: because of an atomic
-    /// change, or because it came too late to tell.
-    fn apply_to_key(&self, whole: &WholeGroup, key: &Key, change: &Change, now: Instant) -> Option<bool> {
+    /// Makes a change of one key.
+    fn apply_to_key(&self, whole: &WholeGroup, key: &Key, change: &Change, now: Instant) -> Applied {
         let &Change { number, as_of, basis, .. } = change;
         let (hash, entry) = (self.change_hash(key.as_bytes()), self.entry_of(key, change, now));
         let apply = |changes: &mut ChangeLog, state: &State, prepared: Option<PreparedEntry>| {
             let present = state.caches.version(key.as_bytes());
             if changes.refuses(hash, present, change) {
-                return None;
+                return Applied::Refused;
             }
             let verdict = changes.compare(hash, present, number, as_of);
             match verdict {
-                Verdict::Superseded if !whole.has_shares() => return Some(false),
+                Verdict::Superseded if !whole.has_shares() => return Applied::Holds,
                 // Other nodes may ask for it (S6), and the later change may never reach them.
                 Verdict::Superseded => {
                     changes.note(hash, number, now, state.settings.purge_timeout);
-                    return Some(false);
+                    return Applied::Holds;
                 }
                 // A node that holds the whole group, but not this key, has nothing to remove.
                 Verdict::TooLate if !whole.has_shares() => {
-                    return (entry.is_none() && whole.may_answer()).then_some(false);
+                    return if entry.is_none() && whole.may_answer() {
+                        Applied::Holds
+                    } else {
+                        Applied::Refused
+                    };
                 }
-                Verdict::TooLate if entry.is_some() => return None,
+                Verdict::TooLate if entry.is_some() => return Applied::Refused,
                 // There is nothing to remove, but an older entry may be on its way from another node.
                 Verdict::TooLate => changes.note_unremembered(now),
                 Verdict::Newest => {
@@ -168,9 +187,10 @@ impl Group {
             if let Some(share) = &whole.share {
                 share.note_change(state.view(), &state.caches.main, key, change, whole.may_answer());
             }
-            Some(verdict == Verdict::Newest)
+            if verdict == Verdict::Newest { Applied::Latest } else { Applied::Holds }
         };
-        self.update_in_order(whole, CacheKind::Main, key, entry.as_ref(), now, apply).unwrap_or(Some(false))
+        self.update_in_order(whole, CacheKind::Main, key, entry.as_ref(), now, apply)
+            .unwrap_or(Applied::Holds)
     }
 
     /// Runs `change` on a key, in order with all other changes and on the present caches. It gets the `entry` prepared
@@ -218,10 +238,11 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
+    use groupcache_store::value::Outcome;
+
     use super::*;
     use crate::group::{Mode, Settings};
     use crate::loader::NoLoader;
-    use crate::value::Outcome;
 
     /// Fails if a removed value comes back, or if a change can never be completed.
     #[test]
