@@ -9,6 +9,7 @@
 //! * [`same_keys`]: whether the feed removes the keys that a query has.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -185,6 +186,17 @@ impl Reader {
                 Message::Progress(_) => {}
             }
         }
+    }
+
+    /// The groups that will be emptied by transactions whose end has not arrived yet, each with the transaction's
+    /// number.
+    #[must_use]
+    pub fn announced_flushes(&self) -> Vec<(u32, Arc<str>)> {
+        let mut flushes = Vec::new();
+        for (number, running) in &self.running {
+            flushes.extend(running.changes.whole_groups().map(|group| (*number, Arc::clone(group))));
+        }
+        flushes
     }
 
     /// Confirms all transactions up to this end: the server does not send them again.

@@ -5,6 +5,7 @@
 //!
 //! * `following`: one feed at one node: how far its changes are removed, and whether this node reads them.
 //! * `reading`: from received transactions to Removes, and back to what the database may forget.
+//! * `removing`: the Removes and Flushes. `ahead`: Flushes for large transactions, before all their rows have arrived.
 //! * `queries`: notices a query whose keys are not those of the feed.
 //! * `state`: whether a feed is whole, for loaders, metrics and the operator.
 //! * `loader`: loaders whose values are kept for a short time while a feed is not whole.
@@ -36,11 +37,13 @@ use crate::feeds::state::State;
 use crate::loaders::databases::Databases;
 use crate::secrets::Secrets;
 
+mod ahead;
 mod following;
 mod loader;
 pub mod metrics;
 mod queries;
 mod reading;
+mod removing;
 mod state;
 
 /// The feeds in use.

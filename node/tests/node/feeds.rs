@@ -1,12 +1,15 @@
 //! What commits in a real PostgreSQL is gone from every node.
 
+use std::process::Command;
 use std::sync::Arc;
 
+use groupcache_postgres::feed::observer::Observer;
 use groupcache_proto::inspect::StatusRequest;
 use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
 use serde_json::json;
 
 use crate::fed_cluster::{FedCluster, service, settings, sql};
+use crate::feed_setup::Local;
 use crate::postgres_server::Postgres;
 use crate::support::{Source, channel};
 
@@ -166,6 +169,47 @@ async fn a_large_transaction_empties_its_groups_and_one_that_is_rolled_back_none
     // The value can be seen before the Flush is counted.
     fed.wait_for_metric(0, flushes, 2).await;
     assert_eq!(fed.metric(0, flushes).await, 2);
+}
+
+/// Catches: rows that stay old for as long as the server needs to send a large transaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_groups_of_a_large_transaction_are_emptied_before_its_commit_has_arrived() {
+    let server = Arc::new(Postgres::start(&format!("{USERS} create table go (id int);")));
+    let fed = FedCluster::start(1, &settings(&server, &sql(NAMES), &by_id())).await;
+    fed.wait_for("1", "name 1").await;
+    let writer = Arc::clone(&server);
+    let writer = tokio::task::spawn_blocking(move || {
+        writer.run(
+            "begin; update users set name = 'new' where id = 1;
+             insert into users select n, '' from generate_series(2001, 130000) n; select pg_advisory_xact_lock(1);
+             do $$ begin while not exists (select from go) loop perform pg_sleep(0.01); end loop; end $$; commit",
+        )
+    });
+    let sender = "select pid from pg_stat_replication where sent_lsn > pg_current_wal_insert_lsn() - 100000
+        and exists (select from pg_locks where locktype = 'advisory')";
+    let sender = loop {
+        if let Ok(pid) = server.run(sender).parse::<u32>() {
+            break pid;
+        }
+    };
+    let signal = |name| {
+        assert!(
+            Command::new("sh").arg("-c").arg(format!("kill -{name} {sender}")).status().unwrap().success()
+        )
+    };
+    signal("STOP");
+    server.run("insert into go values (1)");
+    writer.await.unwrap();
+    fed.wait_for("1", "new").await;
+    server.run("update users set name = 'newer' where id = 1");
+    fed.wait_for("1", "newer").await;
+    signal("CONT");
+
+    let observer = Observer::open(&Local::new(&server, "postgres")).await.unwrap();
+    for (end, has_committed) in [("commit", true), ("rollback", false)] {
+        let number = server.run(&format!("begin; select pg_current_xact_id(); {end}")).parse().unwrap();
+        assert_eq!(observer.has_committed(number).await.unwrap(), has_committed);
+    }
 }
 
 /// Catches: a feed that removes other keys than the query has, without a word about it; also in the status of the node.

@@ -49,6 +49,11 @@ impl Changes {
         self.groups.into_iter()
     }
 
+    /// The groups that are outdated as a whole.
+    pub(crate) fn whole_groups(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.groups.iter().filter(|(_, outdated)| matches!(outdated, Outdated::All)).map(|(group, _)| group)
+    }
+
     /// Adds other changes.
     pub fn merge(&mut self, other: &Changes) {
         for (group, outdated) in &other.groups {

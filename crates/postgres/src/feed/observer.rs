@@ -109,6 +109,20 @@ impl Observer {
         Seen::parse(text).ok_or_else(|| Error::Query(format!("pg_current_snapshot() is {text:?}")))
     }
 
+    /// True if a transaction has committed, and queries see it. `number`: without the epoch.
+    ///
+    /// # Errors
+    /// If the server does not answer.
+    pub async fn has_committed(&self, number: u32) -> Result<bool, Error> {
+        let seen = self.seen().await?;
+        if !seen.has(number) {
+            return Ok(false);
+        }
+        let number = seen.with_epoch(number).to_string();
+        let rows = self.query("select pg_xact_status(($1)[1]::xid8)", &[&number]).await?;
+        Ok(rows.first().map_or(Ok(None), |row| row.try_get(0))? == Some("committed"))
+    }
+
     /// Waits until queries see the end of all transactions that run now.
     ///
     /// # Errors
@@ -168,13 +182,17 @@ impl Seen {
         Some(Seen { first_running, next, running: running.map(str::parse).collect::<Result<_, _>>().ok()? })
     }
 
-    /// True if queries see this transaction, which has committed. `number`: without the epoch.
+    /// True if queries see the end of this transaction. `number`: without the epoch.
     #[must_use]
     pub fn has(&self, number: u32) -> bool {
-        // The nearest full number. Others differ by billions, which the server does not allow.
-        let distance = number.wrapping_sub(self.next as u32).cast_signed();
-        let number = self.next.saturating_add_signed(distance.into());
+        let number = self.with_epoch(number);
         number < self.first_running || (number < self.next && !self.running.contains(&number))
+    }
+
+    /// The nearest full number. Others differ by billions, which the server does not allow.
+    fn with_epoch(&self, number: u32) -> u64 {
+        let distance = number.wrapping_sub(self.next as u32).cast_signed();
+        self.next.saturating_add_signed(distance.into())
     }
 }
 

@@ -12,7 +12,8 @@ use groupcache_postgres::feed::{NewSlot, Reader};
 use tokio::time::{sleep, timeout};
 
 use crate::feeds::Feed;
-use crate::feeds::reading::{empty_groups, read};
+use crate::feeds::reading::read;
+use crate::feeds::removing::empty_groups;
 use crate::feeds::state::{Failures, POLL_INTERVAL, Progress};
 
 /// The pause after a failure, between this and twice this time. Nodes without a failure take over meanwhile.

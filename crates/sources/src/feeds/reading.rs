@@ -6,20 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::{BoxFuture, OptionFuture};
-use futures::{FutureExt, StreamExt, TryStreamExt, stream};
-use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
-use groupcache_group::value::Key;
-use groupcache_member::cluster::MAX_KEYS;
-use groupcache_member::configuration::MAX_KEY_BYTES;
 use groupcache_postgres::error::Error;
-use groupcache_postgres::feed::changes::{Changes, Outdated};
+use groupcache_postgres::feed::changes::Changes;
 use groupcache_postgres::feed::observer::Observer;
 use groupcache_postgres::feed::{Reader, Transaction};
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
 use crate::feeds::Feed;
+use crate::feeds::ahead::{Announced, empty_ahead};
+use crate::feeds::removing::remove;
 use crate::feeds::state::{Failures, POLL_INTERVAL, Progress};
 
 /// How many polls of the slot pass between two checks of the database's settings.
@@ -28,9 +26,6 @@ const POLLS_PER_CHECK: u32 = 10;
 /// No more transactions are received while so many, or keys of so many bytes, wait for their Removes.
 const MAX_WAITING: usize = 10_000;
 const MAX_WAITING_BYTES: usize = 8 << 20;
-
-/// Removes that run at the same time.
-const CONCURRENT_REMOVES: usize = 16;
 
 /// The shortest and the longest pause before the server is asked again whether queries see a transaction.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
@@ -84,11 +79,19 @@ pub(super) async fn read(
     groups: &Arc<Groups>,
     progress: Progress,
 ) -> Result<Infallible, Failures> {
+    let announced = Announced::default();
     // Side by side, because a check has several queries for each table, and changes must not wait for all of them.
     tokio::select! {
-        failed = remove_changes(feed, reader, observer, groups) => failed,
+        failed = remove_changes(feed, reader, observer, groups, &announced) => failed,
+        failed = empty_ahead(&announced, observer, groups) => failed,
         failed = check_regularly(feed, observer, progress) => failed,
     }
+}
+
+fn ticks() -> Interval {
+    let mut ticks = interval(POLL_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }
 
 /// Asks how far the slot is, and now and then whether the database still sends all changes.
@@ -97,8 +100,7 @@ async fn check_regularly(
     observer: &Observer,
     mut progress: Progress,
 ) -> Result<Infallible, Failures> {
-    let mut ticks = interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks();
     loop {
         for _ in 0..POLLS_PER_CHECK {
             ticks.tick().await;
@@ -119,8 +121,9 @@ async fn remove_changes(
     mut reader: Reader,
     observer: &Observer,
     groups: &Arc<Groups>,
+    announced: &Announced,
 ) -> Result<Infallible, Failures> {
-    let (mut waiting, mut pause) = (Waiting::default(), Duration::ZERO);
+    let (mut waiting, mut pause, mut ticks) = (Waiting::default(), Duration::ZERO, ticks());
     let mut removal: Option<BoxFuture<'_, Result<Vec<u64>, Failures>>> = None;
     loop {
         tokio::select! {
@@ -137,7 +140,10 @@ async fn remove_changes(
                 let is_refused = matches!(transaction, Err(Error::Query(_)));
                 feed.cannot_continue.fetch_or(is_refused, Ordering::Relaxed);
                 waiting.add(transaction?);
+                // So that no Flush ahead follows the one for the commit.
+                *announced.lock() = reader.announced_flushes();
             }
+            _ = ticks.tick() => *announced.lock() = reader.announced_flushes(),
         }
         if removal.is_none() {
             let left = waiting.left();
@@ -167,52 +173,4 @@ async fn remove_seen(
     }
     remove(feed, groups, changes.into_groups().collect()).await?;
     Ok(ends)
-}
-
-/// Empties all groups of a feed, at all nodes.
-pub(super) async fn empty_groups(feed: &Feed, groups: &Arc<Groups>) -> Result<(), Failures> {
-    let all = feed.settings.groups().into_iter().map(|group| (Arc::from(group), Outdated::All)).collect();
-    remove(feed, groups, all).await
-}
-
-/// Removes entries from all nodes.
-async fn remove(
-    feed: &Feed,
-    groups: &Arc<Groups>,
-    outdated: Vec<(Arc<str>, Outdated)>,
-) -> Result<(), Failures> {
-    // Each with its keys; `None`: all.
-    let mut calls: Vec<(Arc<Group>, Option<Vec<Key>>)> = Vec::new();
-    for (name, outdated) in outdated {
-        // It is missing only while the configuration is being applied.
-        let group =
-            groups.get(&*name).ok_or_else(|| Failures(vec![format!("there is no group {name} yet")]))?;
-        match outdated {
-            Outdated::All => calls.push((group, None)),
-            Outdated::Keys(keys) => {
-                // A key that no group allows is in no cache.
-                let keys = keys.into_iter().filter_map(|key| Key::new(key, MAX_KEY_BYTES as usize).ok());
-                let keys: Vec<Key> = keys.collect();
-                calls.extend(keys.chunks(MAX_KEYS).map(|keys| (Arc::clone(&group), Some(keys.to_vec()))));
-            }
-        }
-    }
-    let calls = calls.into_iter().map(async |(group, keys)| {
-        let (settings, count) = (group.settings(), keys.as_ref().map(Vec::len));
-        // Enough time for the grants of an unreachable node to run out.
-        let deadline = Instant::now() + groups.grants().bound() + settings.purge_timeout * 4;
-        let removed = match keys {
-            Some(keys) => group.remove(keys, None, deadline).await,
-            None => group.flush(deadline).await,
-        };
-        removed.map_err(|error| {
-            Failures(vec![format!("changes cannot be removed from {}: {error}", settings.name)])
-        })?;
-        match count {
-            Some(count) => feed.state.keys.inc_by(count as u64),
-            None => feed.state.flushes.inc(),
-        };
-        Ok(())
-    });
-    stream::iter(calls).buffer_unordered(CONCURRENT_REMOVES).try_collect().await
 }

@@ -169,15 +169,15 @@ fn a_commit_is_gone_from_all_nodes() {
         fed.server.client.run("insert into items select n, 0 from generate_series(1000, 1000999) n")?;
         let next = fed.time_of_change(&mut callers, 1)?;
         let gets = readers.end()?;
-        // The callers take processor time from the database, which sends each row by itself.
+        // The database needs much longer to send updates than inserts.
         fed.server.client.run("update items set version = version + 1 where id >= 1000")?;
-        let next_alone = fed.time_of_change(&mut callers, 2)?;
+        let after_update = fed.time_of_change(&mut callers, 2)?;
         let taken = (fed.peak(reader)? - before) >> 10;
         ensure!(taken <= 32, "the large transaction takes {taken} MiB");
         Ok(format!(
-            "{gets} at {NODES} nodes; a commit is gone from all of them after {median:.1} ms, p99 {p99:.1} ms; after a transaction of 1,000,000 rows the next one takes {}, without callers {}, and the node that reads {taken} MiB more",
+            "{gets} at {NODES} nodes; a commit is gone from all of them after {median:.1} ms, p99 {p99:.1} ms; after an insert of 1,000,000 rows the next one takes {}, after an update of them without callers {}, and the node that reads {taken} MiB more",
             format_time(next),
-            format_time(next_alone)
+            format_time(after_update)
         ))
     };
     let scenario = Scenario::begin("postgres::feed, time");
