@@ -208,8 +208,8 @@ mod tests {
         received.bytes.extend_from_slice(b"*3\r\n$4\r\nMGET\r\n$1\r\na\r\n$1");
         assert_eq!((received.next(), received.words.len()), (Ok(None), 2));
         received.bytes.extend_from_slice(b"\r\nb\r\nPING\r\n");
-        assert_eq!(received.next(), Ok(Some(vec!["MGET".into(), "a".into(), "b".into()])));
-        assert_eq!(received.next(), Ok(Some(vec!["PING".into()])));
+        assert_eq!(received.next(), Ok(Some(["MGET".into(), "a".into(), "b".into()].into())));
+        assert_eq!(received.next(), Ok(Some(["PING".into()].into())));
     }
 
     /// Catches: a length that is not checked before its bytes are waited for.

@@ -195,7 +195,7 @@ async fn the_groups_of_a_large_transaction_are_emptied_before_its_commit_has_arr
     let signal = |name| {
         assert!(
             Command::new("sh").arg("-c").arg(format!("kill -{name} {sender}")).status().unwrap().success()
-        )
+        );
     };
     signal("STOP");
     server.run("insert into go values (1)");
