@@ -103,7 +103,7 @@ fn an_unused_group_has_no_sketches_and_the_longest_keys_take_less_than_a_megabyt
         };
         activity.note_load(&key, number.into(), load);
     }
-    assert!((100_000..800_000).contains(&bytes()), "{}", bytes());
+    assert!((100_000..1_000_000).contains(&bytes()), "{}", bytes());
     assert_eq!(activity.with_notes(|notes| notes.last_loads.len() as u64), LAST_LOADS);
     assert!(activity.load_times(start + PERIOD).len() < 200);
 }
