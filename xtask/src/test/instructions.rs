@@ -33,9 +33,9 @@ const IN_THE_PROCESS: Way =
 /// Gets over the protocols of a node, through a connection in memory. The program is the one that was compiled with the
 /// tests: an optimised node takes minutes to build. So these numbers are only comparable with each other.
 const OVER_PROTOCOLS: [Way; 3] = [
-    Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 47_500 },
-    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 204_300 },
-    Way { name: "over the protocol of Redis", arguments: &["redis"], runs: [100, 1_100], expected: 55_700 },
+    Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 45_600 },
+    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 198_500 },
+    Way { name: "over the protocol of Redis", arguments: &["redis"], runs: [100, 1_100], expected: 53_400 },
 ];
 
 const TOLERANCE_PERCENT: u64 = 5;
