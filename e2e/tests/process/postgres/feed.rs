@@ -111,6 +111,8 @@ impl Fed {
 
     /// Changes a row, and measures from the answer of the database until each node returns the new version.
     fn time_of_change(&self, callers: &mut [Caller], key: usize) -> Result<Duration> {
+        // A row that is not cached would be new at once.
+        callers.iter_mut().try_for_each(|caller| get(caller, key).map(drop))?;
         let change = format!("update items set version = version + 1 where id = {key} returning version");
         let version: u64 = self.server.client.run(&change)?.parse()?;
         let committed = Instant::now();
