@@ -14,6 +14,7 @@
 //! * `inspect`: what a node tells people of itself and of its keys.
 //! * [`traces`]: spans for the calls of applications, and their way to a collector.
 //! * [`heap`]: makes the allocator return large blocks to the system when they are freed.
+//! * [`runtime`]: the threads that run all of this.
 //!
 //! The node does not know Kubernetes: the operator pushes the members of the ring to it.
 
@@ -33,5 +34,6 @@ pub mod node;
 mod owner_headers;
 mod program;
 pub mod redis;
+pub mod runtime;
 pub mod start;
 pub mod traces;

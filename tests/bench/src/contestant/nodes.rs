@@ -18,6 +18,7 @@ use groupcache_member::config as member;
 use groupcache_member::peers::Patience;
 use groupcache_member::program::OwnGroups;
 use groupcache_node::node::Node;
+use groupcache_node::runtime;
 use groupcache_node::start::config::Config;
 use groupcache_node::start::members::snapshot;
 use groupcache_node::traces::export::Export;
@@ -67,7 +68,7 @@ pub(super) fn run(
     members: &[SocketAddr],
     traces: &TraceArgs,
 ) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = runtime::build()?;
     let _traces = runtime.block_on(async { Export::start(traces, "bench") });
     let (loader, ring) = (BenchLoader::default(), ring(members));
     let nodes: Vec<Node> =
@@ -99,7 +100,7 @@ pub(super) fn run(
 /// Runs all members, with a group that has no loader: Owned with `copies`, else Replicated.
 /// Other processes make the calls.
 pub(super) fn run_without_loader(copies: Option<usize>, members: &[SocketAddr]) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = runtime::build()?;
     let group = match copies {
         Some(copies) => json!({"name": keys::GROUP, "loader": "None", "copies": copies, "maxBytes": "64Mi"}),
         None => json!({"name": keys::GROUP, "mode": "Replicated", "maxBytes": "64Mi"}),
