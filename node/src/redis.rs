@@ -30,6 +30,7 @@ mod tracking;
 mod transaction;
 mod watch;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use groupcache_member::memory::ByteBudget;
@@ -110,13 +111,13 @@ impl RedisServer {
                     return;
                 };
                 let unsent = UnsentResponses::new(&server.outgoing);
-                let session = Session::new(server, unsent.clone(), accepted.io);
+                let mut session = Session::new(server, unsent.clone(), accepted.io);
                 let served = async {
                     if let Err(error) = session.serve(closing).await {
                         tracing::debug!(port = limits.port, %error, "a connection ended early");
                     }
                 };
-                listener::run_unless_stalled(served, unsent.stalled(), limits).await;
+                listener::run_unless_stalled(pin!(served), unsent.stalled(), limits).await;
             }
         };
         // Every purge wakes this task for the tracker.

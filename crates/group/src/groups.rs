@@ -97,6 +97,19 @@ impl Groups {
         self.table.load().find(wanted.into()).cloned()
     }
 
+    /// True if a group has this name or alias. Unlike [`Groups::get`], it writes to no memory that threads share.
+    #[must_use]
+    pub fn contains(&self, name: &str) -> bool {
+        self.table.load().by_name.contains_key(name)
+    }
+
+    /// The name of the group, if there is exactly one.
+    #[must_use]
+    pub fn only_name(&self) -> Option<String> {
+        let all = &self.table.load().all;
+        all.keys().next().filter(|_| all.len() == 1).map(|name| String::from(&**name))
+    }
+
     /// Answers a key of a group if it is a plain hit; see [`Group::cached`]. This is the shortest way: it does not even
     /// count a reference to the group.
     #[must_use]

@@ -1,13 +1,12 @@
 //! A command with keys that is being run: finds the groups of its keys, and gets values for it.
 
 use std::borrow::Cow;
-use std::cell::OnceCell;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
-use groupcache_group::group::{Answer, GetError, Group, Update};
+use groupcache_group::group::{Answer, GetError, Update};
 use groupcache_group::operation::{Effect, Operation};
 use groupcache_group::value::Entry;
 use groupcache_member::ports::deadlines;
@@ -206,7 +205,7 @@ impl Call {
 
     /// Sorts the keys by group, with their positions in the command.
     pub(super) fn by_group<'k>(&self, keys: &'k [Bytes]) -> Result<Vec<GroupKeys<'k>>, CallError> {
-        let (mut groups, all) = (Vec::<GroupKeys<'k>>::new(), OnceCell::new());
+        let mut groups = Vec::<GroupKeys<'k>>::new();
         // Keys with the same text before the colon are split alike: that text, their group's index, the bytes to skip.
         let mut last = None;
         for (at, name) in keys.iter().enumerate() {
@@ -214,7 +213,7 @@ impl Call {
             let (index, skipped) = match last {
                 Some((last_prefix, split)) if last_prefix == prefix => split,
                 _ => {
-                    let (group, key) = self.split_key_among(&all, name)?;
+                    let (group, key) = self.split_name(name)?;
                     let known = groups.iter().position(|(known, ..)| *known == group);
                     let index = known.unwrap_or(groups.len());
                     if known.is_none() {
@@ -235,32 +234,29 @@ impl Call {
     /// Splits `group:key`. If the database has only one group, its name may be left out, and the text before a colon
     /// may be a part of the key.
     pub(super) fn split_key<'k>(&self, key: &'k Bytes) -> Result<(Cow<'k, str>, Bytes), CallError> {
-        self.split_key_among(&OnceCell::new(), key)
+        let (group, rest) = self.split_name(key)?;
+        Ok((group, key.slice_ref(rest)))
     }
 
-    /// The same for one of several keys, which share the list of `all` groups of the database.
-    fn split_key_among<'k>(
-        &self,
-        all: &OnceCell<Vec<Arc<Group>>>,
-        key: &'k Bytes,
-    ) -> Result<(Cow<'k, str>, Bytes), CallError> {
-        let groups = self.connection.server.calls.groups();
-        let named = self.split_prefix(key);
-        if let Some((group, rest)) = named
-            && groups.get(group).is_some()
-        {
-            return Ok((group.into(), key.slice_ref(rest)));
+    /// The same for a key that is only looked at.
+    pub(super) fn split_name<'k>(&self, name: &'k [u8]) -> Result<(Cow<'k, str>, &'k [u8]), CallError> {
+        let RedisServer { calls, database, .. } = &self.connection.server;
+        let named = self.split_prefix(name);
+        if let Some((group, rest)) = named.filter(|(group, _)| calls.groups().contains(group)) {
+            return Ok((group.into(), rest));
         }
-        match (&all.get_or_init(|| self.connection.server.database.groups())[..], named) {
-            ([only], _) => Ok((only.settings().name.to_string().into(), key.clone())),
-            ([], _) if groups.view().is_some() && !self.connection.server.database.has_prefixes() => Err(
-                CallError::Invalid("redis.databases does not name the selected database any more".to_owned()),
-            ),
-            ([], _) => Err(GetError::NotReady.into()),
+        if let Some(group) = database.only_group() {
+            return Ok((group.into(), name));
+        }
+        match named {
+            _ if !database.has_prefixes() && calls.groups().view().is_some() => Err(CallError::Invalid(
+                "redis.databases does not name the selected database any more".to_owned(),
+            )),
+            _ if database.groups().is_empty() => Err(GetError::NotReady.into()),
             // The call then refuses the unknown group, unless the caller may not know which groups there are.
-            (_, Some((group, rest))) => Ok((group.into(), key.slice_ref(rest))),
-            (_, None) => {
-                Err(CallError::Invalid(format!("the key {:?} names no group: use GROUP:KEY", excerpt(key))))
+            Some((group, rest)) => Ok((group.into(), rest)),
+            None => {
+                Err(CallError::Invalid(format!("the key {:?} names no group: use GROUP:KEY", excerpt(name))))
             }
         }
     }

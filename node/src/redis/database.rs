@@ -45,6 +45,15 @@ impl Database {
         }
     }
 
+    /// The name of the group, if [`Database::groups`] has exactly one.
+    pub(super) fn only_group(&self) -> Option<String> {
+        match self.chosen.0.load().group_of(self.number) {
+            Some(name) => self.groups.contains(name).then(|| name.to_owned()),
+            None if self.has_prefixes() => self.groups.only_name(),
+            None => None,
+        }
+    }
+
     /// True if a key may begin with the name of its group. Other databases are kept apart from each other, as in Redis.
     pub(super) fn has_prefixes(&self) -> bool {
         self.number == 0

@@ -154,7 +154,9 @@ impl Queue {
 
     /// Waits until a running command has a result; forever if none is running.
     pub(super) async fn next_result(&mut self) {
-        let Some((number, result)) = self.running.next().await else { return std::future::pending().await };
+        // Even an empty set would register the task for a wake, at each command of a client.
+        let next = if self.running.is_empty() { None } else { self.running.next().await };
+        let Some((number, result)) = next else { return std::future::pending().await };
         self.rooms.truncate(self.running.len().saturating_sub(FREE_COMMANDS));
         self.waiting_bytes += small_bytes(&result);
         let Some(command) = self.commands.get_mut((number - self.first) as usize) else { return };

@@ -48,8 +48,11 @@ pub(super) struct ReceiveBuffer {
 impl ReceiveBuffer {
     /// Reads more input. Returns false at its end.
     pub(super) async fn read(&mut self, io: &mut (impl AsyncRead + Unpin)) -> io::Result<bool> {
-        if self.bytes.capacity() - self.bytes.len() < READ_BYTES.start / 4 {
-            self.bytes.reserve((2 * self.last_read).clamp(READ_BYTES.start, READ_BYTES.end));
+        let wanted = (2 * self.last_read).clamp(READ_BYTES.start, READ_BYTES.end);
+        // A small buffer that no command uses is filled from its start again, which is in the processor's cache.
+        let has_room = self.bytes.is_empty() && self.bytes.try_reclaim(wanted);
+        if !has_room && self.bytes.capacity() - self.bytes.len() < READ_BYTES.start / 4 {
+            self.bytes.reserve(wanted);
         }
         self.last_read = io.read_buf(&mut self.bytes).await?;
         self.is_large |= self.bytes.len() > READ_BYTES.end;

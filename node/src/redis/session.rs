@@ -10,7 +10,7 @@ use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::Either;
 use groupcache_member::ports::deadlines;
-use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
+use groupcache_member::ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
 use groupcache_member::ports::woken::when_woken;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, WriteHalf};
 use tokio_util::sync::CancellationToken;
@@ -75,7 +75,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
     }
 
     /// Serves the connection until the client leaves or sends an invalid command, or the port closes.
-    pub(super) async fn serve(mut self, closing: CancellationToken) -> io::Result<()> {
+    pub(super) async fn serve(&mut self, closing: CancellationToken) -> io::Result<()> {
         let mut closing = pin!(when_woken(closing.cancelled()));
         loop {
             self.run_commands().await?;
@@ -283,7 +283,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
     async fn reply(&mut self, result: CallResult) -> io::Result<()> {
         let CommandResult { mut reply, bytes, buffers, mut permit, copies } =
             result.unwrap_or_else(|failure| Reply::from(failure).into());
-        if bytes > 0 {
+        if bytes >= SMALL_BYTES {
             let reserved = self.connection.unsent.reserve(bytes, deadlines::deadline(None));
             match self.work.meanwhile(reserved).await? {
                 Ok(reserved) => permit = reserved,

@@ -35,7 +35,7 @@ const IN_THE_PROCESS: Way =
 const OVER_PROTOCOLS: [Way; 3] = [
     Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 45_600 },
     Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 198_500 },
-    Way { name: "over the protocol of Redis", arguments: &["redis"], runs: [100, 1_100], expected: 53_400 },
+    Way { name: "over the protocol of Redis", arguments: &["redis"], runs: [100, 1_100], expected: 49_700 },
 ];
 
 const TOLERANCE_PERCENT: u64 = 5;

@@ -116,7 +116,8 @@ pub async fn accept_all<F>(
             return;
         };
         metrics.opened.with([limits.port]).inc();
-        let (served, abort) = (connection(opening), end.abort.clone());
+        // Boxed, because the task would have room for it twice: before and after it is moved into the `select!`.
+        let (served, abort) = (Box::pin(connection(opening)), end.abort.clone());
         connections.spawn(async move {
             tokio::select! {
                 biased;
@@ -183,7 +184,7 @@ async fn serve_connection(
         let served = framed.serve(stream.into_inner(), connection);
         // There is nothing to shut down: `ending` alone tells the running calls.
         let driven = run_until(served, |_| (), limits, wait_for_close(limits, &end), &ending);
-        run_unless_stalled(driven, stalled, limits).await;
+        run_unless_stalled(pin!(driven), stalled, limits).await;
         return;
     }
     let served = Served { endpoints, connection, last_use: last_use.clone(), tasks: tasks.clone() };
@@ -202,7 +203,7 @@ async fn serve_connection(
                 last_use.wait_until_idle(IDLE_BEFORE_CLOSE).await;
             };
             let driven = run_until(http, |_| shut_down.cancel(), limits, until, &ending);
-            run_unless_stalled(driven, stalled, limits).await;
+            run_unless_stalled(pin!(driven), stalled, limits).await;
         }
         Protocol::Http2 => {
             let stream = Gathered::new(stream, unsent.clone());
@@ -212,7 +213,7 @@ async fn serve_connection(
             let http = Http2Connection::new(http, stream, tasks);
             let until = wait_for_close(limits, &end);
             let driven = run_until(http, Http2Connection::shut_down, limits, until, &ending);
-            run_unless_stalled(driven, stalled, limits).await;
+            run_unless_stalled(pin!(driven), stalled, limits).await;
         }
     }
 }
@@ -226,9 +227,10 @@ fn limit_http2(http: &mut http2::Builder<CallTasks>, limits: Limits) {
         .max_send_buf_size(MAX_SEND_BUFFER_BYTES);
 }
 
-/// Runs a connection until it ends, or cuts it when its client does not read a response.
+/// Runs a connection until it ends, or cuts it when its client does not read a response. The connection is
+/// borrowed, because the future of an `async fn` has room for an argument twice.
 pub async fn run_unless_stalled(
-    connection: impl Future<Output = ()>,
+    connection: Pin<&mut impl Future<Output = ()>>,
     stalled: impl Future<Output = ()>,
     limits: Limits,
 ) {

@@ -42,8 +42,8 @@ fn get(call: &Call) -> Running {
     }
     let key = &call.words[1];
     let look_up = || {
-        let (group, rest) = call.split_key(key)?;
-        let hit = call.calls().cached(&group, &rest)?;
+        let (group, rest) = call.split_name(key)?;
+        let hit = call.calls().cached(&group, rest)?;
         Ok((group, rest, hit))
     };
     let (group, rest, hit) = match look_up() {
@@ -54,7 +54,7 @@ fn get(call: &Call) -> Running {
         Ok(looked_up) => looked_up,
         Err(error) => return Either::Left(Err(error)),
     };
-    let (call, group) = (call.clone(), group.into_owned());
+    let (call, group, rest) = (call.clone(), group.into_owned(), key.slice_ref(rest));
     later(async move {
         let (calls, deadline) = (call.calls(), deadlines::deadline(None));
         let (answer, permit) = match hit {
