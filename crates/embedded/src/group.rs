@@ -171,7 +171,7 @@ impl<T, F: Format<T>> Group<T, F> {
         let mut answers = Vec::with_capacity(keys.len());
         // A call may answer only its first keys.
         while answers.len() < keys.len() {
-            let rest = keys[answers.len()..].iter().take(MAX_KEYS).cloned().collect();
+            let rest = &keys[answers.len()..keys.len().min(answers.len() + MAX_KEYS)];
             answers.extend(group.get_many(rest, Origin::Client, deadline, usize::MAX).await);
         }
         Ok(answers.into_iter().map(|answer| self.value(answer?)).collect())

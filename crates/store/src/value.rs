@@ -45,7 +45,15 @@ impl Key {
     /// # Errors
     /// If it is empty or too long.
     pub fn check_length(&self, limit: usize) -> Result<(), KeyError> {
-        match self.0.len() {
+        Key::check(&self.0, limit)
+    }
+
+    /// Checks bytes as [`Key::new`] does, without a copy.
+    ///
+    /// # Errors
+    /// If they are empty or too long.
+    pub fn check(bytes: &[u8], limit: usize) -> Result<(), KeyError> {
+        match bytes.len() {
             0 => Err(KeyError::Empty { limit }),
             len if len > limit => Err(KeyError::TooLong { len, limit }),
             _ => Ok(()),

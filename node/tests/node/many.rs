@@ -135,6 +135,24 @@ async fn a_response_has_the_same_limit_however_many_of_its_keys_are_cached() {
     }
 }
 
+/// Catches: results that move to another key because an invalid one has none.
+#[tokio::test]
+async fn an_invalid_key_fails_alone_wherever_it_stands() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(1, users(source.address)).await;
+    for at in 0..4 {
+        for invalid in [String::new(), "x".repeat(2_000)] {
+            // The first key is cached from the second call on.
+            let mut keys =
+                vec!["first".to_owned(), format!("new-{at}-{}", invalid.len()), "first".to_owned()];
+            let mut expected = keys.clone();
+            keys.insert(at, invalid);
+            expected.insert(at, "InvalidArgument".to_owned());
+            assert_eq!(get_many(&cluster.nodes[0], &keys).await, expected);
+        }
+    }
+}
+
 #[tokio::test]
 async fn an_owner_sends_signs_of_life_while_it_loads_several_keys() {
     let source = Source::start().await;

@@ -34,7 +34,7 @@ impl Group {
     ) -> Result<Vec<FetchOutcome>, PeerError> {
         keys.iter().try_for_each(|key| self.check_key(key).map(drop))?;
         let mut outcomes = Vec::with_capacity(keys.len());
-        for result in self.get_many(keys, Origin::Peer, deadline, room).await {
+        for result in self.get_many(&keys, Origin::Peer, deadline, room).await {
             match fetch_outcome(result) {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(error) if outcomes.is_empty() => return Err(error),

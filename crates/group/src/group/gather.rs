@@ -19,6 +19,11 @@ impl ValueRoom for usize {
     }
 }
 
+/// The bytes of the value in a result.
+pub(super) fn value_bytes(result: &FlightResult) -> usize {
+    result.as_ref().map_or(0, |answer| answer.entry.value_bytes())
+}
+
 /// The keys of one call that can still be answered: the first ones whose values have room together.
 pub(super) struct Batch<'a> {
     /// Bytes of each key's value; 0 until it has arrived.
@@ -86,7 +91,7 @@ impl<'a> Batch<'a> {
             if index >= abort_handles.len() {
                 continue;
             }
-            let bytes = end.0.as_ref().map_or(0, |answer| answer.entry.value_bytes());
+            let bytes = value_bytes(&end.0);
             results[index] = Some(end);
             self.set_value_bytes(&places[index], bytes);
             let answerable = places.partition_point(|at| at[0] < self.len());

@@ -5,18 +5,23 @@ use std::collections::hash_map::Entry as Slot;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use groupcache_store::value::Key;
+use futures::{StreamExt, stream};
+use groupcache_store::value::{IntoKey, Key, KeyError};
 use tokio::time::Instant;
 
 use crate::activity::recent::Event;
-use crate::group::gather::{Batch, ValueRoom};
+use crate::group::gather::{Batch, ValueRoom, value_bytes};
 use crate::group::{Answer, FlightResult, GetError, Group, Origin, count_for_answer, miss_count};
+use crate::loader::LoadError;
 use crate::stats::{Count, GetInProgress};
+
+/// Concurrent Gets of one call in a group without a loader.
+const CONCURRENT_GETS: usize = 64;
 
 /// One key of a GetMany.
 enum BatchKey<'a> {
-    /// It was cached.
-    Cached(Answer),
+    /// It was cached, or is invalid.
+    Answered(FlightResult),
     /// A flight is to answer it.
     Missing(GetInProgress<'a>),
     /// The same key comes earlier in the call, at this index.
@@ -27,7 +32,7 @@ impl BatchKey<'_> {
     /// Bytes of the value if it was cached.
     fn bytes(&self) -> usize {
         match self {
-            BatchKey::Cached(answer) => answer.entry.value_bytes(),
+            BatchKey::Answered(result) => value_bytes(result),
             BatchKey::Missing(_) | BatchKey::Repeated(..) => 0,
         }
     }
@@ -38,7 +43,7 @@ fn places_by_flight(keys: &[BatchKey<'_>]) -> Vec<Vec<usize>> {
     let mut places = BTreeMap::<usize, Vec<usize>>::new();
     for (at, key) in keys.iter().enumerate() {
         match key {
-            BatchKey::Cached(_) => {}
+            BatchKey::Answered(_) => {}
             BatchKey::Missing(_) => places.entry(at).or_default().push(at),
             BatchKey::Repeated(first, _) => places.entry(*first).or_default().push(at),
         }
@@ -55,29 +60,92 @@ fn discard_all(keys: Vec<BatchKey<'_>>) {
     }
 }
 
+/// The results of the first keys of a call, as far as their values have room.
+struct FirstResults<R> {
+    results: Vec<FlightResult>,
+    bytes: usize,
+    room: R,
+    is_full: bool,
+}
+
+impl<R: ValueRoom> FirstResults<R> {
+    /// Adds the next result, if it has room or is the first. Returns whether more may follow.
+    fn add(&mut self, result: FlightResult) -> bool {
+        self.bytes += value_bytes(&result);
+        self.is_full = !self.room.holds(self.bytes) && !self.results.is_empty();
+        if !self.is_full {
+            self.results.push(result);
+        }
+        !self.is_full
+    }
+}
+
 impl Group {
     /// Answers several keys by `deadline`, in their order. Each key counts as a Get, and joins or starts a flight like
-    /// one.
+    /// one. As in [`Group::get`], keys may be texts. Those before the first miss are not copied.
     ///
     /// If there is no `room` for all values together, only the first keys have a result. The first key always has one.
-    pub async fn get_many(
+    pub async fn get_many<K: Borrow<[u8]> + Sync>(
         self: &Arc<Self>,
-        keys: Vec<Key>,
+        keys: &[K],
         origin: Origin,
         deadline: Instant,
-        mut room: impl ValueRoom,
-    ) -> Vec<Result<Answer, GetError>> {
+        room: impl ValueRoom,
+    ) -> Vec<Result<Answer, GetError>>
+    where
+        for<'k> &'k K: IntoKey,
+    {
         if origin == Origin::Client {
             self.counters.add(Count::GetManys);
         }
-        if self.whole.is_some() {
-            return self.get_many_whole(keys, origin, deadline, room).await;
+        let mut first =
+            FirstResults { results: Vec::with_capacity(keys.len()), bytes: 0, room, is_full: false };
+        let rest = &keys[self.see_first_hits(keys, origin, |hit| first.add(Ok(hit)))..];
+        // The futures are boxed, so that a call with only hits does not reserve space for them.
+        if first.is_full || rest.is_empty() {
+            first.results
+        } else if self.whole.is_some() {
+            Box::pin(self.get_each(first, rest, origin, deadline)).await
+        } else {
+            Box::pin(self.get_together(first, rest, origin, deadline)).await
         }
-        for key in &keys {
+    }
+
+    /// Answers the `rest` of the keys in a group without a loader, where they share no flights.
+    async fn get_each<K: Borrow<[u8]> + Sync>(
+        self: &Arc<Self>,
+        mut first: FirstResults<impl ValueRoom>,
+        rest: &[K],
+        origin: Origin,
+        deadline: Instant,
+    ) -> Vec<FlightResult>
+    where
+        for<'k> &'k K: IntoKey,
+    {
+        let get = |at: usize| self.get(&rest[at], origin, deadline);
+        let mut results = stream::iter(0..rest.len()).map(get).buffered(CONCURRENT_GETS);
+        while results.next().await.is_some_and(|result| first.add(result)) {}
+        first.results
+    }
+
+    /// Answers the `rest` of the keys in a group with a loader.
+    async fn get_together<K: Borrow<[u8]> + Sync>(
+        self: &Arc<Self>,
+        FirstResults { results, mut room, .. }: FirstResults<impl ValueRoom>,
+        rest: &[K],
+        origin: Origin,
+        deadline: Instant,
+    ) -> Vec<FlightResult>
+    where
+        for<'k> &'k K: IntoKey,
+    {
+        let limit = self.settings().max_key_bytes;
+        let keys: Vec<_> = rest.iter().map(|key| key.into_key(limit)).collect();
+        for key in keys.iter().flatten() {
             // Only the first of these calls can wait: afterwards the grants are there, or are no longer waited for.
             self.wait_for_new_grants(key, origin, deadline).await;
         }
-        let (mut batch_keys, mut misses) = self.look_up_all(keys, origin);
+        let (mut batch_keys, mut misses) = self.look_up_all(results, keys, origin);
         let mut batch = Batch::new(batch_keys.iter().map(BatchKey::bytes).collect(), &mut room);
         // If the cached values already fill the room, the keys behind them are not loaded.
         discard_all(batch_keys.split_off(batch.len()));
@@ -92,7 +160,7 @@ impl Group {
         let mut results = Vec::<FlightResult>::with_capacity(answered);
         for key in batch_keys {
             let result = match key {
-                BatchKey::Cached(answer) => Ok(answer),
+                BatchKey::Answered(result) => result,
                 BatchKey::Repeated(first, get) => self.repeat_result(&results[first], get),
                 BatchKey::Missing(get) => {
                     let late = || (Err(GetError::DeadlineExceeded), Count::DeadlineExceeded);
@@ -114,7 +182,7 @@ impl Group {
     }
 
     /// The same without counting a GetMany. Returns the number of answers.
-    pub(super) fn see_first_hits(
+    fn see_first_hits(
         &self,
         keys: &[impl Borrow<[u8]>],
         origin: Origin,
@@ -132,22 +200,30 @@ impl Group {
         keys.len()
     }
 
-    /// Looks up all keys. Also returns the missing ones: each once, in order.
-    fn look_up_all(self: &Arc<Self>, keys: Vec<Key>, origin: Origin) -> (Vec<BatchKey<'_>>, Vec<Key>) {
+    /// Looks up the keys that follow the `first` results. Also returns the missing ones: each once, in order.
+    fn look_up_all(
+        self: &Arc<Self>,
+        first: Vec<FlightResult>,
+        keys: Vec<Result<Key, KeyError>>,
+        origin: Origin,
+    ) -> (Vec<BatchKey<'_>>, Vec<Key>) {
         let (state, now) = (self.state.load(), self.grants.clock().now());
         let lookup_time = state.lookup_time(origin);
-        state.caches.prefetch(&keys);
         let (mut firsts, mut misses) = (HashMap::new(), Vec::new());
-        let look_up = |(index, key): (usize, Key)| {
+        let look_up = |(index, key): (usize, Result<Key, KeyError>)| {
+            let key = match key {
+                Ok(key) => key,
+                Err(error) => return BatchKey::Answered(Err(LoadError::invalid_key(error).into())),
+            };
             let cached = |at| self.cached_at(&state, key.as_bytes(), origin, at);
             if let Some(answer) = lookup_time.and_then(cached) {
-                return BatchKey::Cached(answer);
+                return BatchKey::Answered(Ok(answer));
             }
             self.note(Event::Get, &key, origin);
             let get = GetInProgress::one_of_many(&self.counters, miss_count(origin));
             if let Some(answer) = self.answer_and_refresh(&key, origin, now) {
                 get.end_with(count_for_answer(&answer));
-                return BatchKey::Cached(answer);
+                return BatchKey::Answered(Ok(answer));
             }
             match firsts.entry(key) {
                 Slot::Occupied(first) => BatchKey::Repeated(*first.get(), get),
@@ -158,7 +234,8 @@ impl Group {
                 }
             }
         };
-        let batch_keys = keys.into_iter().enumerate().map(look_up).collect();
+        let looked_up = (first.len()..).zip(keys).map(look_up);
+        let batch_keys = first.into_iter().map(BatchKey::Answered).chain(looked_up).collect();
         (batch_keys, misses)
     }
 

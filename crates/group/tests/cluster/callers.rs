@@ -25,7 +25,7 @@ impl Cluster {
         deadline: Instant,
     ) -> JoinHandle<Vec<GetResult>> {
         let (group, keys) = (self.group(at), keys.to_vec());
-        tokio::spawn(async move { group.get_many(keys, Origin::Client, deadline, usize::MAX).await })
+        tokio::spawn(async move { group.get_many(&keys, Origin::Client, deadline, usize::MAX).await })
     }
 
     /// Waits until no node has a load, fetch or refresh in flight.

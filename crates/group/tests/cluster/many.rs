@@ -27,7 +27,7 @@ async fn concurrent_gets_of_many_keys_load_each_key_once_in_batches() {
     let many = (0..50).map(|n| {
         let (group, keys) = (cluster.group(n % 3), keys.clone());
         tokio::spawn(
-            async move { group.get_many(keys, Origin::Client, default_deadline(), usize::MAX).await },
+            async move { group.get_many(&keys, Origin::Client, default_deadline(), usize::MAX).await },
         )
     });
     let many: Vec<_> = many.collect();
@@ -222,7 +222,7 @@ async fn results_end_where_the_values_would_exceed_the_byte_limit() {
     let get_many = |max_bytes| {
         let group = cluster.group(0);
         let keys = keys.clone();
-        async move { group.get_many(keys, Origin::Client, default_deadline(), max_bytes).await }
+        async move { group.get_many(&keys, Origin::Client, default_deadline(), max_bytes).await }
     };
     for (max_bytes, results) in [(3_500, 3), (4_000, 4), (10, 1), (10_000, 10)] {
         let answers = get_many(max_bytes).await;

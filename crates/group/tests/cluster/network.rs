@@ -344,7 +344,7 @@ impl Cluster {
     }
 
     pub(crate) async fn get_many(&self, at: usize, keys: &[Key]) -> Vec<Result<Answer, GetError>> {
-        self.group(at).get_many(keys.to_vec(), Origin::Client, default_deadline(), usize::MAX).await
+        self.group(at).get_many(keys, Origin::Client, default_deadline(), usize::MAX).await
     }
 
     /// Lets every node adopt a membership with these members.

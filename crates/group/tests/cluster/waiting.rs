@@ -52,7 +52,7 @@ async fn a_get_many_holds_at_most_one_answer_in_memory_while_a_key_is_slow() {
     let max_bytes = VALUE_BYTES * 10;
     let call = tokio::spawn({
         let group = group.clone();
-        async move { group.get_many(keys, Origin::Client, default_deadline(), max_bytes).await }
+        async move { group.get_many(&keys, Origin::Client, default_deadline(), max_bytes).await }
     });
     eventually(|| loads.load(Ordering::SeqCst) > 10 && group.sizes().flights == 1).await;
     eventually(|| alive.load(Ordering::SeqCst) <= 10).await;

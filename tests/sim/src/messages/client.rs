@@ -42,7 +42,7 @@ impl Client for EmbeddedClient {
     async fn get(&self, keys: Vec<Key>, deadline: Instant) -> Vec<GetResult> {
         let answers = match &keys[..] {
             [key] => vec![self.group.get(key.clone(), Origin::Client, deadline).await],
-            _ => self.group.get_many(keys, Origin::Client, deadline, usize::MAX).await,
+            _ => self.group.get_many(&keys, Origin::Client, deadline, usize::MAX).await,
         };
         answers.into_iter().map(|answer| self.result(answer)).collect()
     }

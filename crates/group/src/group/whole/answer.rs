@@ -3,19 +3,15 @@
 
 use std::sync::Arc;
 
-use futures::{StreamExt, stream};
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::state::State;
 use crate::group::whole::WholeGroup;
-use crate::group::{Answer, FlightResult, GetError, Group, Origin, Source, ValueRoom};
+use crate::group::{Answer, FlightResult, GetError, Group, Origin, Source};
 use crate::peer::{FetchOutcome, FetchRequest};
 use crate::replica::{Basis, Reading};
 use crate::stats::Count;
-
-/// Concurrent Gets of one call for several keys.
-const CONCURRENT_GETS: usize = 64;
 
 impl State {
     /// True if this node may answer Gets of the group from its own entries: always if the group has a loader, else only
@@ -109,36 +105,5 @@ impl Group {
             }
         }
         None
-    }
-
-    /// Answers several keys; see [`Group::get_many`].
-    pub(in crate::group) async fn get_many_whole(
-        self: &Arc<Self>,
-        keys: Vec<Key>,
-        origin: Origin,
-        deadline: Instant,
-        mut room: impl ValueRoom,
-    ) -> Vec<FlightResult> {
-        let (mut answers, mut bytes) = (Vec::with_capacity(keys.len()), 0);
-        let mut take = |answer: FlightResult| {
-            bytes += answer.as_ref().map_or(0, |answer| answer.entry.value_bytes());
-            let has_room = room.holds(bytes) || answers.is_empty();
-            answers.extend(has_room.then_some(answer));
-            has_room
-        };
-        // Hits need no place among the Gets that run side by side.
-        let mut has_room = true;
-        let hits = self.see_first_hits(&keys, origin, |hit| {
-            has_room = take(Ok(hit));
-            has_room
-        });
-        let mut others = stream::iter(keys)
-            .skip(hits)
-            .map(|key| self.get(key, origin, deadline))
-            .buffered(CONCURRENT_GETS);
-        while has_room && let Some(answer) = others.next().await {
-            has_room = take(answer);
-        }
-        answers
     }
 }
