@@ -21,16 +21,15 @@ pub struct View {
     fleet: Option<Arc<SharedRing>>,
     /// These Go processes.
     go_processes: Arc<[Member]>,
-    /// The memberships that bind, the oldest first and this one last.
-    unsettled: Vec<Prior>,
-    /// The same as every Remove begins with them.
+    /// The memberships that bind, this one last. Removes share them, and copy them only to add newer ones.
     binding: Arc<Binding>,
 }
 
 /// Memberships that bind, and their members.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Binding {
-    pub(crate) priors: BTreeMap<Version, Prior>,
+    /// The oldest first.
+    pub(crate) priors: Vec<Prior>,
     /// By name, with their newest known addresses.
     pub(crate) members: BTreeMap<String, Arc<Member>>,
 }
@@ -41,8 +40,16 @@ impl Binding {
         for prior in priors {
             self.members
                 .extend(prior.members.iter().map(|member| (member.name.clone(), Arc::new(member.clone()))));
-            self.priors.insert(prior.version, prior.clone());
+            match self.priors.binary_search_by_key(&prior.version, |known| known.version) {
+                Ok(at) => self.priors[at] = prior.clone(),
+                Err(at) => self.priors.insert(at, prior.clone()),
+            }
         }
+    }
+
+    /// The versions of the memberships, the oldest first.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = Version> {
+        self.priors.iter().map(|prior| prior.version)
     }
 }
 
@@ -75,9 +82,9 @@ impl View {
             |member: &&Member| !pod_uid.is_empty() && !member.pod_uid.is_empty() && member.pod_uid != pod_uid;
         let another_pods = mine.as_ref().is_some_and(other);
         let my_state = mine.map(|member| if another_pods { State::Joining } else { member.state });
-        let unsettled: Vec<Prior> = snapshot.priors().iter().cloned().chain([snapshot.as_prior()]).collect();
         let mut binding = Binding::default();
-        binding.add(&unsettled);
+        binding.add(snapshot.priors());
+        binding.add(&[snapshot.as_prior()]);
         let (fleet, go_processes) = (None, Arc::from([]));
         let nodes = Ring::new(snapshot.members());
         View {
@@ -89,7 +96,6 @@ impl View {
             nodes,
             fleet,
             go_processes,
-            unsettled,
             binding: Arc::new(binding),
         }
     }
@@ -203,7 +209,7 @@ impl View {
     /// nothing beyond its successor is left out.
     #[must_use]
     pub fn unsettled(&self) -> &[Prior] {
-        &self.unsettled
+        &self.binding.priors
     }
 
     /// The same with all their members.
@@ -216,8 +222,8 @@ impl View {
     #[must_use]
     pub fn binds_like(&self, other: &View) -> bool {
         self.my_state == other.my_state
-            && self.unsettled.len() == other.unsettled.len()
-            && self.unsettled.iter().zip(&other.unsettled).all(|(one, other)| one.binds_like(other))
+            && self.unsettled().len() == other.unsettled().len()
+            && self.unsettled().iter().zip(other.unsettled()).all(|(one, other)| one.binds_like(other))
     }
 
     /// Finds a member of any binding membership, with its newest known address.

@@ -79,8 +79,7 @@ impl Removal {
     /// The grantors that can bar the unreachable nodes and were not asked yet. Grantors that are unreachable themselves
     /// do not count.
     fn grantors_to_ask(&self, unreachable: &BTreeSet<String>, contacted: &BTreeSet<String>) -> Vec<Member> {
-        let names: BTreeSet<&String> =
-            self.binding.priors.values().flat_map(|prior| &prior.grantors).collect();
+        let names: BTreeSet<&String> = self.binding.priors.iter().flat_map(|prior| &prior.grantors).collect();
         if unreachable.is_empty() {
             return Vec::new();
         }

@@ -209,13 +209,13 @@ impl Removal {
 
     /// Notes that enough grantors of every binding membership have barred these nodes.
     pub(super) fn note_blocked(&mut self, nodes: &BTreeSet<String>) {
-        self.blocked = Some((nodes.clone(), self.binding.priors.keys().copied().collect()));
+        self.blocked = Some((nodes.clone(), self.binding.versions().collect()));
     }
 
     /// True if that was noted for all these nodes, and no newer membership binds since.
     pub(super) fn has_blocked(&self, nodes: &BTreeSet<String>) -> bool {
         self.blocked.as_ref().is_some_and(|(blocked, versions)| {
-            nodes.is_subset(blocked) && self.binding.priors.keys().eq(versions)
+            nodes.is_subset(blocked) && self.binding.versions().eq(versions.iter().copied())
         })
     }
 
@@ -223,7 +223,7 @@ impl Removal {
     /// (R2). `holds`: whether a grantor has a bar.
     pub(super) fn are_blocked(&self, unreachable: &BTreeSet<String>, holds: impl Fn(&str) -> bool) -> bool {
         unreachable.is_empty()
-            || self.binding.priors.values().filter(|prior| self.binds(prior)).all(|prior| {
+            || self.binding.priors.iter().filter(|prior| self.binds(prior)).all(|prior| {
                 let bars =
                     prior.grantors.iter().filter(|grantor| holds(grantor) && !unreachable.contains(*grantor));
                 !prior.grantors.is_empty() && bars.count() >= prior.blocking()
