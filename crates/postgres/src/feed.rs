@@ -188,14 +188,14 @@ impl Reader {
         }
     }
 
-    /// The groups that will be emptied by transactions whose end has not arrived yet, each with the transaction's
-    /// number.
+    /// The numbers of the transactions that will empty groups once their end has arrived, each with these groups.
     #[must_use]
-    pub fn announced_flushes(&self) -> Vec<(u32, Arc<str>)> {
-        let mut flushes = Vec::new();
+    pub fn pending_flushes(&self) -> Vec<(u32, Vec<Arc<str>>)> {
+        let mut flushes = Vec::<(u32, Vec<_>)>::new();
         for (number, running) in &self.running {
-            flushes.extend(running.changes.whole_groups().map(|group| (*number, Arc::clone(group))));
+            flushes.push((*number, running.changes.whole_groups().cloned().collect()));
         }
+        flushes.retain(|(_, groups)| !groups.is_empty());
         flushes
     }
 

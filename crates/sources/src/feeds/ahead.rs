@@ -19,21 +19,21 @@ use crate::feeds::state::{Failures, POLL_INTERVAL};
 /// The pause between two such Flushes. Later commits wait this long, and one poll more.
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// The groups that transactions will empty, each with the transaction's number.
-pub(super) type Announced = Mutex<Vec<(u32, Arc<str>)>>;
+/// The numbers of transactions, each with the groups that it will empty.
+pub(super) type PendingFlushes = Mutex<Vec<(u32, Vec<Arc<str>>)>>;
 
 /// Runs until the server does not answer, or a Flush fails. The feed counts only the Flush for the commit itself.
 pub(super) async fn empty_ahead(
-    announced: &Announced,
+    pending: &PendingFlushes,
     observer: &Observer,
     groups: &Groups,
 ) -> Result<Infallible, Failures> {
     loop {
         sleep(POLL_INTERVAL).await;
-        let (announced, mut outdated) = (announced.lock().clone(), BTreeSet::new());
-        for (transaction, name) in announced {
+        let (pending, mut outdated) = (pending.lock().clone(), BTreeSet::new());
+        for (transaction, names) in pending {
             if observer.has_committed(transaction).await? {
-                outdated.insert(name);
+                outdated.extend(names);
             }
         }
         for name in &outdated {

@@ -16,7 +16,7 @@ use groupcache_postgres::feed::{Reader, Transaction};
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
 use crate::feeds::Feed;
-use crate::feeds::ahead::{Announced, empty_ahead};
+use crate::feeds::ahead::{PendingFlushes, empty_ahead};
 use crate::feeds::removing::remove;
 use crate::feeds::state::{Failures, POLL_INTERVAL, Progress};
 
@@ -79,11 +79,11 @@ pub(super) async fn read(
     groups: &Arc<Groups>,
     progress: Progress,
 ) -> Result<Infallible, Failures> {
-    let announced = Announced::default();
+    let flushes = PendingFlushes::default();
     // Side by side, because a check has several queries for each table, and changes must not wait for all of them.
     tokio::select! {
-        failed = remove_changes(feed, reader, observer, groups, &announced) => failed,
-        failed = empty_ahead(&announced, observer, groups) => failed,
+        failed = remove_changes(feed, reader, observer, groups, &flushes) => failed,
+        failed = empty_ahead(&flushes, observer, groups) => failed,
         failed = check_regularly(feed, observer, progress) => failed,
     }
 }
@@ -121,7 +121,7 @@ async fn remove_changes(
     mut reader: Reader,
     observer: &Observer,
     groups: &Arc<Groups>,
-    announced: &Announced,
+    flushes: &PendingFlushes,
 ) -> Result<Infallible, Failures> {
     let (mut waiting, mut pause, mut ticks) = (Waiting::default(), Duration::ZERO, ticks());
     let mut removal: Option<BoxFuture<'_, Result<Vec<u64>, Failures>>> = None;
@@ -141,9 +141,9 @@ async fn remove_changes(
                 feed.cannot_continue.fetch_or(is_refused, Ordering::Relaxed);
                 waiting.add(transaction?);
                 // So that no Flush ahead follows the one for the commit.
-                *announced.lock() = reader.announced_flushes();
+                *flushes.lock() = reader.pending_flushes();
             }
-            _ = ticks.tick() => *announced.lock() = reader.announced_flushes(),
+            _ = ticks.tick() => *flushes.lock() = reader.pending_flushes(),
         }
         if removal.is_none() {
             let left = waiting.left();
