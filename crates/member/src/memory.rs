@@ -126,7 +126,9 @@ pub struct Reserved {
 }
 
 impl Reserved {
-    pub(crate) fn is_empty(&self) -> bool {
+    /// True if it holds no bytes.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
         self.permit.is_none()
     }
 }

@@ -57,7 +57,6 @@ pub(crate) struct Room {
     incoming: Incoming,
     reserved: Reserved,
     reserved_as_large: Reserved,
-    holds_memory: bool,
     arrival: Option<Arrival>,
 }
 
@@ -93,7 +92,7 @@ impl Incoming {
     /// Room for a new request, empty at first.
     pub(crate) fn room(&self) -> Room {
         let (reserved, reserved_as_large) = Default::default();
-        Room { incoming: self.clone(), reserved, reserved_as_large, holds_memory: false, arrival: None }
+        Room { incoming: self.clone(), reserved, reserved_as_large, arrival: None }
     }
 }
 
@@ -115,7 +114,6 @@ impl Room {
             refusals.fetch_add(1, Ordering::Relaxed);
             return Err(NoRoom);
         }
-        self.holds_memory = true;
         Ok(())
     }
 
@@ -134,7 +132,7 @@ impl Room {
             if now >= arrival.deadline {
                 break Late::Timeout;
             }
-            if self.holds_memory
+            if !self.reserved.is_empty()
                 && refusals != arrival.refusals
                 && received < arrival.received + PRESSED_BYTES
             {
@@ -154,7 +152,7 @@ impl Room {
 
     /// Releases all of the memory.
     pub(crate) fn release(&mut self) {
-        (self.reserved, self.reserved_as_large, self.holds_memory) = Default::default();
+        (self.reserved, self.reserved_as_large) = Default::default();
     }
 }
 

@@ -153,6 +153,7 @@ impl Exchange {
             let again = || server.answer(caller, call.clone(), usize::MAX);
             let answered = match again().await {
                 Ok(reply) if reply.value_bytes() > LARGE_BYTES => return server.large_reply(reply),
+                // Most replies are small, and need no allocation for the wait below.
                 Ok(reply) if reply.value_bytes() < SMALL_BYTES => Ok((reply, None)),
                 Ok(reply) => Box::pin(unsent.reserve_for(reply, call.deadline, again)).await,
                 Err(error) => Err(error),

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -113,19 +114,22 @@ impl NodeControl {
         let (node, boot) = (&caller.node, caller.boot);
         let Some(in_force) = self.membership.in_force() else { return Ok(()) };
         let Some(member) = in_force.view.snapshot().member(node) else { return Ok(()) };
-        if announced.is_empty() && self.peers.with_process(member, |known, _| known == boot) {
-            self.unheard_since.lock().remove(node);
-            return Ok(());
-        }
-        let known = self.peers.current(member);
-        let address = if is_callable(announced) { announced } else { &known.address };
-        if boot == known.boot || boot == 0 {
-            self.unheard_since.lock().remove(node);
-            if address != known.address {
-                self.peers.hint(node, boot, address);
+        // One look at the hints, because another call may change them. Only a call of another process makes a copy.
+        let known = self.peers.with_process(member, |known, address| match boot == known || boot == 0 {
+            true => Break(announced != address && !announced.is_empty()),
+            false => Continue(Member { boot: known, address: address.to_owned(), ..member.clone() }),
+        });
+        let known = match known {
+            Continue(known) => known,
+            Break(has_moved) => {
+                self.unheard_since.lock().remove(node);
+                if has_moved && is_callable(announced) {
+                    self.peers.hint(node, boot, announced);
+                }
+                return Ok(());
             }
-            return Ok(());
-        }
+        };
+        let address = if is_callable(announced) { announced } else { &known.address };
         // Boxed, because every call of a member allocates this future, and nearly all have ended by now.
         let answering = Box::pin(self.peers.process_at(&known, Instant::now() + QUESTION_TIMEOUT)).await;
         let present = answering.ok().filter(|(name, _)| name == node).map(|(_, boot)| boot);
