@@ -4,6 +4,7 @@
 //! GET of a missing key loads it: nil means that the source has no such key, never that the source has failed.
 //!
 //! * `session`: one connection. `input`: reads ahead. `queue`: commands that run side by side, with their order.
+//! * `work`: keeps the input and the queue going while the session waits.
 //! * `request`: parses commands, and refuses invalid ones with the messages of Redis. `reply`: encodes replies.
 //! * `commands`: the table of all commands, with the functions that run them. `keys`: which of their words are keys.
 //! * `call`: a command with keys that is being run. `client`: the state of one client.
@@ -29,6 +30,7 @@ mod suspensions;
 mod tracking;
 mod transaction;
 mod watch;
+mod work;
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -1,10 +1,8 @@
 //! One connection: starts commands as they arrive, and writes the replies in the order of the commands.
 
-use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
@@ -21,10 +19,11 @@ use crate::redis::client::Client;
 use crate::redis::commands::{Action, Command, RunTransaction};
 use crate::redis::input::Input;
 use crate::redis::keys::{EVERYTHING, Keys};
-use crate::redis::queue::{Queue, Started, lacked_memory};
+use crate::redis::queue::{Started, lacked_memory};
 use crate::redis::reply::Reply;
 use crate::redis::request::Words;
 use crate::redis::suspensions::Presence;
+use crate::redis::work::Work;
 
 /// Replies are written once they have this size together. The buffer that is kept for later ones may be twice as large.
 const GATHERED_BYTES: usize = 64 << 10;
@@ -46,17 +45,6 @@ pub(super) struct Session<I> {
     output: WriteHalf<I>,
 }
 
-/// What goes on while a session waits: commands run, and more of them arrive.
-struct Work<I> {
-    input: Input<I>,
-    queue: Queue,
-    presence: Presence,
-    /// The size of the commands in a transaction.
-    transaction_bytes: usize,
-    /// True if something has happened that the session has not looked at yet.
-    has_news: bool,
-}
-
 impl<I: AsyncRead + AsyncWrite> Session<I> {
     pub(super) fn new(server: RedisServer, unsent: UnsentResponses, io: I) -> Self {
         let (input, output) = tokio::io::split(io);
@@ -65,7 +53,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         Session {
             connection: Arc::new(Connection { server, unsent }),
             client: Client::new(),
-            work: Work { input, queue: Queue::default(), presence, transaction_bytes: 0, has_news: false },
+            work: Work::new(input, presence),
             postponed: None,
             end: None,
             last_message: None,
@@ -312,57 +300,6 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         if self.replies.capacity() > MAX_KEPT_BYTES {
             self.replies = BytesMut::new();
         }
-        Ok(())
-    }
-}
-
-impl<I: AsyncRead> Work<I> {
-    /// Bytes of commands that were received and not ended.
-    fn in_use(&self) -> usize {
-        self.queue.running_bytes + self.transaction_bytes
-    }
-
-    /// Waits for something, while commands run and more of them arrive.
-    async fn meanwhile<T>(&mut self, waited: impl Future<Output = T>) -> io::Result<T> {
-        let mut waited = pin!(waited);
-        loop {
-            tokio::select! {
-                biased;
-                result = &mut waited => return Ok(result),
-                progress = self.progress() => progress?,
-            }
-        }
-    }
-
-    /// Waits until a command has ended, or more input was read.
-    ///
-    /// # Errors
-    /// If the client has given up, or left during a suspension of this process, and changes are not complete.
-    async fn progress(&mut self) -> io::Result<()> {
-        let in_use = self.in_use();
-        let Work { input, queue, presence, has_news, .. } = self;
-        let is_changing = queue.changes > 0;
-        if is_changing && input.has_left {
-            return Err(io::Error::new(
-                io::ErrorKind::ConnectionAborted,
-                "the client left before its change was made",
-            ));
-        }
-        let must_look = poll_fn(|_| match is_changing && presence.is_doubtful() {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
-        });
-        tokio::select! {
-            // The client is looked for before its changes go on.
-            biased;
-            () = must_look => {
-                input.read_all(in_use).await?;
-                presence.note(input.has_ended)?;
-            }
-            () = queue.next_result() => {}
-            read = input.read(in_use) => read?,
-        }
-        *has_news = true;
         Ok(())
     }
 }
