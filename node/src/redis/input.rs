@@ -17,7 +17,7 @@ const NOTICE_TIME: Duration = Duration::from_millis(10);
 
 /// A client that ends its input after so long a silence has given up waiting. One that ends it with its last command,
 /// as `printf … | nc` does, still wants its commands to be run.
-const PATIENCE: Duration = Duration::from_millis(100);
+pub(super) const PATIENCE: Duration = Duration::from_millis(100);
 
 /// The input of one connection.
 pub(super) struct Input<I> {

@@ -6,11 +6,13 @@
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use groupcache_member::memory::{ByteBudget, Reserved};
 use groupcache_member::ports::outgoing::SMALL_BYTES;
+use tokio::time::Instant;
 
 use crate::calls::CallError;
 use crate::calls::incoming::NoRoom;
@@ -61,6 +63,8 @@ struct Uses {
 struct InProgress {
     result: Option<CallResult>,
     run: Option<Started>,
+    /// When it began to run; `None` if it had a result at once.
+    began: Option<Instant>,
 }
 
 /// A command that could not be answered at once.
@@ -124,6 +128,11 @@ impl Queue {
         !self.keys.is_empty()
     }
 
+    /// How long the first command that had to run has gone without a reply.
+    pub(super) fn longest_wait(&self) -> Duration {
+        self.commands.iter().find_map(|command| command.began).map_or(Duration::ZERO, |began| began.elapsed())
+    }
+
     /// The number that the next command gets.
     pub(super) fn next_number(&self) -> u64 {
         self.first + self.commands.len() as u64
@@ -137,7 +146,7 @@ impl Queue {
     /// Adds a command that has a result.
     pub(super) fn push_result(&mut self, result: CallResult) {
         self.waiting_bytes += small_bytes(&result);
-        self.commands.push_back(InProgress { result: Some(result), run: None });
+        self.commands.push_back(InProgress { result: Some(result), run: None, began: None });
     }
 
     /// Adds a command that is running.
@@ -149,7 +158,7 @@ impl Queue {
         self.changes += usize::from(command.read.is_none());
         self.running_bytes += command.call.bytes();
         self.running.push(Numbered { number: self.next_number(), result });
-        self.commands.push_back(InProgress { result: None, run: Some(command) });
+        self.commands.push_back(InProgress { result: None, run: Some(command), began: Some(Instant::now()) });
     }
 
     /// Waits until a running command has a result; forever if none is running.

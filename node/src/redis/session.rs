@@ -295,7 +295,11 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         }
         let permits = permit.into_iter().collect();
         let written = self.connection.unsent.write(&mut self.output, &self.replies, permits);
-        self.work.meanwhile(written).await??;
+        if let Err(error) = self.work.meanwhile(written).await?
+            && !self.work.wants_no_replies().await?
+        {
+            return Err(error);
+        }
         self.replies.clear();
         if self.replies.capacity() > MAX_KEPT_BYTES {
             self.replies = BytesMut::new();

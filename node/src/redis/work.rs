@@ -7,7 +7,7 @@ use std::task::Poll;
 
 use tokio::io::AsyncRead;
 
-use crate::redis::input::Input;
+use crate::redis::input::{Input, PATIENCE};
 use crate::redis::queue::Queue;
 use crate::redis::suspensions::Presence;
 
@@ -20,11 +20,20 @@ pub(super) struct Work<I> {
     pub(super) transaction_bytes: usize,
     /// True if something has happened that the session has not looked at yet.
     pub(super) has_news: bool,
+    /// Whether the client has ended its input without a wait for replies; `None` before the end.
+    has_ended_at_once: Option<bool>,
 }
 
 impl<I: AsyncRead> Work<I> {
     pub(super) fn new(input: Input<I>, presence: Presence) -> Self {
-        Work { input, queue: Queue::default(), presence, transaction_bytes: 0, has_news: false }
+        Work {
+            input,
+            queue: Queue::default(),
+            presence,
+            transaction_bytes: 0,
+            has_news: false,
+            has_ended_at_once: None,
+        }
     }
 
     /// Bytes of commands that were received and not ended.
@@ -50,7 +59,7 @@ impl<I: AsyncRead> Work<I> {
     /// If the client has given up, or left during a suspension of this process, and changes are not complete.
     pub(super) async fn progress(&mut self) -> io::Result<()> {
         let in_use = self.in_use();
-        let Work { input, queue, presence, has_news, .. } = self;
+        let Work { input, queue, presence, .. } = self;
         let is_changing = queue.changes > 0;
         if is_changing && input.has_left {
             return Err(io::Error::new(
@@ -72,7 +81,24 @@ impl<I: AsyncRead> Work<I> {
             () = queue.next_result() => {}
             read = input.read(in_use) => read?,
         }
-        *has_news = true;
+        self.note_news();
         Ok(())
+    }
+
+    /// For a client that takes no more replies: true if it has not waited for any, so that its commands must still run.
+    /// Any other one may repeat its changes at another node.
+    pub(super) async fn wants_no_replies(&mut self) -> io::Result<bool> {
+        self.input.read_all(self.in_use()).await?;
+        self.note_news();
+        Ok(self.has_ended_at_once == Some(true))
+    }
+
+    fn note_news(&mut self) {
+        self.has_news = true;
+        if self.input.has_ended {
+            // Silence alone does not tell: callers that share a connection go on sending until one of them gives up.
+            self.has_ended_at_once
+                .get_or_insert_with(|| !self.input.has_left && self.queue.longest_wait() <= PATIENCE);
+        }
     }
 }

@@ -101,6 +101,26 @@ async fn a_change_is_dropped_if_its_client_gives_up_but_not_if_the_input_ends_wi
     }
 }
 
+/// Callers that share a connection go on sending until one of them gives up, so there is no silence before the end.
+#[tokio::test]
+async fn waiting_changes_of_a_busy_client_that_gives_up_are_dropped() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(1, users(source.address)).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    client.send_lines(&format!("GET slow-1\r\n{}SET last x", "SET slow-1 x\r\n".repeat(20))).await;
+    source.wait_for_slow_loads(1).await;
+    // The client's time limit.
+    sleep(Duration::from_millis(300)).await;
+    client.send_lines("PING").await;
+    drop(client);
+    let mut other = Client::connect(&cluster, 0).await;
+    other.call("PING", "+PONG\r\n").await;
+    source.release_slow_loads(1);
+    // The 20 changes would have ended by the end of these.
+    other.call(&["SET another x"; 200].join("\r\n"), &"+OK\r\n".repeat(200)).await;
+    other.call("GET last", "$4\r\nlast\r\n").await;
+}
+
 /// Fails if commands that change the connection affect earlier ones, or if those after an invalid command run.
 #[tokio::test]
 async fn commands_about_the_connection_wait_for_earlier_ones() {
