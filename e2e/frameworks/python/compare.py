@@ -35,7 +35,7 @@ def command(choose: random.Random) -> list[str]:
             [choose.choice(["INCR", "DECR", "STRLEN", "TYPE", "TTL", "PERSIST", "TOUCH"]), key],
             [choose.choice(["INCRBY", "DECRBY", "APPEND"]), key, word],
             ["INCRBYFLOAT", "sum", choose.choice(["0.5", "-7", "2.5", "1e3", "x"])],
-            ["EXPIRE", key, choose.choice([str(choose.randint(200, 1_000_000)), "0", "x"]), *choose.choice([[], ["NX"], ["XX"], ["GT"], ["LT"]])],
+            ["EXPIRE", key, choose.choice([str(choose.randint(200, 1_000_000)), "0", "x"]), *choose.choice([[], ["NX"], ["XX"], ["GT"], ["LT"], ["XX", "LT"], ["NX", "GT"]])],
             ["PEXPIREAT", key, choose.choice(["1", "4102444800000"])],
             ["FLUSHDB"] if choose.random() < 0.1 else ["DBSIZE"],
             ["GET"],

@@ -114,12 +114,16 @@ impl Call {
     /// Reads the command's key and replaces it, without another change in between.
     pub(super) async fn update<T>(
         &self,
-        decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
     ) -> Result<T, CallError> {
         if let Some(draft) = &self.draft {
             return draft.update(decide);
         }
         let (group, key) = self.split_key(&self.words[1])?;
+        let decide = |present: Option<&Entry>| {
+            self.note_read(&self.words[1], present);
+            decide(present)
+        };
         self.calls().update(&group, key, decide, deadlines::deadline(None)).await
     }
 
@@ -159,35 +163,63 @@ impl Call {
         &self,
         keys: &[Bytes],
     ) -> Result<(Vec<Answer>, usize, Vec<BufferRoom>), CallError> {
+        let mut buffers = Vec::new();
+        let answers = self.read(keys, |answer| answer, |buffer| buffers.push(buffer)).await?;
+        let bytes = answers.iter().map(|answer| answer.entry.value_bytes()).sum();
+        Ok((answers, bytes, buffers))
+    }
+
+    /// The same for only the lengths of the values, `None` for missing keys. The values may have any size together.
+    pub(super) async fn lengths(&self, keys: &[Bytes]) -> Result<Vec<Option<usize>>, CallError> {
+        self.read(keys, |answer| answer.entry.value().map(<[u8]>::len), drop).await
+    }
+
+    /// Gets the keys in parts that a GetMany can answer, and returns what `see` makes of each answer. `keep` gets the
+    /// memory of each part.
+    async fn read<T>(
+        &self,
+        names: &[Bytes],
+        see: impl Fn(Answer) -> T,
+        mut keep: impl FnMut(BufferRoom),
+    ) -> Result<Vec<T>, CallError> {
         if let Some(draft) = &self.draft {
-            let answer = draft.answer();
-            let bytes = answer.entry.value_bytes() * keys.len();
-            return Ok((vec![answer; keys.len()], bytes, Vec::new()));
+            return Ok(names.iter().map(|_| see(draft.answer())).collect());
         }
         let (calls, deadline) = (self.calls(), deadlines::deadline(None));
-        let (mut answers, mut places) = (Vec::with_capacity(keys.len()), Vec::with_capacity(keys.len()));
-        let (mut all, mut buffers) = (0, Vec::new());
-        for (group, at, keys) in self.by_group(keys)? {
-            let gathered = calls.gather(&group, &keys, deadline, &self.connection.unsent).await?;
-            let Gathered { results, bytes, buffer } = gathered;
-            all += bytes;
-            buffers.push(buffer);
+        let (mut seen, mut places) = (Vec::with_capacity(names.len()), Vec::with_capacity(names.len()));
+        for (group, at, keys) in self.by_group(names)? {
+            let first = places.len();
             places.extend(at);
-            for result in results {
-                answers.push(result?);
+            // Each part has at least its first key.
+            while seen.len() < places.len() {
+                let rest = &keys[seen.len() - first..];
+                let Gathered { results, buffer, .. } =
+                    calls.gather(&group, rest, deadline, &self.connection.unsent).await?;
+                for result in
+                    results.into_iter().take_while(|result| !matches!(result, Err(CallError::TooLarge)))
+                {
+                    let answer = result?;
+                    self.note_read(&names[places[seen.len()]], Some(&answer.entry));
+                    seen.push(see(answer));
+                }
+                keep(buffer);
             }
         }
         if !places.is_sorted() {
-            let mut placed: Vec<_> = places.into_iter().zip(answers).collect();
+            let mut placed: Vec<_> = places.into_iter().zip(seen).collect();
             placed.sort_unstable_by_key(|(at, _)| *at);
-            answers = placed.into_iter().map(|(_, answer)| answer).collect();
+            seen = placed.into_iter().map(|(_, seen)| seen).collect();
         }
-        if let Some(watch) = &self.watch {
-            for (name, answer) in keys.iter().zip(&answers) {
-                watch.note_read(&self.group_key(name)?, &answer.entry);
-            }
+        Ok(seen)
+    }
+
+    /// Tells the client's watch what a key was like.
+    pub(super) fn note_read(&self, name: &Bytes, entry: Option<&Entry>) {
+        if let Some(watch) = &self.watch
+            && let Ok(key) = self.group_key(name)
+        {
+            watch.note_read(&key, entry);
         }
-        Ok((answers, all, buffers))
     }
 
     /// The keys whose values the client may keep, and until when; none if it does not track keys.
@@ -241,7 +273,7 @@ impl Call {
     /// The same for a key that is only looked at.
     pub(super) fn split_name<'k>(&self, name: &'k [u8]) -> Result<(Cow<'k, str>, &'k [u8]), CallError> {
         let RedisServer { calls, database, .. } = &self.connection.server;
-        let named = self.split_prefix(name);
+        let named = split_prefix(name).filter(|_| database.has_prefixes());
         if let Some((group, rest)) = named.filter(|(group, _)| calls.groups().contains(group)) {
             return Ok((group.into(), rest));
         }
@@ -260,13 +292,10 @@ impl Call {
             }
         }
     }
+}
 
-    /// The text before the first colon, if it may be the name of a group, and the rest after it.
-    fn split_prefix<'k>(&self, key: &'k [u8]) -> Option<(&'k str, &'k [u8])> {
-        if !self.connection.server.database.has_prefixes() {
-            return None;
-        }
-        let colon = key.iter().position(|byte| *byte == b':')?;
-        Some((std::str::from_utf8(&key[..colon]).ok()?, &key[colon + 1..]))
-    }
+/// The text before the first colon, if it may be the name of a group, and the rest after it.
+pub(super) fn split_prefix(key: &[u8]) -> Option<(&str, &[u8])> {
+    let colon = key.iter().position(|byte| *byte == b':')?;
+    Some((std::str::from_utf8(&key[..colon]).ok()?, &key[colon + 1..]))
 }

@@ -62,12 +62,12 @@ impl Watch {
         });
     }
 
-    /// Notes the entry that a read of the client has returned.
-    pub(super) fn note_read(&self, key: &GroupKey, entry: &Entry) {
+    /// Notes the entry that a command of the client has seen.
+    pub(super) fn note_read(&self, key: &GroupKey, entry: Option<&Entry>) {
         if let Some(Ok(watched)) = &mut *self.0.lock()
             && watched.key == *key
         {
-            watched.has_read_other |= watched.tag != tag_of(Some(entry));
+            watched.has_read_other |= watched.tag != tag_of(entry);
         }
     }
 

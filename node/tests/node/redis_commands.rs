@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use groupcache_proto::cluster::Configuration;
-use tokio::time::{Duration, sleep};
+use tokio::time::{Duration, sleep, timeout};
 
 use crate::redis::Client;
 use crate::support::{Cluster, Source, users};
@@ -32,7 +32,7 @@ async fn start_with(count: usize, settings: &str) -> Cluster {
 }
 
 /// Commands in this order, with the beginning of each reply.
-const REPLIES: [(&str, &str); 46] = [
+const REPLIES: [(&str, &str); 54] = [
     ("SET lock a NX PX 50000", "+OK"),
     ("SET lock b PX 50000 NX", "$-1"),
     ("SET lock b XX GET", "$1\r\na"),
@@ -64,7 +64,15 @@ const REPLIES: [(&str, &str); 46] = [
     ("TTL text", ":100"),
     ("APPEND text er", ":5"),
     ("TTL text", ":100"),
+    ("EXPIRE text 200 XX LT", ":0"),
+    ("EXPIRE text 200 xx gt", ":1"),
+    ("EXPIRE text 5 GT LT", "-ERR GT and LT options at the same time are not compatible"),
+    ("SET text newer EX 10 EX 300", "+OK"),
+    ("SET text x EX 10 PX 300", "-ERR syntax error"),
+    ("FLUSHDB now", "-ERR syntax error"),
+    ("TTL text", ":300"),
     ("PERSIST text", ":1"),
+    ("EXPIRE text 200 XX LT", ":0"),
     ("PERSIST text", ":0"),
     ("TTL text", ":-1"),
     ("GETEX text EX 50", "$5\r\nnewer"),
@@ -108,6 +116,60 @@ async fn check_replies(cluster: Cluster) {
     other.call("DEL a b n none", ":3\r\n").await;
     other.call("FLUSHDB", "+OK\r\n").await;
     client.call("DBSIZE", ":0\r\n").await;
+}
+
+/// Catches: entries that have expired but still take memory, and count as keys.
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_keys_are_not_counted() {
+    for cluster in [start_without_loader(2).await, start_owned(3, 2).await] {
+        let mut client = Client::connect(&cluster, 0).await;
+        client.call("SET stays 1\r\nSET goes 1 PX 300", "+OK\r\n+OK\r\n").await;
+        // Each holder has its own time of expiry.
+        for expiring in ["EXISTS goes", "KEYS goes"] {
+            loop {
+                client.send_lines(expiring).await;
+                match client.read_line().await.as_str() {
+                    ":0\r\n" | "*0\r\n" => break,
+                    "*1\r\n" => client.expect("$4\r\ngoes\r\n").await,
+                    _ => sleep(Duration::from_millis(20)).await,
+                }
+            }
+        }
+        client.call("DBSIZE", ":1\r\n").await;
+    }
+}
+
+/// Catches: the limit of a gRPC message at a port that has no such messages.
+#[tokio::test(flavor = "multi_thread")]
+async fn values_of_one_command_may_be_larger_than_those_of_a_get_many() {
+    let cluster = start_without_loader(1).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    let values = ["a", "b"].map(|key| key.repeat(1_000_000));
+    for value in &values {
+        client.send(&["SET", &value[..1], value]).await;
+        client.expect("+OK\r\n").await;
+    }
+    client.call(&format!("EXISTS{}", " a none b".repeat(100)), ":200\r\n").await;
+    let [a, b] = values.map(|value| format!("$1000000\r\n{value}\r\n"));
+    client.call("MGET a b a b none a", &format!("*6\r\n{a}{b}{a}{b}$-1\r\n{a}")).await;
+}
+
+/// Catches: commands that are dropped because the reply to an earlier one could not be written.
+#[tokio::test]
+async fn all_commands_of_a_client_that_closes_at_once_are_run() {
+    let cluster = start_without_loader(2).await;
+    Client::connect(&cluster, 0).await.send_lines(&["INCR n"; 30].join("\r\n")).await;
+    let mut other = Client::connect(&cluster, 1).await;
+    let all_ran = async {
+        loop {
+            other.send_lines("INCRBY n 0").await;
+            if sum(&mut other).await == Some(30) {
+                break;
+            }
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(Duration::from_secs(20), all_ran).await.expect("some additions were dropped");
 }
 
 /// Catches: an addition that is lost or made twice, through one connection or several, at one node or several.
@@ -218,6 +280,9 @@ async fn keys_without_a_prefix_belong_to_the_chosen_group() {
         ("GET sessions:a", "$1\r\n2"),
         ("FLUSHALL", "+OK"),
         ("GET sessions:a", "$-1"),
+        // A listed name leads to its key.
+        ("SET pages:sessions:a 3\r\nKEYS *", "+OK\r\n*1\r\n$16\r\npages:sessions:a"),
+        ("KEYS sessions:*", "*0"),
     ] {
         client.call(command, &format!("{reply}\r\n")).await;
     }

@@ -47,12 +47,17 @@ async fn a_transaction_is_made_only_if_its_key_was_not_changed() {
         client.expect("*2\r\n:2\r\n+OK\r\n").await;
     }
     // The key is missing again, but the client may have computed its change from the value in between.
-    client.call("WATCH k", "+OK\r\n").await;
-    other.call("SET k 3", "+OK\r\n").await;
-    client.call("GET k", "$1\r\n3\r\n").await;
-    other.call("DEL k", ":1\r\n").await;
-    execute(&mut client, &["SET k 4"]).await;
-    client.expect("*-1\r\n").await;
+    let value = "$1\r\n3\r\n";
+    for (read, reply) in
+        [("GET k", value), ("GETEX k", value), ("SET k 5 NX GET", value), ("TTL k", ":-1\r\n")]
+    {
+        client.call("WATCH k", "+OK\r\n").await;
+        other.call("SET k 3", "+OK\r\n").await;
+        client.call(read, reply).await;
+        other.call("DEL k", ":1\r\n").await;
+        execute(&mut client, &["SET k 4"]).await;
+        client.expect("*-1\r\n").await;
+    }
 }
 
 /// Catches: a change that comes between the check of the key and the commands.

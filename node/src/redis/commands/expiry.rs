@@ -8,15 +8,17 @@ use groupcache_group::operation::{Action, AddError, Operation, parse_number};
 use groupcache_group::value::Entry;
 
 use crate::redis::call::{Call, CallResult, later};
-use crate::redis::commands::Command;
+use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
-use crate::redis::reply::Reply;
+use crate::redis::reply::{Reply, excerpt};
 
 pub(super) const COMMANDS: &[Command] = &[
-    Command::write("expire", 3..=4, Keys::First, |call| later(expire(call.clone(), Time::Seconds))),
-    Command::write("pexpire", 3..=4, Keys::First, |call| later(expire(call.clone(), Time::Milliseconds))),
-    Command::write("expireat", 3..=4, Keys::First, |call| later(expire(call.clone(), Time::AtSecond))),
-    Command::write("pexpireat", 3..=4, Keys::First, |call| later(expire(call.clone(), Time::AtMillisecond))),
+    Command::write("expire", 3..=MANY, Keys::First, |call| later(expire(call.clone(), Time::Seconds))),
+    Command::write("pexpire", 3..=MANY, Keys::First, |call| later(expire(call.clone(), Time::Milliseconds))),
+    Command::write("expireat", 3..=MANY, Keys::First, |call| later(expire(call.clone(), Time::AtSecond))),
+    Command::write("pexpireat", 3..=MANY, Keys::First, |call| {
+        later(expire(call.clone(), Time::AtMillisecond))
+    }),
     Command::write("persist", 2..=2, Keys::First, |call| later(persist(call.clone()))),
 ];
 
@@ -77,19 +79,30 @@ pub(super) fn parse_integer(word: &Bytes) -> Result<i64, Reply> {
 
 /// EXPIRE and its kin. Replies with 1 if the time was set.
 async fn expire(call: Call, time: Time) -> CallResult {
-    let ttl = time.parse(&call.words[2], "expire")?;
-    let is_allowed: fn(Option<Duration>, Duration) -> bool =
-        match call.words.get(3).map(|word| word.to_ascii_uppercase()) {
-            None => |_, _| true,
-            Some(condition) => match &condition[..] {
-                b"NX" => |present, _| present.is_none(),
-                b"XX" => |present, _| present.is_some(),
-                b"GT" => |present, new| present.is_some_and(|present| new > present),
-                b"LT" => |present, new| present.is_none_or(|present| new < present),
-                _ => return Err(Reply::error("ERR Unsupported option").into()),
-            },
-        };
-    change_ttl(&call, Some(ttl), |present| is_allowed(present, ttl)).await
+    let [mut nx, mut xx, mut gt, mut lt] = [false; 4];
+    for option in &call.words[3..] {
+        match &option.to_ascii_uppercase()[..] {
+            b"NX" => nx = true,
+            b"XX" => xx = true,
+            b"GT" => gt = true,
+            b"LT" => lt = true,
+            _ => return Err(Reply::error(format!("ERR Unsupported option {}", excerpt(option))).into()),
+        }
+    }
+    if nx && (xx || gt || lt) {
+        return Err(
+            Reply::error("ERR NX and XX, GT or LT options at the same time are not compatible").into()
+        );
+    }
+    if gt && lt {
+        return Err(Reply::error("ERR GT and LT options at the same time are not compatible").into());
+    }
+    let ttl = time.parse(&call.words[2], &excerpt(&call.words[0]).to_ascii_lowercase())?;
+    let is_allowed = |present: Option<Duration>| match present {
+        None => !xx && !gt,
+        Some(present) => !nx && (!gt || ttl > present) && (!lt || ttl < present),
+    };
+    change_ttl(&call, Some(ttl), is_allowed).await
 }
 
 async fn persist(call: Call) -> CallResult {

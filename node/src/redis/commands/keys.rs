@@ -27,15 +27,13 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 async fn exists(call: Call) -> CallResult {
-    let (answers, ..) = call.answers(&call.words[1..]).await?;
-    let existing = answers.iter().filter(|answer| answer.entry.outcome != Outcome::NotFound).count();
+    let existing = call.lengths(&call.words[1..]).await?.into_iter().flatten().count();
     Ok(Reply::Integer(existing as i64).into())
 }
 
 /// TYPE.
 async fn kind(call: Call) -> CallResult {
-    let (answers, ..) = call.answers(&call.words[1..]).await?;
-    let exists = answers[0].entry.outcome != Outcome::NotFound;
+    let exists = call.lengths(&call.words[1..]).await?[0].is_some();
     Ok(Reply::Simple(if exists { "string" } else { "none" }).into())
 }
 
@@ -46,6 +44,7 @@ async fn remaining(call: Call, number: fn(Duration) -> i64) -> CallResult {
         Some(draft) => draft.answer(),
         None => call.calls().answer(&group, key, deadlines::deadline(None)).await?,
     };
+    call.note_read(&call.words[1], Some(&answer.entry));
     let reply = Reply::Integer(match answer.entry.outcome {
         Outcome::NotFound => -2,
         Outcome::Value(_) => answer.entry.remaining(call.connection.server.calls.now()).map_or(-1, number),

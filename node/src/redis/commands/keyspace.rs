@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::join_all;
-use groupcache_group::group::Group;
+use futures::future::try_join_all;
+use groupcache_group::group::{GetError, Group};
 use groupcache_member::ports::deadlines;
 
-use crate::redis::call::{Call, CallResult, later};
+use crate::calls::CallError;
+use crate::redis::call::{Call, CallResult, later, split_prefix};
 use crate::redis::commands::expiry::parse_integer;
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
@@ -32,14 +33,32 @@ const MAX_KEYS: usize = 100_000;
 /// Fewest keys of a part of a SCAN. Each part visits all entries, so small parts would take long.
 const MIN_SCANNED: usize = 1000;
 
+/// Most entries of a group that DBSIZE counts one by one.
+const MAX_COUNTED: u64 = 10_000;
+
 async fn count(call: Call) -> CallResult {
     let groups = call.connection.server.database.groups();
-    let entries: u64 = join_all(groups.iter().map(|group| group.count_entries())).await.into_iter().sum();
+    let entries: u64 = try_join_all(groups.iter().map(count_keys)).await?.into_iter().sum();
     Ok(Reply::Integer(entries as i64).into())
+}
+
+/// The sizes of the stores include expired entries, and count wrongly while nodes come or go. So a small group is
+/// listed.
+async fn count_keys(group: &Arc<Group>) -> Result<u64, CallError> {
+    let estimate = group.count_entries().await;
+    if estimate > MAX_COUNTED || !group.has_no_loader() {
+        return Ok(estimate);
+    }
+    let keys = group.keys(0, MAX_KEYS, vec![Bytes::new()], |_| true).await.ok_or(GetError::NotReady)?;
+    Ok(keys.len() as u64)
 }
 
 /// Removes all keys of these groups.
 async fn flush(call: Call, groups: Vec<Arc<Group>>) -> CallResult {
+    let is_mode = |word: &Bytes| word.eq_ignore_ascii_case(b"SYNC") || word.eq_ignore_ascii_case(b"ASYNC");
+    if !call.words[1..].iter().all(is_mode) {
+        return Err(Reply::error("ERR syntax error").into());
+    }
     for group in groups {
         call.calls().flush(&group.settings().name, deadlines::deadline(None)).await?;
     }
@@ -85,17 +104,21 @@ async fn scan(call: Call) -> CallResult {
 }
 
 /// The names of the database's keys that match. With a single group, that is the key as clients write it: alone, unless
-/// only the name with the group matches.
+/// only the name with the group matches, or leads to the key.
 async fn list(call: &Call, from: u64, limit: usize, pattern: Bytes) -> Result<Vec<(u64, Bytes)>, Reply> {
     let groups = call.connection.server.database.groups();
     let groups: Arc<[Arc<str>]> = groups.iter().map(|group| Arc::clone(&group.settings().name)).collect();
     let prefix = pattern.slice(..literal_length(&pattern));
     let has_prefixes = call.connection.server.database.has_prefixes();
+    let all = Arc::clone(call.connection.server.calls.groups());
     let name = move |group: &str, key: &[u8]| {
         if !groups.iter().any(|name| **name == *group) {
             return None;
         }
-        if groups.len() == 1 && matches(&pattern, key) {
+        // Alone, such a key would be taken for a key of the group that it begins with.
+        let needs_group =
+            || has_prefixes && split_prefix(key).is_some_and(|(prefix, _)| all.contains(prefix));
+        if groups.len() == 1 && matches(&pattern, key) && !needs_group() {
             return Some(Bytes::copy_from_slice(key));
         }
         let name = [group.as_bytes(), b":", key].concat();

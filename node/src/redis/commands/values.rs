@@ -110,15 +110,17 @@ fn value(answer: Answer) -> Reply {
 /// SET, with its options in any order.
 async fn set(call: Call) -> CallResult {
     let (mut condition, mut expiry, mut returns_former) = (None, None, false);
+    // The kind of expiry. Redis takes the last of several options of one kind, and refuses two kinds.
+    let mut kind = None;
     let mut options = &call.words[3..];
     while let Some((option, rest)) = options.split_first() {
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
         options = match (Time::of_option(option), rest) {
-            (Some(time), [number, rest @ ..]) if expiry.is_none() => {
+            (Some(time), [number, rest @ ..]) if *kind.get_or_insert(Some(time)) == Some(time) => {
                 expiry = Some(time.parse_ttl(number, "set").map(|ttl| Expiry::After(Some(ttl))));
                 rest
             }
-            _ if is("KEEPTTL") && expiry.is_none() => {
+            _ if is("KEEPTTL") && kind.get_or_insert(None).is_none() => {
                 expiry = Some(Ok(Expiry::Keep));
                 rest
             }
@@ -177,6 +179,6 @@ async fn store(call: &Call, name: &Bytes, value: &Bytes, ttl: Option<Duration>) 
 
 /// STRLEN.
 async fn length(call: Call) -> CallResult {
-    let (answers, ..) = call.answers(&call.words[1..2]).await?;
-    Ok(Reply::Integer(answers[0].entry.value_bytes() as i64).into())
+    let length = call.lengths(&call.words[1..]).await?[0];
+    Ok(Reply::Integer(length.unwrap_or(0) as i64).into())
 }
