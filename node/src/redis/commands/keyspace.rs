@@ -103,8 +103,8 @@ async fn scan(call: Call) -> CallResult {
     Ok(Reply::Array(vec![Reply::text(next.to_string()), Reply::Array(names)]).into())
 }
 
-/// The names of the database's keys that match. With a single group, that is the key as clients write it: alone, unless
-/// only the name with the group matches, or leads to the key.
+/// The names of the database's keys that match. With a single group a key is listed alone, as clients write it. It is
+/// listed as `GROUP:KEY` if only that name matches, or if the key itself begins with the name of a group.
 async fn list(call: &Call, from: u64, limit: usize, pattern: Bytes) -> Result<Vec<(u64, Bytes)>, Reply> {
     let groups = call.connection.server.database.groups();
     let groups: Arc<[Arc<str>]> = groups.iter().map(|group| Arc::clone(&group.settings().name)).collect();

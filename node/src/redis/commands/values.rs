@@ -109,19 +109,19 @@ fn value(answer: Answer) -> Reply {
 
 /// SET, with its options in any order.
 async fn set(call: Call) -> CallResult {
-    let (mut condition, mut expiry, mut returns_former) = (None, None, false);
-    // The kind of expiry. Redis takes the last of several options of one kind, and refuses two kinds.
-    let mut kind = None;
+    let (mut condition, mut keeps_ttl, mut returns_former) = (None, false, false);
+    // Redis takes the last of several times of one kind, and refuses two kinds.
+    let mut ttl: Option<(Time, &Bytes)> = None;
     let mut options = &call.words[3..];
     while let Some((option, rest)) = options.split_first() {
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
         options = match (Time::of_option(option), rest) {
-            (Some(time), [number, rest @ ..]) if *kind.get_or_insert(Some(time)) == Some(time) => {
-                expiry = Some(time.parse_ttl(number, "set").map(|ttl| Expiry::After(Some(ttl))));
+            (Some(time), [number, rest @ ..]) if !keeps_ttl && ttl.is_none_or(|(kind, _)| kind == time) => {
+                ttl = Some((time, number));
                 rest
             }
-            _ if is("KEEPTTL") && kind.get_or_insert(None).is_none() => {
-                expiry = Some(Ok(Expiry::Keep));
+            _ if is("KEEPTTL") && ttl.is_none() => {
+                keeps_ttl = true;
                 rest
             }
             _ if is("NX") && condition != Some(Condition::Present) => {
@@ -140,7 +140,9 @@ async fn set(call: Call) -> CallResult {
         };
     }
     // A wrong time is reported only if the options are right, as by Redis.
-    match expiry.unwrap_or(Ok(Expiry::After(None)))? {
+    let ttl = ttl.map(|(time, number)| time.parse_ttl(number, "set")).transpose()?;
+    let expiry = if keeps_ttl { Expiry::Keep } else { Expiry::After(ttl) };
+    match expiry {
         Expiry::After(ttl) if condition.is_none() && !returns_former => {
             store(&call, &call.words[1], &call.words[2], ttl).await
         }
