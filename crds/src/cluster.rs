@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::kubernetes;
+use crate::management::{ManagementState, Monitoring, NetworkPolicy, PodDisruptionBudget};
 use crate::metadata::OwnMetadata;
 use crate::scheduling::Scheduling;
 use crate::service::BalancedService;
 use crate::status::CacheClusterStatus;
 use crate::tls::Tls;
-use crate::upkeep::{ManagementState, Monitoring, NetworkPolicy, PodDisruptionBudget};
 
 /// Longest name of a `CacheCluster`, so that the names made from it (`<name>-members-…`) have at most 63 characters.
 pub const MAX_NAME_LENGTH: usize = 40;

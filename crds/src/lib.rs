@@ -22,6 +22,7 @@ pub mod cluster;
 pub mod fields;
 pub mod generated;
 mod kubernetes;
+pub mod management;
 pub mod manifest;
 pub mod metadata;
 pub mod reference;
@@ -30,7 +31,6 @@ pub mod schema;
 pub mod service;
 pub mod status;
 pub mod tls;
-pub mod upkeep;
 
 pub use cluster::{CacheCluster, CacheClusterSpec};
 pub use status::CacheClusterStatus;

@@ -6,7 +6,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::upkeep::LabelValue;
+use crate::management::LabelValue;
 
 /// Labels and annotations for other programs, such as service meshes, cost reports and policies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]

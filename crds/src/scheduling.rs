@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::kubernetes;
-use crate::upkeep::LabelValue;
+use crate::management::LabelValue;
 
 /// The machines on which nodes run. Changing it rolls the pods.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]

@@ -7,9 +7,9 @@ use std::time::Duration;
 use axum::Router;
 use bytes::Bytes;
 use futures::future::{BoxFuture, pending, ready};
-use groupcache_group::grants::Grants;
 use groupcache_group::group::{Origin, Settings};
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::Leases;
 use groupcache_group::loader::{FnLoader, Loaded};
 use groupcache_group::peer::NoPeers;
 use groupcache_group::value::Key;
@@ -133,7 +133,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // As in a node, where events are not logged at most levels.
     tracing::subscriber::set_global_default(NoSubscriber::default())?;
     let gets: usize = std::env::args().nth(2).ok_or(USAGE)?.parse()?;
-    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Grants::standalone()));
+    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()));
     let loader = FnLoader::new("example", |_| async { Ok(Loaded::value(Bytes::from(vec![b'v'; 100]))) });
     let ttl = Some(Duration::from_secs(3_600));
     groups.configure(vec![(Settings { ttl, ..Settings::new("users", MEMORY_BYTES) }, Arc::new(loader))]);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context;
 use arc_swap::{ArcSwap, ArcSwapOption};
-use groupcache_member::configuration::Ruling;
+use groupcache_member::configuration::AccessPolicy;
 use groupcache_tls::mounted;
 use groupcache_tls::token::{MAX_BYTES, is_token};
 use http::HeaderMap;
@@ -38,7 +38,7 @@ pub struct Access {
 #[derive(Debug)]
 struct TokenCheck {
     /// `None`: there is no configuration yet.
-    ruling: ArcSwapOption<Ruling>,
+    policy: ArcSwapOption<AccessPolicy>,
     tokens: ArcSwap<Tokens>,
     metrics: AccessMetrics,
 }
@@ -110,23 +110,23 @@ impl Access {
         let tokens = Tokens::read(folder)
             .with_context(|| format!("the folder of --token-dir {} cannot be read", folder.display()))?;
         let token_check =
-            TokenCheck { ruling: ArcSwapOption::empty(), tokens: ArcSwap::from_pointee(tokens), metrics };
+            TokenCheck { policy: ArcSwapOption::empty(), tokens: ArcSwap::from_pointee(tokens), metrics };
         Ok(Access { token_check: Some(Arc::new(token_check)), ..Access::open() })
     }
 
     /// Replaces the rules.
-    pub fn set_rules(&self, ruling: Ruling) {
+    pub fn set_rules(&self, policy: AccessPolicy) {
         let Some(token_check) = &self.token_check else {
             // Do not close the port: when rules are added, the nodes restart one by one with `--token-dir`.
-            if matches!(ruling, Ruling::Rules(_)) && !self.has_warned.swap(true, Ordering::Relaxed) {
+            if matches!(policy, AccessPolicy::Rules(_)) && !self.has_warned.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     "the data port accepts every caller although the configuration has access rules, because this node was started without --token-dir"
                 );
             }
             return;
         };
-        if token_check.ruling.load().as_deref() != Some(&ruling) {
-            token_check.ruling.store(Some(Arc::new(ruling)));
+        if token_check.policy.load().as_deref() != Some(&policy) {
+            token_check.policy.store(Some(Arc::new(policy)));
             token_check.warn_of_unusable_rules();
         }
     }
@@ -189,12 +189,12 @@ impl Access {
 
 impl TokenCheck {
     fn identify(&self, headers: &HeaderMap) -> Result<Option<Caller>, Denied> {
-        let ruling = self.ruling.load();
-        let rules: &[Token] = match ruling.as_deref() {
+        let policy = self.policy.load();
+        let rules: &[Token] = match policy.as_deref() {
             None => return Err(Denied::NotReady),
-            Some(Ruling::Open) => return Ok(None),
-            Some(Ruling::Unspecified) => &[],
-            Some(Ruling::Rules(rules)) => rules,
+            Some(AccessPolicy::Open) => return Ok(None),
+            Some(AccessPolicy::Unspecified) => &[],
+            Some(AccessPolicy::Rules(rules)) => rules,
         };
         let mut values = headers.get_all(AUTHORIZATION).iter();
         let caller = match (values.next(), values.next()) {
@@ -216,12 +216,12 @@ impl TokenCheck {
         group: &str,
         main_name: impl FnOnce() -> Option<Arc<str>>,
     ) -> Result<(), Denied> {
-        let ruling = self.ruling.load();
-        let rules = match ruling.as_deref() {
+        let policy = self.policy.load();
+        let rules = match policy.as_deref() {
             None => return Err(Denied::NotReady),
-            Some(Ruling::Open) => return Ok(()),
-            Some(Ruling::Unspecified) => return Err(Denied::Unknown),
-            Some(Ruling::Rules(rules)) => rules,
+            Some(AccessPolicy::Open) => return Ok(()),
+            Some(AccessPolicy::Unspecified) => return Err(Denied::Unknown),
+            Some(AccessPolicy::Rules(rules)) => rules,
         };
         let caller = caller.ok_or(Denied::Missing)?;
         let main_name = main_name();
@@ -257,15 +257,15 @@ impl TokenCheck {
 
     /// Logs a warning about rules whose tokens are missing or invalid.
     fn warn_of_unusable_rules(&self) {
-        let (ruling, tokens) = (self.ruling.load(), self.tokens.load());
-        match ruling.as_deref() {
-            None | Some(Ruling::Open) => {}
-            Some(Ruling::Unspecified) => {
+        let (policy, tokens) = (self.policy.load(), self.tokens.load());
+        match policy.as_deref() {
+            None | Some(AccessPolicy::Open) => {}
+            Some(AccessPolicy::Unspecified) => {
                 tracing::warn!(
                     "every call is refused: --token-dir requires tokens, but the configuration has no access rules"
                 );
             }
-            Some(Ruling::Rules(rules)) => {
+            Some(AccessPolicy::Rules(rules)) => {
                 let missing: Vec<&str> =
                     rules.iter().map(|rule| &*rule.name).filter(|name| tokens.get(name).is_none()).collect();
                 if !missing.is_empty() {

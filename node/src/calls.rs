@@ -76,7 +76,7 @@ impl Calls {
 
     /// The time of the groups' clock, which the times of entries refer to.
     pub(crate) fn now(&self) -> Instant {
-        self.groups.grants().clock().now()
+        self.groups.leases().clock().now()
     }
 
     /// The calls of this caller. `None` for a caller without a token.
@@ -266,7 +266,7 @@ fn check_key_count(keys: usize) -> Result<(), CallError> {
 
 /// A group without a loader numbers its changes itself, and the versions of a source would not fit into that order.
 fn check_version(group: &Group, source_version: Option<u64>) -> Result<(), CallError> {
-    if source_version.is_none() || !group.has_no_loader() {
+    if source_version.is_none() || !group.is_key_value() {
         return Ok(());
     }
     let name = &group.settings().name;

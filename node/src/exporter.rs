@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use groupcache_member::cluster::control::Control;
 use groupcache_member::group_metrics::{GroupMetrics, Series, one};
-use groupcache_member::join::gossip::Figures;
+use groupcache_member::join::gossip::GossipStats;
 use groupcache_member::join::gossip::traffic::Traffic;
 use groupcache_member::parts::Parts;
 use groupcache_process::metrics::Metric;
@@ -103,7 +103,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         ),
         |node| {
             let none = Traffic::default();
-            let traffic = node.parts.gossip.as_ref().map_or(&none, Figures::traffic);
+            let traffic = node.parts.gossip.as_ref().map_or(&none, GossipStats::traffic);
             traffic.counts().map(|(outcome, count)| (vec![outcome.to_owned()], count)).to_vec()
         },
     ),
@@ -135,7 +135,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
             &[],
             "When the cluster port's certificate runs out, in seconds since 1970; absent where the port is open",
         ),
-        |node| timestamp(node.parts.certificates.as_ref().map(|keeper| keeper.current().valid.end)),
+        |node| timestamp(node.parts.certificates.as_ref().map(|reloader| reloader.current().valid.end)),
     ),
     (
         Metric::read(
@@ -143,7 +143,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
             &[],
             "When the data port's certificate runs out, in seconds since 1970; absent where it speaks no TLS",
         ),
-        |node| timestamp(node.program.data_certificate.as_ref().map(|keeper| keeper.current().valid.end)),
+        |node| timestamp(node.program.data_certificate.as_ref().map(|reloader| reloader.current().valid.end)),
     ),
 ];
 

@@ -74,7 +74,7 @@ impl Inspector {
                     state: member.state.as_str().to_owned(),
                 })
                 .collect(),
-            serves_copies: self.calls.groups().grants().serves_now(),
+            serves_copies: self.calls.groups().leases().serves_now(),
             memory_bytes: resident_bytes().unwrap_or_default(),
             memory_limit_bytes: self.memory_limit,
             groups: groups.iter().map(|group| self.group_status(group, &loaders)).collect(),
@@ -85,7 +85,7 @@ impl Inspector {
         let (settings, stats, sizes) = (group.settings(), group.stats(), group.sizes());
         let state = loaders.iter().find(|state| *state.group == *settings.name);
         let bucket = |(time, loads)| wire::LoadTime { micros: micros(time), loads };
-        let loader = (!group.has_no_loader()).then(|| wire::LoaderStatus {
+        let loader = (!group.is_key_value()).then(|| wire::LoaderStatus {
             name: state.map(|state| state.loader.clone()).unwrap_or_default(),
             failure: state
                 .filter(|state| state.reach() == LoaderReach::Fails)

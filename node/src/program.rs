@@ -12,10 +12,10 @@ use groupcache_member::peers::TonicPeers;
 use groupcache_member::program::{Groups, OwnGroups, Program};
 use groupcache_proto::cluster::{FeedState, LoaderState};
 use groupcache_sources::feeds::Feeds;
-use groupcache_sources::loaders::room::Room;
+use groupcache_sources::loaders::budget::MemoryBudget;
 use groupcache_sources::loaders::{CacheLimits, Loaders};
 use groupcache_sources::secrets::Secrets;
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 use groupcache_tls::server_certificate::ServerCertificate;
 use tokio::task::JoinSet;
 
@@ -35,14 +35,14 @@ pub(crate) struct NodeProgram {
     pub(crate) feeds: Feeds,
     secrets: Secrets,
     /// The memory budget for responses of loaders.
-    pub(crate) room: Room,
+    pub(crate) room: MemoryBudget,
     /// The memory budget for requests of applications.
     pub(crate) incoming: Incoming,
     pub(crate) access: Access,
     pub(crate) go: Arc<GoPeers>,
     pub(crate) redis_group: ChosenGroup,
     /// The certificate of the ports for applications; `None`: they do not use TLS.
-    pub(crate) data_certificate: Option<Keeper<ServerCertificate>>,
+    pub(crate) data_certificate: Option<Reloader<ServerCertificate>>,
     pub(crate) metrics: Metrics,
 }
 
@@ -53,7 +53,7 @@ impl NodeProgram {
     /// If they are invalid.
     pub(crate) fn new(config: &Config) -> anyhow::Result<Self> {
         let (metrics, share) = (Metrics::default(), config.member.memory.in_flight_share());
-        let (room, secrets) = (Room::new(share), Secrets::new(config.secret_dir.clone()));
+        let (room, secrets) = (MemoryBudget::new(share), Secrets::new(config.secret_dir.clone()));
         Ok(NodeProgram {
             own_groups: config.own_groups.clone(),
             loaders: Loaders::new(room.clone(), metrics.loads.clone(), secrets.clone()),
@@ -75,8 +75,8 @@ impl NodeProgram {
     /// Starts the tasks that reload the data port's certificate and tokens, and the Secrets of loaders, when their
     /// files change.
     pub(crate) fn watch_files(&self, config: &Config, background: &mut JoinSet<()>) {
-        if let (Some(folder), Some(keeper)) = (&config.data_tls_dir, self.data_certificate.clone()) {
-            background.spawn(keeper.follow(folder.clone()));
+        if let (Some(folder), Some(reloader)) = (&config.data_tls_dir, self.data_certificate.clone()) {
+            background.spawn(reloader.follow(folder.clone()));
         }
         if let Some(folder) = &config.token_dir {
             background.spawn(self.access.clone().watch(folder.clone()));

@@ -40,7 +40,7 @@ use groupcache_member::metrics::ConnectionMetrics;
 use groupcache_member::ports::accepting::{Acceptor, Opening};
 use groupcache_member::ports::listener::{self, FIRST_BYTES_TIMEOUT, Limits, PortShutdown};
 use groupcache_member::ports::outgoing::{Outgoing, UnsentResponses};
-use groupcache_member::ports::woken::when_woken;
+use groupcache_member::ports::poll_on_wake::poll_on_wake;
 use tokio::time::timeout;
 
 use crate::calls::Calls;
@@ -124,9 +124,9 @@ impl RedisServer {
         };
         // Every purge wakes this task for the tracker.
         tokio::select! {
-            () = when_woken(listener::accept_all(acceptor, limits, end, metrics, connection)) => {}
+            () = poll_on_wake(listener::accept_all(acceptor, limits, end, metrics, connection)) => {}
             () = tracker.run(purges) => {}
-            () = when_woken(suspensions.watch()) => {}
+            () = poll_on_wake(suspensions.watch()) => {}
         }
     }
 }

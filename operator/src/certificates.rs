@@ -17,7 +17,7 @@ use groupcache_crds::tls::PeerTlsMode;
 use groupcache_tls::authority::{self, Authority};
 use groupcache_tls::credentials::{self, Credentials};
 use groupcache_tls::identity::{Identity, Role};
-use groupcache_tls::keeper::{Keeper, Renewable as _};
+use groupcache_tls::reloader::{Reloader, Renewable as _};
 use kube::{Client, ResourceExt};
 use thiserror::Error;
 
@@ -84,14 +84,14 @@ impl State {
     }
 }
 
-impl From<authority::Fault> for Fault {
-    fn from(fault: authority::Fault) -> Self {
+impl From<authority::AuthorityError> for Fault {
+    fn from(fault: authority::AuthorityError) -> Self {
         Fault::NotIssued(fault.to_string())
     }
 }
 
-impl From<credentials::Fault> for Fault {
-    fn from(fault: credentials::Fault) -> Self {
+impl From<credentials::CredentialsError> for Fault {
+    fn from(fault: credentials::CredentialsError) -> Self {
         Fault::NotIssued(fault.to_string())
     }
 }
@@ -99,7 +99,7 @@ impl From<credentials::Fault> for Fault {
 /// The operator's own certificate for a cluster, kept between two reconciles.
 #[derive(Clone, Debug)]
 pub struct OperatorCredentials {
-    keeper: Keeper,
+    reloader: Reloader,
     issuer: String,
     signer: Authority,
 }
@@ -205,7 +205,7 @@ fn operator_credentials(
     let issuer = rotation.signer.fingerprint();
     let trust = rotation.trust()?;
     if let Some(before) = before {
-        let current = before.keeper.current();
+        let current = before.reloader.current();
         // If the authority expires soon, so does every certificate. They are not issued again at every reconcile.
         let left = rotation.signer.not_after().duration_since(SystemTime::now()).unwrap_or_default();
         let is_old = current.remaining() <= (OPERATOR_LIFETIME / 2).min(left.saturating_sub(MARGIN));
@@ -224,10 +224,10 @@ fn operator_credentials(
     Ok(match before {
         // The tasks that push hold this keeper, and use the new certificate for their next connection.
         Some(before) => {
-            before.keeper.replace(credentials);
-            OperatorCredentials { keeper: before.keeper.clone(), issuer, signer }
+            before.reloader.replace(credentials);
+            OperatorCredentials { reloader: before.reloader.clone(), issuer, signer }
         }
-        None => OperatorCredentials { keeper: Keeper::new(credentials), issuer, signer },
+        None => OperatorCredentials { reloader: Reloader::new(credentials), issuer, signer },
     })
 }
 
@@ -240,8 +240,8 @@ impl OperatorCredentials {
 
     /// The certificate for connections to nodes.
     #[must_use]
-    pub fn keeper(&self) -> &Keeper {
-        &self.keeper
+    pub fn reloader(&self) -> &Reloader {
+        &self.reloader
     }
 }
 

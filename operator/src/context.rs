@@ -6,7 +6,7 @@ use std::time::Duration;
 use groupcache_control::ledger::LedgerError;
 use groupcache_control::ledger::settle::SettlementTracker;
 use groupcache_control::roster::RosterTimers;
-use groupcache_control::surplus::ScaleDown;
+use groupcache_control::scale_down::ScaleDown;
 use groupcache_crds::CacheCluster;
 use groupcache_ring::Version;
 use kube::core::DeserializeGuard;

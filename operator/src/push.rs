@@ -15,7 +15,7 @@ use std::sync::Arc;
 use groupcache_control::report::Reports;
 use groupcache_proto::cluster::SignedSnapshot;
 use groupcache_ring::Version;
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -43,14 +43,14 @@ pub struct Target {
     /// Host and port of its cluster port.
     pub address: String,
     /// The certificate for the connection; `None` if the port is open.
-    pub keeper: Option<Keeper>,
+    pub reloader: Option<Reloader>,
 }
 
 impl Target {
     /// Whether it is the same pod at the same address with the same certificate.
     fn is_same(&self, other: &Target) -> bool {
         let key = |target: &Target| (target.pod_uid.clone(), target.address.clone(), target.name.clone());
-        key(self) == key(other) && self.keeper.is_some() == other.keeper.is_some()
+        key(self) == key(other) && self.reloader.is_some() == other.reloader.is_some()
     }
 }
 

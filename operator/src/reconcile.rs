@@ -243,7 +243,7 @@ async fn update_ring(
     memory: &mut Memory,
 ) -> Result<RingState, Error> {
     let uid = cluster.uid().unwrap_or_default();
-    let credentials = memory.credentials.as_ref().map(|credentials| credentials.keeper().current());
+    let credentials = memory.credentials.as_ref().map(|credentials| credentials.reloader().current());
     let ledger = observed.ledger.verified(credentials.as_deref());
     let ledger = ledger.filter(|ledger| ledger.snapshot.cluster_uid() == uid);
     let known = ObservedVersions {
@@ -319,7 +319,7 @@ async fn write(
     }
     store::write(&context.client, cluster, &observed.ledger, next).await?;
     let snapshot = &next.snapshot;
-    let (members, earlier) = (snapshot.members().len(), snapshot.priors().len());
+    let (members, earlier) = (snapshot.members().len(), snapshot.previous_memberships().len());
     let (version, settled) = (next.version(), snapshot.settled());
     tracing::info!(cluster = %cluster.name_any(), %version, %settled, members, earlier, "a new version of the ledger was written");
     Ok(())
@@ -327,7 +327,7 @@ async fn write(
 
 /// Logs that the members should change now, but cannot.
 fn warn_if_blocked(cluster: &CacheCluster, ledger: &Ledger, roster: &Roster) {
-    if ledger.has_max_priors() && ledger.snapshot.members() != roster.members {
+    if ledger.has_max_previous() && ledger.snapshot.members() != roster.members {
         tracing::warn!(
             cluster = %cluster.name_any(), namespace = ?cluster.namespace(), version = %ledger.version(),
             "the members cannot change until an earlier membership has settled; see the condition RingConverged"
@@ -371,7 +371,7 @@ fn targets(
         name: endpoint.name.clone(),
         pod_uid: endpoint.pod_uid.clone(),
         address: endpoint.address.clone(),
-        keeper: credentials.map(|credentials| credentials.keeper().clone()),
+        reloader: credentials.map(|credentials| credentials.reloader().clone()),
     };
     observed.endpoints.iter().map(target).collect()
 }

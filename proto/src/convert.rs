@@ -1,6 +1,6 @@
 //! Converts memberships between the wire format and the types of the ring, and checks them.
 
-use groupcache_ring::{Fault, Member, Prior, Snapshot, State, Version};
+use groupcache_ring::{Member, PreviousMembership, Snapshot, SnapshotError, State, Version};
 use prost::Message;
 use thiserror::Error;
 
@@ -22,7 +22,7 @@ pub enum ConversionError {
     },
     /// The membership breaks a rule of the ring.
     #[error(transparent)]
-    Fault(#[from] Fault),
+    SnapshotError(#[from] SnapshotError),
 }
 
 /// Reads a version. A missing one becomes the provisional version.
@@ -52,12 +52,12 @@ pub fn open(signed: &cluster::SignedSnapshot) -> Result<cluster::Snapshot, Conve
 pub fn membership(wire: &cluster::Snapshot) -> Result<Snapshot, Vec<ConversionError>> {
     let mut faults = Vec::new();
     let members = members(&wire.members, &mut faults);
-    let priors = wire.priors.iter().map(|prior| Prior {
-        version: version(prior.version.as_ref()),
-        grantors: prior.grantors.clone(),
-        members: self::members(&prior.members, &mut faults),
+    let previous_memberships = wire.priors.iter().map(|previous| PreviousMembership {
+        version: version(previous.version.as_ref()),
+        grantors: previous.grantors.clone(),
+        members: self::members(&previous.members, &mut faults),
     });
-    let priors = priors.collect();
+    let previous_memberships = previous_memberships.collect();
     let snapshot = Snapshot::new(
         &wire.cluster_uid,
         version(wire.version.as_ref()),
@@ -65,7 +65,7 @@ pub fn membership(wire: &cluster::Snapshot) -> Result<Snapshot, Vec<ConversionEr
         wire.grantors.clone(),
         members,
     );
-    match snapshot.and_then(|snapshot| snapshot.with_priors(priors)) {
+    match snapshot.and_then(|snapshot| snapshot.with_previous(previous_memberships)) {
         Ok(snapshot) if faults.is_empty() => Ok(snapshot),
         Ok(_) => Err(faults),
         Err(more) => {
@@ -100,10 +100,10 @@ pub fn snapshot_to_wire(snapshot: &Snapshot, configuration: cluster::Configurati
         cluster_uid: snapshot.cluster_uid().to_owned(),
         version: Some(version_to_wire(snapshot.version())),
         settled: Some(version_to_wire(snapshot.settled())),
-        grantors: snapshot.grantors().to_vec(),
+        grantors: snapshot.voters().to_vec(),
         members: snapshot.members().iter().map(member_to_wire).collect(),
         configuration: Some(configuration),
-        priors: snapshot.priors().iter().map(prior_to_wire).collect(),
+        priors: snapshot.previous_memberships().iter().map(previous_to_wire).collect(),
     }
 }
 
@@ -134,11 +134,11 @@ pub fn state_to_wire(state: State) -> cluster::MemberState {
     }
 }
 
-fn prior_to_wire(prior: &Prior) -> cluster::Prior {
+fn previous_to_wire(previous: &PreviousMembership) -> cluster::Prior {
     cluster::Prior {
-        version: Some(version_to_wire(prior.version)),
-        grantors: prior.grantors.clone(),
-        members: prior.members.iter().map(member_to_wire).collect(),
+        version: Some(version_to_wire(previous.version)),
+        grantors: previous.grantors.clone(),
+        members: previous.members.iter().map(member_to_wire).collect(),
     }
 }
 
@@ -162,9 +162,9 @@ mod tests {
     fn sample() -> Snapshot {
         let members = vec![Member::active("a", "a:1"), Member { boot: 7, ..Member::active("b", "b:1") }];
         let version = Version::new(2, 1);
-        let prior = Prior { version, grantors: vec!["b".into()], members: members.clone() };
+        let previous = PreviousMembership { version, grantors: vec!["b".into()], members: members.clone() };
         Snapshot::new("uid", Version::new(2, 3), version, vec!["a".into()], members)
-            .and_then(|snapshot| snapshot.with_priors(vec![prior]))
+            .and_then(|snapshot| snapshot.with_previous(vec![previous]))
             .expect("a valid membership")
     }
 
@@ -222,16 +222,16 @@ mod tests {
             members in any_members(), steps in prop::collection::vec((1..9u64, any_members()), 0..17), settled in 1..9u64
         ) {
             let mut sequence = settled;
-            let mut priors = Vec::new();
+            let mut previous_memberships = Vec::new();
             for (step, members) in steps {
                 // Omitted memberships make gaps. The first one may be the settled one itself.
-                let grantors = vec![members[0].name.clone()];
-                priors.push(Prior { version: Version::new(3, sequence), grantors, members });
+                let voters = vec![members[0].name.clone()];
+                previous_memberships.push(PreviousMembership { version: Version::new(3, sequence), grantors: voters, members });
                 sequence += step;
             }
             let (version, settled) = (Version::new(3, sequence), Version::new(3, settled));
             let chain = Snapshot::new("u", version, settled, vec!["n0".into()], members)
-                .and_then(|snapshot| snapshot.with_priors(priors));
+                .and_then(|snapshot| snapshot.with_previous(previous_memberships));
             let chain = chain.expect("a chain in order, of at most 16");
             let wire = open(&unsigned(&snapshot_to_wire(&chain, cluster::Configuration::default())));
             prop_assert_eq!(membership(&wire.expect("it decodes")), Ok(chain));

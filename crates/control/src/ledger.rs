@@ -6,16 +6,16 @@
 //! itself, and a former operator that still writes is recognised.
 
 pub mod chain;
-pub mod grantors;
 pub mod recovery;
 pub mod settle;
+pub mod voters;
 
 use std::fmt;
 use std::time::Duration;
 
 use groupcache_proto::{cluster, convert};
-use groupcache_ring::prior::MAX_PRIORS;
-use groupcache_ring::{Member, Prior, Snapshot, Version};
+use groupcache_ring::previous::MAX_PREVIOUS_MEMBERSHIPS;
+use groupcache_ring::{Member, PreviousMembership, Snapshot, Version};
 use prost::Message;
 use thiserror::Error;
 
@@ -134,8 +134,8 @@ pub fn next(
         .min(current);
     let draft = Draft::new(ledger, wanted, settled);
 
-    let members_changed = ledger
-        .is_none_or(|l| l.snapshot.members() != draft.members || l.snapshot.grantors() != draft.grantors);
+    let members_changed =
+        ledger.is_none_or(|l| l.snapshot.members() != draft.members || l.snapshot.voters() != draft.voters);
     let configuration_changed = ledger.is_none_or(|l| l.configuration != draft.configuration);
     // A version that is written only to publish what has settled does not start a new membership. So it need not settle
     // itself, and causes no further version.
@@ -154,8 +154,8 @@ pub fn next(
     };
     // The first version of a new cluster is settled, because there was no membership before it.
     let settled = if ledger.is_none() && highest == Version::PROVISIONAL { version } else { settled };
-    let snapshot = Snapshot::new(cluster_uid, version, settled, draft.grantors, draft.members)
-        .and_then(|snapshot| snapshot.with_priors(draft.priors))
+    let snapshot = Snapshot::new(cluster_uid, version, settled, draft.voters, draft.members)
+        .and_then(|snapshot| snapshot.with_previous(draft.previous_memberships))
         .map_err(|faults| {
             LedgerError::Invalid(faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
         })?;
@@ -165,7 +165,7 @@ pub fn next(
         snapshot,
         configuration: draft.configuration,
         membership_since: ledger
-            .filter(|_| draft.binds_alike)
+            .filter(|_| draft.has_same_quorums)
             .map_or(version, |ledger| ledger.membership_since),
         configuration_since,
         longest_bound: draft.longest_bound,
@@ -176,11 +176,11 @@ pub fn next(
 /// The next content of the ledger, without a version.
 struct Draft {
     members: Vec<Member>,
-    grantors: Vec<String>,
+    voters: Vec<String>,
     configuration: cluster::Configuration,
     /// Whether it binds every node like the version before.
-    binds_alike: bool,
-    priors: Vec<Prior>,
+    has_same_quorums: bool,
+    previous_memberships: Vec<PreviousMembership>,
     longest_bound: Duration,
 }
 
@@ -190,43 +190,44 @@ impl Draft {
             .configuration
             .or_else(|| ledger.map(|ledger| ledger.configuration.clone()))
             .unwrap_or_else(empty_configuration);
-        let grantors = grantors::choose(&wanted.members, ledger.map(|ledger| &ledger.snapshot));
+        let voters = voters::choose(&wanted.members, ledger.map(|ledger| &ledger.snapshot));
         let Some(ledger) = ledger else {
             let (longest_bound, members) = (bound_of(&configuration), wanted.members);
             return Draft {
                 members,
-                grantors,
+                voters,
                 configuration,
-                binds_alike: false,
-                priors: Vec::new(),
+                has_same_quorums: false,
+                previous_memberships: Vec::new(),
                 longest_bound,
             };
         };
-        let draft = Draft::after(ledger, wanted.members, grantors, configuration, settled);
-        if draft.priors.len() <= MAX_PRIORS {
+        let draft = Draft::after(ledger, wanted.members, voters, configuration, settled);
+        if draft.previous_memberships.len() <= MAX_PREVIOUS_MEMBERSHIPS {
             return draft;
         }
         // There are more earlier memberships than a snapshot may have. The members do not change until one has settled;
         // the configuration may.
-        let (members, grantors) = (ledger.snapshot.members().to_vec(), ledger.snapshot.grantors().to_vec());
+        let (members, voters) = (ledger.snapshot.members().to_vec(), ledger.snapshot.voters().to_vec());
         let shorter = bound_of(&draft.configuration) < ledger.bound();
         let configuration = if shorter { ledger.configuration.clone() } else { draft.configuration };
-        Draft::after(ledger, members, grantors, configuration, settled)
+        Draft::after(ledger, members, voters, configuration, settled)
     }
 
     fn after(
         ledger: &Ledger,
         members: Vec<Member>,
-        grantors: Vec<String>,
+        voters: Vec<String>,
         configuration: cluster::Configuration,
         settled: Version,
     ) -> Draft {
         let bound = bound_of(&configuration);
-        let binds_alike = chain::binds_alike(ledger, &members, &grantors, bound);
-        let priors = chain::priors(ledger, settled, binds_alike);
-        let longest_bound = if priors.is_empty() { bound } else { bound.max(ledger.longest_bound) };
+        let has_same_quorums = chain::has_same_quorums(ledger, &members, &voters, bound);
+        let previous_memberships = chain::previous_memberships(ledger, settled, has_same_quorums);
+        let longest_bound =
+            if previous_memberships.is_empty() { bound } else { bound.max(ledger.longest_bound) };
         let configuration = with_longest_bound(configuration, longest_bound);
-        Draft { members, grantors, configuration, binds_alike, priors, longest_bound }
+        Draft { members, voters, configuration, has_same_quorums, previous_memberships, longest_bound }
     }
 }
 
@@ -317,8 +318,8 @@ impl Ledger {
     /// True if the members cannot change before a membership has settled, because a snapshot cannot have more earlier
     /// memberships.
     #[must_use]
-    pub fn has_max_priors(&self) -> bool {
-        chain::priors(self, self.snapshot.settled(), false).len() > MAX_PRIORS
+    pub fn has_max_previous(&self) -> bool {
+        chain::previous_memberships(self, self.snapshot.settled(), false).len() > MAX_PREVIOUS_MEMBERSHIPS
     }
 
     /// The signed snapshot, which is pushed and stored.

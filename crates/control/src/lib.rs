@@ -22,10 +22,10 @@ pub mod endpoint;
 #[cfg(test)]
 mod examples;
 pub mod ledger;
+pub mod quiescence;
 pub mod report;
-pub mod rest;
 pub mod roster;
+pub mod scale_down;
 pub mod secrets;
 pub mod step;
-pub mod surplus;
 pub mod writer;

@@ -6,7 +6,7 @@
 //!
 //! A member that is not ready keeps its keys for [`HOLD_DOWN`], so that a short delay of a node does not move keys to
 //! other owners. If more than half of the Active members would be lost at once, the endpoints may be wrong: the members
-//! are kept for [`GUARD_PATIENCE`]. While no member is ready, those that have a pod keep their keys.
+//! are kept for [`GUARD_TIMEOUT`]. While no member is ready, those that have a pod keep their keys.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub const HOLD_DOWN: Duration = Duration::from_secs(30);
 /// several in a row.
 pub const FIRST_MEMBERS_WAIT: Duration = Duration::from_secs(5);
 /// How long most of the ring must be missing before the missing members lose their keys.
-pub const GUARD_PATIENCE: Duration = Duration::from_secs(60);
+pub const GUARD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timers of the roster, kept between two steps. A new operator starts without them, and waits the full times
 /// again.
@@ -127,7 +127,7 @@ fn next_state(
     holds: &mut RosterTimers,
     timers: &mut Timers,
 ) -> State {
-    if endpoint.terminating || is_surplus(&endpoint.name, input.staying) {
+    if endpoint.terminating || is_excess(&endpoint.name, input.staying) {
         return State::Draining;
     }
     match before.map(|member| member.state) {
@@ -165,7 +165,7 @@ fn may_own(endpoint: &Endpoint, input: &RosterInput<'_>, holds: &mut RosterTimer
 
 /// True for a pod that a StatefulSet with this number of replicas would not have.
 #[must_use]
-pub fn is_surplus(name: &str, replicas: usize) -> bool {
+pub fn is_excess(name: &str, replicas: usize) -> bool {
     endpoint::ordinal(name).is_some_and(|ordinal| ordinal >= replicas)
 }
 
@@ -251,7 +251,7 @@ fn guard(
         (&mut holds.guard_since, &mut holds.none_serves_since)
     };
     *other = None;
-    let is_over = !timers.is_running(*since.get_or_insert(input.now) + GUARD_PATIENCE);
+    let is_over = !timers.is_running(*since.get_or_insert(input.now) + GUARD_TIMEOUT);
     if is_over && !none_serves {
         return Vec::new();
     }

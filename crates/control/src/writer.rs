@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use groupcache_ring::{Member, Prior, Snapshot, State};
+use groupcache_ring::{Member, PreviousMembership, Snapshot, State};
 
 /// The writer, if this snapshot is in force.
 #[must_use]
@@ -28,7 +28,7 @@ pub fn has_majority(snapshot: &Snapshot, follows: impl Fn(&Member) -> bool) -> b
 /// The same for these memberships: a writer may know that earlier ones no longer bind.
 #[must_use]
 pub fn has_majority_of(
-    memberships: impl IntoIterator<Item = Prior>,
+    memberships: impl IntoIterator<Item = PreviousMembership>,
     follows: impl Fn(&Member) -> bool,
 ) -> bool {
     memberships.into_iter().all(|membership| margin(&membership, &follows).is_some())
@@ -38,7 +38,7 @@ pub fn has_majority_of(
 #[must_use]
 pub fn missing_electors(snapshot: &Snapshot, follows: impl Fn(&Member) -> bool) -> BTreeSet<String> {
     let without_majority = binding(snapshot).filter(|membership| margin(membership, &follows).is_none());
-    let missing = |membership: Prior| {
+    let missing = |membership: PreviousMembership| {
         let missing = electors(&membership).into_iter().filter(|elector| !follows(elector));
         missing.map(|elector| elector.name.clone()).collect::<Vec<_>>()
     };
@@ -51,7 +51,7 @@ pub fn missing_electors(snapshot: &Snapshot, follows: impl Fn(&Member) -> bool) 
 /// only grantor would stop the ring.
 #[must_use]
 pub fn tolerates_losses(snapshot: &Snapshot, is_alive: impl Fn(&Member) -> bool) -> bool {
-    let later = margin(&snapshot.as_prior(), &|_| true);
+    let later = margin(&snapshot.as_previous(), &|_| true);
     binding(snapshot).all(|membership| margin(&membership, &is_alive) >= later)
 }
 
@@ -70,19 +70,19 @@ pub fn outranks(snapshot: &Snapshot, other: &Snapshot) -> bool {
     (owners(snapshot), other.cluster_uid()) > (owners(other), snapshot.cluster_uid())
 }
 
-fn binding(snapshot: &Snapshot) -> impl Iterator<Item = Prior> {
-    snapshot.priors().iter().cloned().chain([snapshot.as_prior()])
+fn binding(snapshot: &Snapshot) -> impl Iterator<Item = PreviousMembership> {
+    snapshot.previous_memberships().iter().cloned().chain([snapshot.as_previous()])
 }
 
 /// The number of following electors that may be lost before the others are no majority; `None`: they are none now.
-fn margin(membership: &Prior, follows: &impl Fn(&Member) -> bool) -> Option<usize> {
+fn margin(membership: &PreviousMembership, follows: &impl Fn(&Member) -> bool) -> Option<usize> {
     let electors = electors(membership);
     let following = electors.iter().filter(|elector| follows(elector)).count();
     following.checked_sub(electors.len() / 2 + 1)
 }
 
 /// The grantors, because no node serves copies without a majority of them. If there are none yet, all members.
-fn electors(membership: &Prior) -> Vec<&Member> {
+fn electors(membership: &PreviousMembership) -> Vec<&Member> {
     let is_elector =
         |member: &&Member| membership.grantors.is_empty() || membership.grantors.contains(&member.name);
     membership.members.iter().filter(is_elector).collect()
@@ -94,15 +94,15 @@ mod tests {
 
     use super::*;
 
-    fn ring(uid: &str, states: &[State], grantors: &[&str]) -> Snapshot {
+    fn ring(uid: &str, states: &[State], voters: &[&str]) -> Snapshot {
         let name = |at: usize| char::from(b'a' + u8::try_from(at).unwrap()).to_string();
         let member = |(at, state): (usize, &State)| Member {
             state: *state,
             ..Member::active(name(at), format!("{}:1", name(at)))
         };
         let members = states.iter().enumerate().map(member).collect();
-        let grantors = grantors.iter().map(|&name| name.to_owned()).collect();
-        Snapshot::new(uid, Version::new(1, 2), Version::new(1, 1), grantors, members).unwrap()
+        let voters = voters.iter().map(|&name| name.to_owned()).collect();
+        Snapshot::new(uid, Version::new(1, 2), Version::new(1, 1), voters, members).unwrap()
     }
 
     #[test]
@@ -142,10 +142,12 @@ mod tests {
     /// Catches: a node that counts as ready while the ring depends on one other member.
     #[test]
     fn a_ring_tolerates_losses_once_no_smaller_membership_binds() {
-        let (active, after) = ([State::Active; 5], |size: usize, grantors: &[&str], before: &[&str]| {
-            let prior =
-                Prior { version: Version::new(1, 1), ..ring("r", &[State::Active; 5], before).as_prior() };
-            ring("r", &[State::Active; 5][..size], grantors).with_priors(vec![prior]).unwrap()
+        let (active, after) = ([State::Active; 5], |size: usize, voters: &[&str], before: &[&str]| {
+            let previous = PreviousMembership {
+                version: Version::new(1, 1),
+                ..ring("r", &[State::Active; 5], before).as_previous()
+            };
+            ring("r", &[State::Active; 5][..size], voters).with_previous(vec![previous]).unwrap()
         });
         let alive = |names: &'static str| move |member: &Member| names.contains(&member.name);
         let three = ["a", "b", "c"];

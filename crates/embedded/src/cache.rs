@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use groupcache_group::grants::Grants;
 use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::Leases;
 use groupcache_group::peer::NoPeers;
 use groupcache_group::view::View;
 use groupcache_member::config::Config;
@@ -17,7 +17,7 @@ use groupcache_member::join::Join;
 use groupcache_member::member::Member;
 use groupcache_member::membership::check_name;
 use groupcache_member::metrics::MemberMetrics;
-use groupcache_member::peers::Patience;
+use groupcache_member::peers::IdleTimeout;
 use groupcache_member::ports::shared_port::ApplicationPort;
 use groupcache_process::readiness::Readiness;
 use serde::Serialize;
@@ -36,7 +36,8 @@ const PORT: u16 = 8081;
 
 /// The time for which another instance may be silent before it counts as unreachable, and its keys are loaded
 /// elsewhere. It is longer than between nodes, because an application does other work on the same processors.
-const PEER_PATIENCE: Patience = Patience { first: Duration::from_secs(1), next: Duration::from_secs(3) };
+const PEER_IDLE_TIMEOUT: IdleTimeout =
+    IdleTimeout { first: Duration::from_secs(1), next: Duration::from_secs(3) };
 
 /// The configuration of a cache: how it finds the other instances, and its groups.
 pub struct Cache {
@@ -185,7 +186,7 @@ impl Cache {
             cluster_address: self.listen,
             advertise: self.advertise.take(),
             join: Some(Join { ring_file: self.ring_file.take(), ..join }),
-            patience: PEER_PATIENCE,
+            idle_timeout: PEER_IDLE_TIMEOUT,
             ..Config::local(&self.name)
         }))
     }
@@ -194,7 +195,7 @@ impl Cache {
         let groups = match &member {
             Some(member) => Arc::clone(member.groups()),
             None => {
-                let groups = Groups::new(Arc::new(NoPeers), Grants::standalone());
+                let groups = Groups::new(Arc::new(NoPeers), Leases::standalone());
                 self.list.change(&groups, |_| {});
                 if let Ok(view) = View::alone(&self.name) {
                     groups.adopt(Arc::new(view));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use groupcache_store::value::{Entry, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::group::ValueRoom;
+use crate::group::ValueBudget;
 use crate::groups::Groups;
 use crate::peer::{
     Answer, BarRequest, Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeysRequest,
@@ -21,7 +21,7 @@ impl Groups {
     ///
     /// # Errors
     /// What the asker gets instead of an answer.
-    pub async fn answer(&self, asker: &str, call: Call, room: impl ValueRoom) -> Result<Reply, PeerError> {
+    pub async fn answer(&self, asker: &str, call: Call, room: impl ValueBudget) -> Result<Reply, PeerError> {
         let Call { group: name, version, deadline, request } = call;
         let group = self.get(&name);
         // Large futures are boxed, so that a purge does not allocate and move their space.
@@ -44,11 +44,11 @@ impl Groups {
                 None => false,
             }),
             Request::Peek(PeekRequest { key }) => {
-                self.wait_for_grants().await;
+                self.wait_for_leases().await;
                 Answer::Peek(group.and_then(|group| group.held(key.as_bytes())).filter(has_value))
             }
             Request::PeekMany(PeekManyRequest { keys }) => {
-                self.wait_for_grants().await;
+                self.wait_for_leases().await;
                 let entries =
                     group.map_or_else(|| Some(vec![None; keys.len()]), |group| group.held_of(&keys));
                 let entries = entries.ok_or_else(serves_no_copies)?.into_iter();
@@ -65,7 +65,9 @@ impl Groups {
                 return Ok(Reply { version, answer: Answer::Keys(keys) });
             }
             Request::Heartbeat(HeartbeatRequest) => Answer::Heartbeat(self.answer_heartbeat(asker, version)),
-            Request::Bar(BarRequest { id, nodes, lift }) => Answer::Bar(self.grants().bar(id, &nodes, lift)),
+            Request::Bar(BarRequest { id, nodes, lift: unfence }) => {
+                Answer::Bar(self.leases().fence(id, &nodes, unfence))
+            }
             Request::Replica(question) => Answer::Replica(match group {
                 Some(group) => Box::pin(group.answer_question(asker, question, deadline)).await,
                 None => ReplicaAnswer::NotWhole,
@@ -88,8 +90,8 @@ impl Groups {
 
     /// Waits briefly for the grants under a view that has just come into force: without grants this node may not show
     /// its entries.
-    async fn wait_for_grants(&self) {
-        self.grants().wait_after_change(Instant::now() + PEEK_WAIT).await;
+    async fn wait_for_leases(&self) {
+        self.leases().wait_after_change(Instant::now() + PEEK_WAIT).await;
     }
 }
 

@@ -14,7 +14,6 @@ use crate::activity::Activity;
 use crate::activity::recent::Event;
 use crate::flight::{Flights, WaitError, Waiter};
 use crate::generation::{Generations, PurgeEffect};
-use crate::grants::Grants;
 use crate::group::fetch::{FetchContext, OWNERS_ASKED};
 use crate::group::former::{FORMER_RING_LIFETIME, FormerRings};
 use crate::group::miss::KeyRequest;
@@ -23,6 +22,7 @@ use crate::group::state::{LookupTime, State};
 use crate::group::take_over::TakeOverTask;
 use crate::group::whole::WholeGroup;
 use crate::hot::RecentKeys;
+use crate::leases::Leases;
 use crate::loader::{LoadError, Loader};
 use crate::named::GroupName;
 use crate::peer::{NoPeers, Peers};
@@ -61,11 +61,11 @@ mod take_over;
 mod whole;
 
 pub use answer::{Answer, GetError, Origin, Source};
-pub use gather::ValueRoom;
+pub use gather::ValueBudget;
 pub use remove::failure::{NodeFailure, RemoveError};
 pub use set::SetError;
 pub use settings::{AbandonedLoads, Mode, QuorumLoss, Settings};
-pub use whole::{Expiry, FillError, FillTurn, GetOrTurn, Update, UpdateError};
+pub use whole::{Expiry, FillError, FillLock, GetOrLock, Update, UpdateError};
 
 /// Most concurrent loads of one group at this node, and most concurrent fetches. Each is a task of a few kilobytes.
 /// Callers beyond that are told to retry later.
@@ -108,7 +108,7 @@ pub struct Group {
     /// Evictions from caches that were replaced since.
     former_evictions: AtomicU64,
     peers: Arc<dyn Peers>,
-    grants: Arc<Grants>,
+    leases: Arc<Leases>,
     hasher: RandomState,
     /// Tells listeners of purges; not set in a group that is used alone.
     purge_notifier: OnceLock<PurgeNotifier>,
@@ -129,9 +129,9 @@ impl Group {
         settings: Settings,
         loader: Arc<dyn Loader>,
         peers: Arc<dyn Peers>,
-        grants: Arc<Grants>,
+        leases: Arc<Leases>,
     ) -> Arc<Self> {
-        let now = grants.clock().now();
+        let now = leases.clock().now();
         let whole = WholeGroup::of(&settings, &*loader);
         let caches = Arc::new(settings.new_caches(whole.is_some()));
         let most_removes = remove::most_at_a_time(whole.is_some());
@@ -146,7 +146,7 @@ impl Group {
                 loader,
                 view: None,
                 caches,
-                grants: grants.clone(),
+                leases: leases.clone(),
                 former_rings: FormerRings::default(),
                 cut_off: false,
             }),
@@ -165,7 +165,7 @@ impl Group {
             activity: Activity::new(simulation::random_state()),
             former_evictions: AtomicU64::new(0),
             peers,
-            grants,
+            leases,
             hasher: simulation::random_state(),
             purge_notifier: OnceLock::new(),
             whole,
@@ -175,7 +175,7 @@ impl Group {
     /// A group for a process that is its own whole cluster and owns every key.
     #[must_use]
     pub fn alone(settings: Settings, loader: Arc<dyn Loader>) -> Arc<Self> {
-        let group = Self::new(settings, loader, Arc::new(NoPeers), Grants::standalone());
+        let group = Self::new(settings, loader, Arc::new(NoPeers), Leases::standalone());
         match View::alone("alone") {
             Ok(view) => group.adopt(Arc::new(view)),
             Err(faults) => unreachable!("a membership of one fixed name has no faults: {faults:?}"),
@@ -211,7 +211,7 @@ impl Group {
         origin: Origin,
         deadline: Instant,
     ) -> Result<Answer, GetError> {
-        if self.wait_for_new_grants(&key, origin, deadline).await
+        if self.wait_for_new_leases(&key, origin, deadline).await
             && let Some(answer) = self.cached(key.as_bytes(), origin)
         {
             return Ok(answer);
@@ -268,7 +268,7 @@ impl Group {
             return self.answer_whole(&key, origin, deadline).await;
         }
         // The second lookup finds what the first one skips: stale entries, and entries that are due for a refresh.
-        if let Some(answer) = self.answer_and_refresh(&key, origin, self.grants.clock().now()) {
+        if let Some(answer) = self.answer_and_refresh(&key, origin, self.leases.clock().now()) {
             let end = count_for_answer(&answer);
             return (Ok(answer), end);
         }
@@ -293,7 +293,7 @@ impl Group {
         let Some(view) = &state.view else {
             return requests.iter().map(|_| Err(Err(GetError::NotReady))).collect();
         };
-        let serves = state.may_serve_to(origin, self.grants.clock().now());
+        let serves = state.may_serve_to(origin, self.leases.clock().now());
         if !serves {
             self.counters.add_many(Count::PassedThrough, requests.len() as u64);
         }

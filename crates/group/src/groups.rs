@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::broadcast::Receiver;
 use tokio::time::Instant;
 
-use crate::grants::Grants;
 use crate::group::{Answer, Group, Origin, Settings};
+use crate::leases::Leases;
 use crate::loader::Loader;
 use crate::named::{GroupName, GroupRef};
 use crate::peer::{HeartbeatOutcome, HeartbeatReply, Peers, PurgeAck, PurgeRequest};
@@ -24,7 +24,7 @@ use crate::view::View;
 /// The groups of one node.
 pub struct Groups {
     peers: Arc<dyn Peers>,
-    grants: Arc<Grants>,
+    leases: Arc<Leases>,
     adopted: watch::Sender<Version>,
     table: ArcSwap<GroupTable>,
     purges: PurgeNotifier,
@@ -57,14 +57,14 @@ impl std::fmt::Debug for Groups {
 }
 
 impl Groups {
-    /// Creates an empty set of groups. They reach other nodes through `peers`, and serve copies while `grants` last:
-    /// see [`crate::grants::beats::keep_up`].
+    /// Creates an empty set of groups. They reach other nodes through `peers`, and serve copies while `leases` last:
+    /// see [`crate::leases::heartbeats::renew_forever`].
     #[must_use]
-    pub fn new(peers: Arc<dyn Peers>, grants: Arc<Grants>) -> Self {
+    pub fn new(peers: Arc<dyn Peers>, leases: Arc<Leases>) -> Self {
         let adopted = watch::Sender::new(Version::PROVISIONAL);
         Groups {
             peers,
-            grants,
+            leases,
             adopted,
             table: ArcSwap::default(),
             purges: PurgeNotifier::default(),
@@ -74,8 +74,8 @@ impl Groups {
 
     /// This node's grants.
     #[must_use]
-    pub fn grants(&self) -> &Arc<Grants> {
-        &self.grants
+    pub fn leases(&self) -> &Arc<Leases> {
+        &self.leases
     }
 
     /// The interface to the other nodes.
@@ -149,7 +149,7 @@ impl Groups {
                 group.configure(settings, loader);
                 group.clone()
             } else {
-                let group = Group::new(settings, loader, self.peers.clone(), self.grants.clone());
+                let group = Group::new(settings, loader, self.peers.clone(), self.leases.clone());
                 group.set_notifier(self.purges.clone());
                 if let Some(view) = &table.view {
                     group.adopt(view.clone());
@@ -185,7 +185,7 @@ impl Groups {
         }
         let version = view.version();
         // The grants come first, so that no group serves by the new view with grants of the previous one.
-        self.grants.adopt(&view, || lapse(&previous, false));
+        self.leases.adopt(&view, || expire(&previous, false));
         for group in previous.all.values() {
             group.adopt(view.clone());
         }
@@ -195,37 +195,37 @@ impl Groups {
         self.adopted.send_if_modified(|adopted| std::mem::replace(adopted, version) != version);
     }
 
-    /// Adds the grant that a heartbeat has brought; see [`Grants::add_grant`].
+    /// Adds the grant that a heartbeat has brought; see [`Leases::add_lease`].
     pub fn granted(&self, by: &str, term: u64, sent: Instant, length: Duration) {
         let regain = || self.table.load().all.values().for_each(|group| group.regain());
-        self.grants.add_grant(by, term, sent, length, || lapse(&self.table.load(), false), regain);
+        self.leases.add_lease(by, term, sent, length, || expire(&self.table.load(), false), regain);
     }
 
-    /// Drops all copies if this node's clock has stood still; see [`Grants::check_clock`].
-    pub(crate) fn check_clock(&self, grantor: &str, uptime: Duration, sent: Instant) {
-        self.grants.check_clock(grantor, uptime, sent, || lapse(&self.table.load(), true));
+    /// Drops all copies if this node's clock has stood still; see [`Leases::check_clock`].
+    pub(crate) fn check_clock(&self, voter: &str, uptime: Duration, sent: Instant) {
+        self.leases.check_clock(voter, uptime, sent, || expire(&self.table.load(), true));
     }
 
     /// Grants to this node itself, if it is a grantor, by the same rules as to others.
     pub(crate) fn grant_itself(&self, term: u64) {
         let Some(view) = self.view() else { return };
-        let sent = self.grants.clock().now();
+        let sent = self.leases.clock().now();
         if let HeartbeatOutcome::Granted(length) =
-            self.grants.answer_heartbeat(view.me(), view.version(), &view).outcome
+            self.leases.answer_heartbeat(view.me(), view.version(), &view).outcome
         {
             self.granted(view.me(), term, sent, length);
         }
     }
 
     /// Drops all copies if the grants have run out (K5).
-    pub fn lapse_if_due(&self) {
-        self.grants.lapse_if_due(|| lapse(&self.table.load(), false));
+    pub fn expire_if_due(&self) {
+        self.leases.expire_if_due(|| expire(&self.table.load(), false));
     }
 
     /// As a grantor: answers a heartbeat. This node has adopted the asker's version before, if it could (G3).
     pub(crate) fn answer_heartbeat(&self, asker: &str, version: Version) -> HeartbeatReply {
         match self.view() {
-            Some(view) => self.grants.answer_heartbeat(asker, version, &view),
+            Some(view) => self.leases.answer_heartbeat(asker, version, &view),
             None => HeartbeatReply { outcome: HeartbeatOutcome::NotYet(Duration::ZERO), uptime: None },
         }
     }
@@ -247,8 +247,8 @@ impl Groups {
             }
             (None, change) => ack.highest = change.as_ref().map_or(0, |change| change.number),
         }
-        let barred = if request.round > 1 { self.grants.confirm_bars(request.id) } else { Vec::new() };
-        PurgeAck { barred, checks_basis: true, ..ack }
+        let fenced = if request.round > 1 { self.leases.confirm_fences(request.id) } else { Vec::new() };
+        PurgeAck { barred: fenced, checks_basis: true, ..ack }
     }
 
     /// The version of the view in force.
@@ -264,9 +264,9 @@ impl Groups {
     }
 }
 
-/// Drops the copies of all groups, because the grants have run out; see [`Group::lapse`].
-fn lapse(table: &GroupTable, distrust: bool) {
+/// Drops the copies of all groups, because the grants have run out; see [`Group::expire`].
+fn expire(table: &GroupTable, distrust: bool) {
     for group in table.all.values() {
-        group.lapse(distrust);
+        group.on_lease_expiry(distrust);
     }
 }

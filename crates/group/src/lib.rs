@@ -40,7 +40,7 @@
 //! * `generation`: the fence between loads and purges. `flight`: one load or fetch per key, however many Gets wait.
 //! * `hot`: which keys are worth a hot copy. `expiry`: when entries expire. The caches themselves are the crate
 //!   `groupcache-store`.
-//! * [`group`]: one group. [`groups`]: all groups of a node, by name. [`stats`]: their statistics. [`grants`]: the
+//! * [`group`]: one group. [`groups`]: all groups of a node, by name. [`stats`]: their statistics. [`leases`]: the
 //!   right to serve copies.
 //! * [`operation`]: conditions, additions and the other atomic operations.
 //! * `activity`: the most used keys and the last loads. [`explanation`]: what a group tells of them.
@@ -61,10 +61,10 @@ mod expiry;
 pub mod explanation;
 mod flight;
 mod generation;
-pub mod grants;
 pub mod group;
 pub mod groups;
 mod hot;
+pub mod leases;
 pub mod loader;
 pub mod named;
 pub mod operation;

@@ -79,7 +79,7 @@ pub(crate) fn raises_generation_first() -> bool {
 /// known.
 #[inline]
 pub(crate) fn may_keep_result(is_current: bool) -> bool {
-    is_current || is_off(Rule::Fence)
+    is_current || is_off(Rule::GenerationCheck)
 }
 
 /// K2: is the key's window open?
@@ -98,9 +98,9 @@ pub(crate) fn may_peek(in_window: bool) -> bool {
     !in_window || is_off(Rule::WindowedPeeks)
 }
 
-/// K3: may the result of a load be kept? `with_grants`: this node had grants when the load was sent.
-pub(crate) fn may_keep_started(with_grants: bool) -> bool {
-    with_grants || is_off(Rule::KeepWithout)
+/// K3: may the result of a load be kept? `with_lease`: this node had grants when the load was sent.
+pub(crate) fn may_keep_started(with_lease: bool) -> bool {
+    with_lease || is_off(Rule::KeepWithout)
 }
 
 /// K4: the windows that a process begins with.
@@ -109,8 +109,8 @@ pub(crate) fn initial_window<T: Default>(after_a_purge: T) -> T {
 }
 
 /// K5: does a node drop its copies when its grants have run out?
-pub(crate) fn lapse_drops_copies() -> bool {
-    !is_off(Rule::Lapse)
+pub(crate) fn expiry_drops_copies() -> bool {
+    !is_off(Rule::LeaseExpiry)
 }
 
 /// K5: does a node that served stale copies while it was cut off drop them before it has grants again?
@@ -132,8 +132,8 @@ pub(crate) fn must_answer_locally(is_peer: bool) -> bool {
 
 /// G1: may copies be served?
 #[inline]
-pub(crate) fn may_serve(has_grants: bool) -> bool {
-    has_grants || is_off(Rule::Grants)
+pub(crate) fn may_serve(has_lease: bool) -> bool {
+    has_lease || is_off(Rule::Leases)
 }
 
 /// G1: are grants needed from a majority of this membership's grantors?
@@ -142,13 +142,13 @@ pub(crate) fn needs_majority_of(is_newest: bool) -> bool {
 }
 
 /// G3: when a grant begins to run.
-pub(crate) fn grant_runs_from(asked: Instant, answered: impl FnOnce() -> Instant) -> Instant {
+pub(crate) fn lease_runs_from(asked: Instant, answered: impl FnOnce() -> Instant) -> Instant {
     if is_off(Rule::FromSending) { answered() } else { asked }
 }
 
 /// G3: must a grantor refuse this node?
-pub(crate) fn must_refuse(is_barred: bool) -> bool {
-    is_barred && !is_off(Rule::Barred)
+pub(crate) fn must_refuse(is_fenced: bool) -> bool {
+    is_fenced && !is_off(Rule::Barred)
 }
 
 /// G4: must a grantor refuse all grants?
@@ -172,7 +172,7 @@ pub(crate) fn extends_remove(is_newer: bool) -> bool {
 }
 
 /// R2: must the Remove go on waiting for grants to run out?
-pub(crate) fn must_wait_for_grants(may_still_run: bool) -> bool {
+pub(crate) fn must_wait_for_leases(may_still_run: bool) -> bool {
     may_still_run && !is_off(Rule::WaitOut)
 }
 
@@ -203,8 +203,8 @@ pub(crate) fn may_answer_whole(is_whole: bool) -> bool {
 }
 
 /// W5: must a node that has grants again copy the group anew?
-pub(crate) fn must_copy_anew(was_barred: bool) -> bool {
-    was_barred && !is_off(Rule::CopyMissed)
+pub(crate) fn must_copy_anew(was_fenced: bool) -> bool {
+    was_fenced && !is_off(Rule::CopyMissed)
 }
 
 /// W6: must a caller wait for another one's turn?

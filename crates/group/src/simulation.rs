@@ -22,7 +22,7 @@ pub(crate) const WORKS_ASIDE: bool = cfg!(not(feature = "simulation"));
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
     /// K1: a result is kept only if its key was not purged meanwhile.
-    Fence,
+    GenerationCheck,
     /// K1: a purge raises the generation before it drops the copies, not after.
     RaiseAtOnce,
     /// K2: what was fetched in the window after a purge is not kept.
@@ -36,7 +36,7 @@ pub enum Rule {
     /// K4: a process begins with open windows.
     FirstWindow,
     /// K5: a node drops its copies when its grants run out.
-    Lapse,
+    LeaseExpiry,
     /// P2: a node that served stale copies while it was cut off drops them before it has grants again.
     DropMissed,
     /// K6: only the main cache answers peers.
@@ -44,7 +44,7 @@ pub enum Rule {
     /// K6: a peer's request is not forwarded.
     ForwardOnce,
     /// G1: copies are served only with grants.
-    Grants,
+    Leases,
     /// G1: grants are needed from a majority of every binding membership, not only of the newest one.
     EveryMajority,
     /// G3: a grant runs from the sending of the heartbeat.

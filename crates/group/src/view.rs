@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use groupcache_ring::{Fault, Member, Placement, Prior, Ring, SharedRing, Snapshot, State, Version};
+use groupcache_ring::{
+    Member, Placement, PreviousMembership, Ring, SharedRing, Snapshot, SnapshotError, State, Version,
+};
 
 use crate::rules;
 
@@ -29,27 +31,28 @@ pub struct View {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Binding {
     /// The oldest first.
-    pub(crate) priors: Vec<Prior>,
+    pub(crate) previous_memberships: Vec<PreviousMembership>,
     /// By name, with their newest known addresses.
     pub(crate) members: BTreeMap<String, Arc<Member>>,
 }
 
 impl Binding {
     /// Adds memberships, the oldest first.
-    pub(crate) fn add(&mut self, priors: &[Prior]) {
-        for prior in priors {
-            self.members
-                .extend(prior.members.iter().map(|member| (member.name.clone(), Arc::new(member.clone()))));
-            match self.priors.binary_search_by_key(&prior.version, |known| known.version) {
-                Ok(at) => self.priors[at] = prior.clone(),
-                Err(at) => self.priors.insert(at, prior.clone()),
+    pub(crate) fn add(&mut self, previous_memberships: &[PreviousMembership]) {
+        for previous in previous_memberships {
+            self.members.extend(
+                previous.members.iter().map(|member| (member.name.clone(), Arc::new(member.clone()))),
+            );
+            match self.previous_memberships.binary_search_by_key(&previous.version, |known| known.version) {
+                Ok(at) => self.previous_memberships[at] = previous.clone(),
+                Err(at) => self.previous_memberships.insert(at, previous.clone()),
             }
         }
     }
 
     /// The versions of the memberships, the oldest first.
     pub(crate) fn versions(&self) -> impl Iterator<Item = Version> {
-        self.priors.iter().map(|prior| prior.version)
+        self.previous_memberships.iter().map(|previous| previous.version)
     }
 }
 
@@ -83,8 +86,8 @@ impl View {
         let another_pods = mine.as_ref().is_some_and(other);
         let my_state = mine.map(|member| if another_pods { State::Joining } else { member.state });
         let mut binding = Binding::default();
-        binding.add(snapshot.priors());
-        binding.add(&[snapshot.as_prior()]);
+        binding.add(snapshot.previous_memberships());
+        binding.add(&[snapshot.as_previous()]);
         let (fleet, go_processes) = (None, Arc::from([]));
         let nodes = Ring::new(snapshot.members());
         View {
@@ -119,7 +122,7 @@ impl View {
     ///
     /// # Errors
     /// If `me` cannot be a member's name: 1 to 253 of `[a-z0-9.-]`.
-    pub fn alone(me: &str) -> Result<Self, Vec<Fault>> {
+    pub fn alone(me: &str) -> Result<Self, Vec<SnapshotError>> {
         let version = Version::new(1, 1);
         let members = vec![Member::active(me, "localhost:1")];
         let snapshot = Snapshot::new("alone", version, version, vec![me.to_owned()], members)?;
@@ -208,8 +211,8 @@ impl View {
     /// The memberships that bind, from the settled one on, the oldest first and this one last. A membership that binds
     /// nothing beyond its successor is left out.
     #[must_use]
-    pub fn unsettled(&self) -> &[Prior] {
-        &self.binding.priors
+    pub fn unsettled(&self) -> &[PreviousMembership] {
+        &self.binding.previous_memberships
     }
 
     /// The same with all their members.
@@ -220,20 +223,21 @@ impl View {
     /// True if grants under one view also count under the other: the same memberships bind, and this node has the same
     /// state.
     #[must_use]
-    pub fn binds_like(&self, other: &View) -> bool {
+    pub fn has_same_quorum(&self, other: &View) -> bool {
         self.my_state == other.my_state
             && self.unsettled().len() == other.unsettled().len()
-            && self.unsettled().iter().zip(other.unsettled()).all(|(one, other)| one.binds_like(other))
+            && self.unsettled().iter().zip(other.unsettled()).all(|(one, other)| one.has_same_quorum(other))
     }
 
     /// Finds a member of any binding membership, with its newest known address.
     #[must_use]
     pub fn member(&self, name: &str) -> Option<&Member> {
-        let in_priors = || {
-            let mut priors = self.snapshot.priors().iter().rev();
-            priors.find_map(|prior| prior.members.iter().find(|member| member.name == name))
+        let in_previous = || {
+            let mut previous_memberships = self.snapshot.previous_memberships().iter().rev();
+            previous_memberships
+                .find_map(|previous| previous.members.iter().find(|member| member.name == name))
         };
-        self.snapshot.member(name).or_else(in_priors)
+        self.snapshot.member(name).or_else(in_previous)
     }
 
     /// The version of the membership.

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::clock::Clock;
-use groupcache_group::grants::{Grants, beats};
 use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::loader::NoLoader;
 use groupcache_group::peer::{Ask, Call, NoPeers};
 use groupcache_group::replica::{ReplicaAnswer, ReplicaQuestion};
@@ -43,15 +43,15 @@ async fn request_part(groups: &Groups, part: u32) -> (u32, usize) {
 #[cfg(target_os = "linux")]
 #[tokio::test(start_paused = true)]
 async fn a_copy_takes_little_memory_however_long_the_keys_are() {
-    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Grants::new(Clock::runtime())));
-    tokio::spawn(beats::keep_up(groups.clone()));
+    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime())));
+    tokio::spawn(heartbeats::renew_forever(groups.clone()));
     let settings =
         Settings { mode: Mode::Replicated, max_key_bytes: KEY_BYTES, ..Settings::new("g", 128 << 20) };
     groups.configure(vec![(settings, Arc::new(NoLoader))]);
     groups.adopt(Arc::new(View::alone("a").unwrap()));
     assert!(groups.version() > Version::default());
     let group = groups.get("g").unwrap();
-    while group.waiting_for().is_some() || !groups.grants().serves_now() {
+    while group.waiting_for().is_some() || !groups.leases().serves_now() {
         sleep(Duration::from_millis(100)).await;
     }
     for number in 0..KEYS {

@@ -5,14 +5,14 @@ use std::path::Path;
 use anyhow::Context;
 use groupcache_tls::credentials::Credentials;
 use groupcache_tls::identity::Role;
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 
 /// The certificate of the cluster port, and the authorities for its callers; `None`: the port accepts every caller, and
 /// a warning is logged.
 ///
 /// # Errors
 /// If the configured folder has no valid certificate of a node.
-pub fn certificates(folder: Option<&Path>) -> anyhow::Result<Option<Keeper>> {
+pub fn certificates(folder: Option<&Path>) -> anyhow::Result<Option<Reloader>> {
     let Some(folder) = folder else {
         tracing::warn!(
             "the cluster port accepts every caller: any process that reaches it can replace cached values; --tls-dir protects it"
@@ -27,5 +27,5 @@ pub fn certificates(folder: Option<&Path>) -> anyhow::Result<Option<Keeper>> {
         folder.display(),
         credentials.identity.role
     );
-    Ok(Some(Keeper::new(credentials)))
+    Ok(Some(Reloader::new(credentials)))
 }

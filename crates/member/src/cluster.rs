@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
-use groupcache_group::group::{Group, ValueRoom};
+use groupcache_group::group::{Group, ValueBudget};
 use groupcache_group::groups::Groups;
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{Ask, Call, PeerError, Reply};
@@ -87,7 +87,7 @@ impl ClusterServer {
 
     /// The time of the groups' clock, which the times of entries refer to.
     fn now(&self) -> Instant {
-        self.groups.grants().clock().now()
+        self.groups.leases().clock().now()
     }
 
     fn wire_version(&self) -> Option<wire::Version> {
@@ -114,7 +114,7 @@ impl ClusterServer {
         &self,
         caller: &wire::Caller,
         call: Call,
-        room: impl ValueRoom,
+        room: impl ValueBudget,
     ) -> Result<Reply, PeerError> {
         if self.groups.should_catch_up(&call) {
             let until = call.deadline.min(Instant::now() + CATCH_UP);
@@ -286,7 +286,7 @@ impl ClusterService for ClusterServer {
             draining: self.control.is_draining(),
             build_version: env!("CARGO_PKG_VERSION").to_owned(),
             groups,
-            serves_copies: self.groups.grants().serves_now(),
+            serves_copies: self.groups.leases().serves_now(),
         }))
     }
 
@@ -307,7 +307,7 @@ impl ClusterService for ClusterServer {
     async fn bar(&self, request: Request<wire::BarRequest>) -> Result<Response<wire::BarResponse>, Status> {
         let nodes = request.get_ref().nodes.clone();
         let wire::BarResponse { version, remaining } = self.respond(request).await?;
-        let remaining_ms = remaining.first().map_or(0, |grant| grant.remaining_ms);
+        let remaining_ms = remaining.first().map_or(0, |lease| lease.remaining_ms);
         let remaining = nodes.into_iter().map(|node| wire::RemainingGrant { node, remaining_ms });
         Ok(Response::new(wire::BarResponse { version, remaining: remaining.collect() }))
     }

@@ -7,7 +7,7 @@ use groupcache_proto::cluster::SignedSnapshot;
 
 use crate::join::Join;
 use crate::memory::{self, Memory};
-use crate::peers::Patience;
+use crate::peers::IdleTimeout;
 
 /// The start configuration of a member.
 #[derive(Clone, Debug)]
@@ -33,7 +33,7 @@ pub struct Config {
     /// Folder with the certificates of the cluster port; `None`: it accepts every caller, without TLS.
     pub tls_dir: Option<PathBuf>,
     /// How long to wait for a silent node.
-    pub patience: Patience,
+    pub idle_timeout: IdleTimeout,
 }
 
 impl Config {
@@ -51,7 +51,7 @@ impl Config {
             join: None,
             memory: Memory::detect(Some(1 << 30), memory::DEFAULT_GROUPS_PERCENT),
             tls_dir: None,
-            patience: Patience::default(),
+            idle_timeout: IdleTimeout::default(),
         }
     }
 }

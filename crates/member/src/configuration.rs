@@ -37,7 +37,7 @@ pub struct ValidConfiguration {
     /// The longest bound with which a grant may still be valid; at least `staleness_bound`.
     pub longest_bound: Duration,
     /// The access rules of the data port.
-    pub access: Ruling,
+    pub access: AccessPolicy,
     /// The tables whose changes remove entries, each list with its database.
     pub change_feeds: Vec<(Database, ChangeFeed)>,
     /// Settings for Go processes that are peers of this node.
@@ -50,7 +50,7 @@ pub struct ValidConfiguration {
 
 /// The access rules of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Ruling {
+pub enum AccessPolicy {
     /// The configuration has none. A port that requires tokens refuses every call.
     #[default]
     Unspecified,
@@ -178,7 +178,7 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
     // A value that is too long is no reason to refuse the snapshot: at worst, Removes wait longer than necessary.
     let longest_bound = Duration::from_millis(wire.longest_staleness_bound_ms).min(MAX_EARLIER_BOUND);
     let groups = settings.groups.iter().filter_map(|group| {
-        if group.has_no_loader() {
+        if group.is_key_value() {
             return Some((Settings { purge_timeout, ..Settings::of(group) }, None));
         }
         let loader = loaders.get(&settings.loader_of(group)?.name)?.clone()?;
@@ -195,9 +195,9 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
         staleness_bound,
         longest_bound: longest_bound.max(staleness_bound),
         access: match &settings.access {
-            _ if wire.access.is_none() => Ruling::Unspecified,
-            None => Ruling::Open,
-            Some(access) => Ruling::Rules(access.tokens.clone()),
+            _ if wire.access.is_none() => AccessPolicy::Unspecified,
+            None => AccessPolicy::Open,
+            Some(access) => AccessPolicy::Rules(access.tokens.clone()),
         },
         change_feeds: settings.change_feeds.iter().filter_map(with_database).collect(),
         go_peers: settings.go_peers,

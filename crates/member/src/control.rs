@@ -15,7 +15,7 @@ use groupcache_proto::cluster::{
 };
 use groupcache_proto::convert;
 use groupcache_ring::{Member, Version};
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
@@ -48,7 +48,7 @@ pub struct NodeControl {
     unheard_since: Mutex<HashMap<String, Instant>>,
     /// Host and port at which others reach the cluster port; empty: the address in their membership is used.
     address: String,
-    certificates: Option<Keeper>,
+    certificates: Option<Reloader>,
     program: Arc<dyn Program>,
     groups: Arc<Groups>,
     /// Only with `--join`.
@@ -69,7 +69,7 @@ impl NodeControl {
         peers: Arc<TonicPeers>,
         versions: mpsc::Sender<ShownVersion>,
         address: String,
-        certificates: Option<Keeper>,
+        certificates: Option<Reloader>,
         program: Arc<dyn Program>,
         groups: Arc<Groups>,
     ) -> Self {
@@ -108,7 +108,7 @@ impl NodeControl {
     /// Keeps a readiness condition up to date: it is met while the members agree on a fixed membership.
     pub async fn update_agreement(&self, condition: Condition) {
         let view = || self.groups.view();
-        self.peers.agreement().update_readiness(condition, view, || self.groups.grants().bound()).await;
+        self.peers.agreement().update_readiness(condition, view, || self.groups.leases().bound()).await;
     }
 
     /// With `--join`, keeps a readiness condition up to date: it is met once the ring counts this node and can lose
@@ -185,7 +185,7 @@ impl NodeControl {
     /// Builds a response with the state of this node.
     fn response(&self, outcome: ApplyOutcome, faults: Vec<String>) -> ApplyResponse {
         let in_force = self.membership.in_force();
-        let certificates = self.certificates.as_ref().map(Keeper::current);
+        let certificates = self.certificates.as_ref().map(Reloader::current);
         let response = ApplyResponse {
             version: Some(convert::version_to_wire(self.membership.version())),
             ring_hash: in_force.map_or(0, |now| now.view.ring_hash()),

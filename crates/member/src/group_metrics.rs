@@ -42,7 +42,7 @@ const RING_METRICS: &[(Metric, Reader)] = &[
             &[],
             "1 while this node has grants to serve copies, else 0",
         ),
-        |groups| one(groups.grants().serves_now().into()),
+        |groups| one(groups.leases().serves_now().into()),
     ),
     (
         Metric::read(
@@ -50,7 +50,7 @@ const RING_METRICS: &[(Metric, Reader)] = &[
             &[],
             "Nodes that this one, as a grantor, bars from serving copies",
         ),
-        |groups| one(groups.grants().barred() as u64),
+        |groups| one(groups.leases().fenced() as u64),
     ),
     (Metric::read("groupcache_view_epoch", &[], "Epoch of the membership in force; 0: none"), |groups| {
         one(groups.view().map_or(0, |view| view.version().epoch))

@@ -18,7 +18,7 @@ use groupcache_proto::cluster::Configuration;
 use groupcache_tls::authority::Authority;
 use groupcache_tls::credentials::Credentials;
 use groupcache_tls::identity::{Identity, Role};
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::net::lookup_host;
@@ -105,7 +105,7 @@ impl Join {
 /// A process that is prepared to join, but has not started the gossip yet.
 pub(crate) struct PendingJoin {
     pub(crate) process: Process,
-    pub(crate) credentials: Keeper,
+    pub(crate) credentials: Reloader,
     authority: Authority,
     socket: tokio::net::UdpSocket,
     join: Join,
@@ -140,7 +140,7 @@ impl PendingJoin {
         }
         Ok(PendingJoin {
             process: Process::new(name, own),
-            credentials: Keeper::new(credentials),
+            credentials: Reloader::new(credentials),
             authority,
             socket: tokio::net::UdpSocket::from_std(socket)?,
             join: join.clone(),

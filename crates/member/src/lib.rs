@@ -12,7 +12,7 @@
 //! * [`ports`]: accepts connections, and limits what hostile ones can cost, for all ports of a node.
 //! * [`mod@clock`]: a clock that continues while the machine is suspended. [`memory`]: limits and budgets.
 //! * [`metrics`]: what a member counts. [`group_metrics`]: what is read from its groups at each scrape.
-//! * `first_grants` and `whole_groups`: readiness waits for the first grants, and for copies of groups without a
+//! * `first_lease` and `whole_groups`: readiness waits for the first grants, and for copies of groups without a
 //!   loader.
 //!
 //! A member does not know Kubernetes: the operator pushes the members of the ring to it.
@@ -24,7 +24,7 @@ pub mod cluster;
 pub mod config;
 pub mod configuration;
 pub mod control;
-mod first_grants;
+mod first_lease;
 pub mod group_metrics;
 pub mod join;
 mod long_poll;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::grants::beats;
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::heartbeats;
 use groupcache_process::readiness::{Condition, Readiness};
 use groupcache_ring::State;
 use groupcache_ring::snapshot::MAX_MEMBERS;
@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use crate::cluster;
 use crate::cluster::control::Control;
 use crate::config::Config;
-use crate::first_grants;
+use crate::first_lease;
 use crate::join;
 use crate::join::gossip::Gossip;
 use crate::membership::file::SnapshotFile;
@@ -118,7 +118,7 @@ impl Member {
         readiness: &Readiness,
     ) -> anyhow::Result<Member> {
         let has_membership = readiness.condition("membership", "no snapshot has been applied yet");
-        let has_grants = readiness
+        let has_lease = readiness
             .condition("grants", "no grants to serve copies yet: they come soon after the membership");
         let agrees = readiness.condition("agreement", "starting");
         agrees.met();
@@ -144,11 +144,11 @@ impl Member {
             let control = Arc::clone(&parts.control);
             background.spawn(async move { control.update_ring_readiness(in_ring).await });
         }
-        background.spawn(beats::keep_up(Arc::clone(&parts.groups)));
-        background.spawn(first_grants::wait(has_grants, Arc::clone(&parts.groups)));
+        background.spawn(heartbeats::renew_forever(Arc::clone(&parts.groups)));
+        background.spawn(first_lease::wait(has_lease, Arc::clone(&parts.groups)));
         background.spawn(whole_groups::update_readiness(readiness, Arc::clone(&parts.groups)));
-        if let (Some(folder), Some(keeper)) = (&config.tls_dir, parts.certificates.clone()) {
-            background.spawn(keeper.follow(folder.clone()));
+        if let (Some(folder), Some(reloader)) = (&config.tls_dir, parts.certificates.clone()) {
+            background.spawn(reloader.follow(folder.clone()));
         }
         Ok(Member { cluster: address, parts, port, gossip, background })
     }
@@ -162,10 +162,12 @@ impl Member {
     /// Waits until the ring has not changed for one staleness bound. By then all members have grants; without them a
     /// member caches nothing, and loads its keys more than once.
     pub async fn settled(&self) {
-        let bound = self.parts.groups.grants().bound();
+        let bound = self.parts.groups.leases().bound();
         let mut in_force = self.parts.membership.subscribe();
         let is_settled = |snapshot: &Option<Arc<SnapshotInForce>>| {
-            snapshot.as_ref().is_some_and(|snapshot| snapshot.view.snapshot().priors().is_empty())
+            snapshot
+                .as_ref()
+                .is_some_and(|snapshot| snapshot.view.snapshot().previous_memberships().is_empty())
         };
         loop {
             let _ = in_force.wait_for(is_settled).await;

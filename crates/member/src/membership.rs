@@ -12,7 +12,7 @@ use groupcache_process::log_limiter::LogLimiter;
 use groupcache_proto::cluster::{self, SignedSnapshot};
 use groupcache_proto::convert;
 use groupcache_ring::{Snapshot, Version};
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -119,7 +119,7 @@ pub struct Membership {
     install: Install,
     metrics: SnapshotMetrics,
     /// Credentials whose authorities must have signed a snapshot; `None`: no signature is needed.
-    certificates: Option<Keeper>,
+    certificates: Option<Reloader>,
     /// Locked during a whole adoption, so that snapshots are adopted one at a time, in the order of their versions.
     limits: Mutex<AdoptionLimits>,
     in_force: watch::Sender<Option<Arc<SnapshotInForce>>>,
@@ -162,7 +162,7 @@ impl Membership {
     /// Requires that an authority of these certificates has signed each snapshot. This also holds for snapshots from
     /// other nodes, which could forge them.
     #[must_use]
-    pub fn signed_for(mut self, certificates: Option<Keeper>) -> Self {
+    pub fn signed_for(mut self, certificates: Option<Reloader>) -> Self {
         self.certificates = certificates;
         self
     }

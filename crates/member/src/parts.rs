@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use groupcache_group::grants::Grants;
 use groupcache_group::groups::Groups;
-use groupcache_tls::keeper::Keeper;
+use groupcache_group::leases::Leases;
+use groupcache_tls::reloader::Reloader;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -15,7 +15,7 @@ use crate::clock;
 use crate::config::Config;
 use crate::control::NodeControl;
 use crate::join::PendingJoin;
-use crate::join::gossip::{Figures, Gossip};
+use crate::join::gossip::{Gossip, GossipStats};
 use crate::join::writer::LocalStatus;
 use crate::membership::{Install, Membership, ThisProcess};
 use crate::metrics::MemberMetrics;
@@ -44,11 +44,11 @@ pub struct Parts {
     /// The memory budget for responses of all ports.
     pub outgoing: Outgoing,
     /// The certificates of the cluster port; `None`: it does not use TLS.
-    pub certificates: Option<Keeper>,
+    pub certificates: Option<Reloader>,
     /// What this member counts.
     pub metrics: MemberMetrics,
     /// Statistics of the gossip; `None` without `--join`.
-    pub gossip: Option<Figures>,
+    pub gossip: Option<GossipStats>,
 }
 
 impl Parts {
@@ -65,7 +65,7 @@ pub(crate) struct ProcessIdentity {
     me: ThisProcess,
     /// Host and port at which others reach the cluster port; empty: the address in their membership is used.
     address: String,
-    certificates: Option<Keeper>,
+    certificates: Option<Reloader>,
     pending_join: Option<PendingJoin>,
 }
 
@@ -116,13 +116,13 @@ pub(crate) fn build(
         Arc::clone(&me.name),
         me.boot,
         secured::dialer(certificates.as_ref()),
-        config.patience,
+        config.idle_timeout,
         version_sender.clone(),
         metrics.peers.clone(),
         clock.clone(),
     ));
     let all_peers = program.peers(Arc::clone(&peers), clock.clone());
-    let groups = Arc::new(Groups::new(all_peers, Grants::new(clock)));
+    let groups = Arc::new(Groups::new(all_peers, Leases::new(clock)));
     let install = installer(Arc::clone(&groups), Arc::clone(&peers), Arc::clone(&program));
     // A fixed membership comes from this node's own flags and is not signed.
     let signers = certificates.clone().filter(|_| config.fixed.is_none());
@@ -148,7 +148,7 @@ pub(crate) fn build(
         outgoing: Outgoing::new(config.memory.in_flight_share()),
         certificates,
         metrics,
-        gossip: gossip.as_ref().map(Gossip::figures),
+        gossip: gossip.as_ref().map(Gossip::stats),
     };
     (parts, gossip, versions)
 }
@@ -160,7 +160,7 @@ fn installer(groups: Arc<Groups>, peers: Arc<TonicPeers>, program: Arc<dyn Progr
         peers.agreement().set_membership(&view, &configuration);
         let bounds = (configuration.staleness_bound, configuration.longest_bound);
         let configured = program.configure(configuration, &view);
-        groups.grants().set_bounds(bounds.0, bounds.1);
+        groups.leases().set_bounds(bounds.0, bounds.1);
         program.install(configured, &groups);
         peers.members(view.snapshot().members());
         groups.adopt(view);
@@ -178,7 +178,7 @@ fn start_gossip(
     let (draining, groups) = (Arc::<AtomicBool>::default(), Arc::clone(groups));
     let is_draining = Arc::clone(&draining);
     let local_status = move || LocalStatus {
-        serves: groups.grants().serves_now(),
+        serves: groups.leases().serves_now(),
         taking_over: groups.are_taking_over(),
         draining: is_draining.load(Ordering::Relaxed),
     };

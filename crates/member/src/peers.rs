@@ -69,16 +69,16 @@ const MAX_MESSAGE_BYTES: usize = 16 << 20;
 
 /// How long to wait for a node that sends nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Patience {
+pub struct IdleTimeout {
     /// For the answer or the first sign of life.
     pub first: Duration,
     /// After a sign of life, for the next one or the answer. Nodes send one every second.
     pub next: Duration,
 }
 
-impl Default for Patience {
+impl Default for IdleTimeout {
     fn default() -> Self {
-        Patience { first: Duration::from_millis(150), next: Duration::from_millis(1500) }
+        IdleTimeout { first: Duration::from_millis(150), next: Duration::from_millis(1500) }
     }
 }
 
@@ -128,7 +128,7 @@ pub struct TonicPeers {
     name: Arc<str>,
     boot: u64,
     dialer: Dialer,
-    patience: Patience,
+    idle_timeout: IdleTimeout,
     versions: mpsc::Sender<ShownVersion>,
     metrics: PeerMetrics,
     /// The counters of successful fetches and purges. They are kept here because they count most calls.
@@ -150,7 +150,7 @@ impl TonicPeers {
         name: Arc<str>,
         boot: u64,
         dialer: Dialer,
-        patience: Patience,
+        idle_timeout: IdleTimeout,
         versions: mpsc::Sender<ShownVersion>,
         metrics: PeerMetrics,
         clock: Clock,
@@ -162,7 +162,7 @@ impl TonicPeers {
             name,
             boot,
             dialer,
-            patience,
+            idle_timeout,
             versions,
             metrics,
             fetched,

@@ -36,7 +36,7 @@ async fn update(condition: &Condition, groups: &Groups) {
             Some(reason) => condition.unmet(reason),
             None => condition.met(),
         }
-        if groups.all().iter().any(|group| group.has_no_loader()) {
+        if groups.all().iter().any(|group| group.is_key_value()) {
             sleep(UPDATE_INTERVAL).await;
         } else if adopted.changed().await.is_err() {
             return;

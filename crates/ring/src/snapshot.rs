@@ -5,18 +5,18 @@ use std::collections::HashMap;
 use thiserror::Error;
 
 use crate::member::{MAX_NAME_BYTES, Member, State};
-use crate::prior::{MAX_PRIORS, Prior};
+use crate::previous::{MAX_PREVIOUS_MEMBERSHIPS, PreviousMembership};
 use crate::version::Version;
 
 /// The most members of a cluster, so that a full snapshot can be sent to every node.
 pub const MAX_MEMBERS: usize = 1024;
 
 /// The most grantors of a snapshot.
-pub const MAX_GRANTORS: usize = 7;
+pub const MAX_VOTERS: usize = 7;
 
 /// A reason why a membership is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Fault {
+pub enum SnapshotError {
     /// The cluster uid is missing.
     #[error("the cluster uid is empty")]
     NoClusterUid,
@@ -64,7 +64,7 @@ pub enum Fault {
         second: String,
     },
     /// More grantors than allowed.
-    #[error("{0} grantors; at most {MAX_GRANTORS} are allowed")]
+    #[error("{0} grantors; at most {MAX_VOTERS} are allowed")]
     TooManyGrantors(usize),
     /// A grantor that is not an Active member.
     #[error("the grantor {0} is not an Active member")]
@@ -73,7 +73,7 @@ pub enum Fault {
     #[error("the grantor {0} is listed twice, and would count twice in a majority")]
     DuplicateGrantor(String),
     /// More earlier memberships than a snapshot may name.
-    #[error("{0} earlier memberships; at most {MAX_PRIORS} are allowed")]
+    #[error("{0} earlier memberships; at most {MAX_PREVIOUS_MEMBERSHIPS} are allowed")]
     TooManyPriors(usize),
     /// Earlier memberships that are not in order between the settled version and this one.
     #[error("the earlier membership {0} is not in order between the settled version and this one")]
@@ -86,9 +86,9 @@ pub struct Snapshot {
     cluster_uid: String,
     version: Version,
     settled: Version,
-    grantors: Vec<String>,
+    voters: Vec<String>,
     members: Vec<Member>,
-    priors: Vec<Prior>,
+    previous_memberships: Vec<PreviousMembership>,
 }
 
 impl Snapshot {
@@ -100,15 +100,16 @@ impl Snapshot {
         cluster_uid: impl Into<String>,
         version: Version,
         settled: Version,
-        grantors: Vec<String>,
+        voters: Vec<String>,
         members: Vec<Member>,
-    ) -> Result<Self, Vec<Fault>> {
+    ) -> Result<Self, Vec<SnapshotError>> {
         let cluster_uid = cluster_uid.into();
-        let snapshot = Snapshot { cluster_uid, version, settled, grantors, members, priors: Vec::new() };
+        let snapshot =
+            Snapshot { cluster_uid, version, settled, voters, members, previous_memberships: Vec::new() };
         let mut faults = Vec::new();
         snapshot.check_header(&mut faults);
         snapshot.check_members(&mut faults);
-        snapshot.check_grantors(&mut faults);
+        snapshot.check_voters(&mut faults);
         if faults.is_empty() { Ok(snapshot) } else { Err(faults) }
     }
 
@@ -117,56 +118,62 @@ impl Snapshot {
     ///
     /// # Errors
     /// All faults of the earlier memberships.
-    pub fn with_priors(self, priors: Vec<Prior>) -> Result<Self, Vec<Fault>> {
+    pub fn with_previous(
+        self,
+        previous_memberships: Vec<PreviousMembership>,
+    ) -> Result<Self, Vec<SnapshotError>> {
         let mut faults = Vec::new();
-        if priors.len() > MAX_PRIORS {
-            faults.push(Fault::TooManyPriors(priors.len()));
+        if previous_memberships.len() > MAX_PREVIOUS_MEMBERSHIPS {
+            faults.push(SnapshotError::TooManyPriors(previous_memberships.len()));
         }
-        let mut previous = None;
-        for prior in &priors {
-            let in_order = previous.is_none_or(|previous| previous < prior.version);
-            if !in_order || prior.version < self.settled || prior.version >= self.version {
-                faults.push(Fault::BadPrior(prior.version));
+        let mut last_version = None;
+        for previous in &previous_memberships {
+            let in_order = last_version.is_none_or(|last| last < previous.version);
+            if !in_order || previous.version < self.settled || previous.version >= self.version {
+                faults.push(SnapshotError::BadPrior(previous.version));
             }
-            check_grantors(&prior.grantors, &mut faults);
-            if prior.members.len() > MAX_MEMBERS {
-                faults.push(Fault::TooManyMembers(prior.members.len()));
+            check_voters(&previous.grantors, &mut faults);
+            if previous.members.len() > MAX_MEMBERS {
+                faults.push(SnapshotError::TooManyMembers(previous.members.len()));
             }
-            previous = Some(prior.version);
+            last_version = Some(previous.version);
         }
-        if faults.is_empty() { Ok(Snapshot { priors, ..self }) } else { Err(faults) }
+        if faults.is_empty() { Ok(Snapshot { previous_memberships, ..self }) } else { Err(faults) }
     }
 
-    fn check_header(&self, faults: &mut Vec<Fault>) {
+    fn check_header(&self, faults: &mut Vec<SnapshotError>) {
         if self.cluster_uid.is_empty() {
-            faults.push(Fault::NoClusterUid);
+            faults.push(SnapshotError::NoClusterUid);
         }
         if self.version.epoch == 0 || self.version.sequence == 0 {
-            faults.push(Fault::Unpublished(self.version));
+            faults.push(SnapshotError::Unpublished(self.version));
         }
         if self.settled > self.version {
-            faults.push(Fault::SettledAhead { settled: self.settled, version: self.version });
+            faults.push(SnapshotError::SettledAhead { settled: self.settled, version: self.version });
         }
     }
 
-    fn check_members(&self, faults: &mut Vec<Fault>) {
+    fn check_members(&self, faults: &mut Vec<SnapshotError>) {
         if self.members.len() > MAX_MEMBERS {
-            faults.push(Fault::TooManyMembers(self.members.len()));
+            faults.push(SnapshotError::TooManyMembers(self.members.len()));
         }
         let mut names = HashMap::new();
         let mut addresses: HashMap<&str, &str> = HashMap::new();
         for (index, member) in self.members.iter().enumerate() {
             if !is_name(&member.name) {
-                faults.push(Fault::BadName { index, name: member.name.clone() });
+                faults.push(SnapshotError::BadName { index, name: member.name.clone() });
             }
             if names.insert(member.name.as_str(), index).is_some() {
-                faults.push(Fault::DuplicateName(member.name.clone()));
+                faults.push(SnapshotError::DuplicateName(member.name.clone()));
             }
             if !is_address(&member.address) {
-                faults.push(Fault::BadAddress { name: member.name.clone(), address: member.address.clone() });
+                faults.push(SnapshotError::BadAddress {
+                    name: member.name.clone(),
+                    address: member.address.clone(),
+                });
             }
             if let Some(first) = addresses.insert(&member.address, &member.name) {
-                faults.push(Fault::DuplicateAddress {
+                faults.push(SnapshotError::DuplicateAddress {
                     address: member.address.clone(),
                     first: first.to_owned(),
                     second: member.name.clone(),
@@ -175,11 +182,11 @@ impl Snapshot {
         }
     }
 
-    fn check_grantors(&self, faults: &mut Vec<Fault>) {
-        check_grantors(&self.grantors, faults);
-        for grantor in &self.grantors {
-            if self.member(grantor).is_none_or(|member| member.state != State::Active) {
-                faults.push(Fault::BadGrantor(grantor.clone()));
+    fn check_voters(&self, faults: &mut Vec<SnapshotError>) {
+        check_voters(&self.voters, faults);
+        for voter in &self.voters {
+            if self.member(voter).is_none_or(|member| member.state != State::Active) {
+                faults.push(SnapshotError::BadGrantor(voter.clone()));
             }
         }
     }
@@ -204,20 +211,24 @@ impl Snapshot {
 
     /// The names of the grantors.
     #[must_use]
-    pub fn grantors(&self) -> &[String] {
-        &self.grantors
+    pub fn voters(&self) -> &[String] {
+        &self.voters
     }
 
     /// Earlier memberships that still bind, oldest first.
     #[must_use]
-    pub fn priors(&self) -> &[Prior] {
-        &self.priors
+    pub fn previous_memberships(&self) -> &[PreviousMembership] {
+        &self.previous_memberships
     }
 
     /// This membership in the form in which later snapshots list it among their earlier memberships.
     #[must_use]
-    pub fn as_prior(&self) -> Prior {
-        Prior { version: self.version, grantors: self.grantors.clone(), members: self.members.clone() }
+    pub fn as_previous(&self) -> PreviousMembership {
+        PreviousMembership {
+            version: self.version,
+            grantors: self.voters.clone(),
+            members: self.members.clone(),
+        }
     }
 
     /// All members.
@@ -234,13 +245,12 @@ impl Snapshot {
 }
 
 /// Checks the grantors of a present or an earlier membership.
-fn check_grantors(grantors: &[String], faults: &mut Vec<Fault>) {
-    if grantors.len() > MAX_GRANTORS {
-        return faults.push(Fault::TooManyGrantors(grantors.len()));
+fn check_voters(voters: &[String], faults: &mut Vec<SnapshotError>) {
+    if voters.len() > MAX_VOTERS {
+        return faults.push(SnapshotError::TooManyGrantors(voters.len()));
     }
-    let duplicates =
-        grantors.iter().enumerate().filter(|(index, grantor)| grantors[..*index].contains(grantor));
-    faults.extend(duplicates.map(|(_, grantor)| Fault::DuplicateGrantor(grantor.clone())));
+    let duplicates = voters.iter().enumerate().filter(|(index, voter)| voters[..*index].contains(voter));
+    faults.extend(duplicates.map(|(_, voter)| SnapshotError::DuplicateGrantor(voter.clone())));
 }
 
 fn is_name(name: &str) -> bool {
@@ -258,7 +268,7 @@ fn is_address(address: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn snapshot_of(members: Vec<Member>) -> Result<Snapshot, Vec<Fault>> {
+    fn snapshot_of(members: Vec<Member>) -> Result<Snapshot, Vec<SnapshotError>> {
         Snapshot::new("uid", Version::new(1, 1), Version::PROVISIONAL, Vec::new(), members)
     }
 
@@ -275,26 +285,37 @@ mod tests {
         let snapshot =
             Snapshot::new("uid", version(5), version(2), Vec::new(), vec![Member::active("a", "h:1")]);
         let snapshot = snapshot.unwrap();
-        let prior =
-            |sequence| Prior { version: version(sequence), grantors: Vec::new(), members: Vec::new() };
-        let valid = snapshot.clone().with_priors(vec![prior(2), prior(4)]).unwrap();
-        assert_eq!(valid.priors().len(), 2);
-        for bad in [vec![prior(1)], vec![prior(5)], vec![prior(3), prior(2)], vec![prior(3), prior(3)]] {
-            assert!(matches!(snapshot.clone().with_priors(bad).unwrap_err()[..], [Fault::BadPrior(_)]));
+        let previous = |sequence| PreviousMembership {
+            version: version(sequence),
+            grantors: Vec::new(),
+            members: Vec::new(),
+        };
+        let valid = snapshot.clone().with_previous(vec![previous(2), previous(4)]).unwrap();
+        assert_eq!(valid.previous_memberships().len(), 2);
+        for bad in [
+            vec![previous(1)],
+            vec![previous(5)],
+            vec![previous(3), previous(2)],
+            vec![previous(3), previous(3)],
+        ] {
+            assert!(matches!(
+                snapshot.clone().with_previous(bad).unwrap_err()[..],
+                [SnapshotError::BadPrior(_)]
+            ));
         }
     }
 
     #[test]
-    fn a_grantor_that_is_listed_twice_is_refused_in_every_membership() {
+    fn a_voter_that_is_listed_twice_is_refused_in_every_membership() {
         let version = |sequence| Version::new(1, sequence);
         let (twice, members) = (vec!["a".to_owned(); 2], vec![Member::active("a", "h:1")]);
-        let is_refused = |snapshot: Result<Snapshot, Vec<Fault>>| {
-            assert_eq!(snapshot, Err(vec![Fault::DuplicateGrantor("a".to_owned())]));
+        let is_refused = |snapshot: Result<Snapshot, Vec<SnapshotError>>| {
+            assert_eq!(snapshot, Err(vec![SnapshotError::DuplicateGrantor("a".to_owned())]));
         };
         is_refused(Snapshot::new("uid", version(2), version(1), twice.clone(), members.clone()));
         let valid = Snapshot::new("uid", version(2), version(1), Vec::new(), members).unwrap();
-        let prior = Prior { version: version(1), grantors: twice, members: Vec::new() };
-        is_refused(valid.with_priors(vec![prior]));
+        let previous = PreviousMembership { version: version(1), grantors: twice, members: Vec::new() };
+        is_refused(valid.with_previous(vec![previous]));
     }
 
     #[test]

@@ -210,7 +210,7 @@ impl Group {
 
     /// True if applications store the values, and no loader loads them.
     #[must_use]
-    pub fn has_no_loader(&self) -> bool {
+    pub fn is_key_value(&self) -> bool {
         self.loader.is_some() || (self.mode == Mode::Replicated && self.loader_name.is_none())
     }
 

@@ -86,7 +86,7 @@ impl Settings {
     /// The loader that a group names, or else the only loader; `None` for a group without a loader.
     #[must_use]
     pub fn loader_of(&self, group: &Group) -> Option<&Loader> {
-        if group.has_no_loader() {
+        if group.is_key_value() {
             return None;
         }
         match (&group.loader_name, self.loaders.as_slice()) {
@@ -121,7 +121,7 @@ impl Settings {
         }
         for group in &self.groups {
             group.check(&mut faults);
-            faults.require(group.has_no_loader() || self.loader_of(group).is_some(), || {
+            faults.require(group.is_key_value() || self.loader_of(group).is_some(), || {
                 self.loader_fault(group)
             });
         }

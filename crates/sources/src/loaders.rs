@@ -22,6 +22,7 @@ use groupcache_proto::cluster::{LoaderReach, LoaderState};
 use parking_lot::Mutex;
 
 use crate::loaders::breaker::Circuit;
+use crate::loaders::budget::MemoryBudget;
 use crate::loaders::credentials::Credentials;
 use crate::loaders::databases::Databases;
 use crate::loaders::dialer::Dialer;
@@ -31,7 +32,6 @@ use crate::loaders::health::Health;
 use crate::loaders::http::HttpLoader;
 use crate::loaders::metrics::LoadMetrics;
 use crate::loaders::resolver::Resolver;
-use crate::loaders::room::Room;
 use crate::loaders::source::Source;
 use crate::loaders::sql::SqlLoader;
 use crate::secrets::Secrets;
@@ -39,6 +39,7 @@ use crate::secrets::Secrets;
 mod activity;
 mod batch_limit;
 pub mod breaker;
+pub mod budget;
 mod call_loss;
 mod connections;
 pub(crate) mod credentials;
@@ -55,7 +56,6 @@ pub mod metrics;
 pub mod pool;
 pub mod resolver;
 mod retry;
-pub mod room;
 mod source;
 mod sql;
 
@@ -80,7 +80,7 @@ type LoaderEntry = ((CacheLimits, LoaderSettings), Arc<Guard>);
 /// flight.
 #[derive(Debug)]
 pub struct Loaders {
-    room: Room,
+    room: MemoryBudget,
     metrics: LoadMetrics,
     secrets: Secrets,
     databases: Databases,
@@ -91,7 +91,7 @@ impl Loaders {
     /// Creates an empty set. `room` is the budget for the loaders' responses, `secrets` has what
     /// databases and loaders want to know of the node.
     #[must_use]
-    pub fn new(room: Room, metrics: LoadMetrics, secrets: Secrets) -> Self {
+    pub fn new(room: MemoryBudget, metrics: LoadMetrics, secrets: Secrets) -> Self {
         let databases = Databases::new(secrets.clone());
         Loaders { room, metrics, secrets, databases, by_group: Mutex::default() }
     }

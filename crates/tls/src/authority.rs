@@ -44,7 +44,7 @@ pub struct IssuedCertificate {
 
 /// Why there is no authority, or why a certificate cannot be issued.
 #[derive(Debug, Error)]
-pub enum Fault {
+pub enum AuthorityError {
     /// The text has no certificate or no key.
     #[error("it holds no PEM certificate and key: {0}")]
     Unreadable(String),
@@ -75,7 +75,7 @@ impl Authority {
     ///
     /// # Errors
     /// If the system has no randomness.
-    pub fn generate(name: &str, now: SystemTime, valid: Duration) -> Result<Self, Fault> {
+    pub fn generate(name: &str, now: SystemTime, valid: Duration) -> Result<Self, AuthorityError> {
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = distinguished_name(name);
@@ -90,18 +90,18 @@ impl Authority {
     ///
     /// # Errors
     /// If certificate and key are not those of an authority.
-    pub fn from_pem(certificate_pem: &str, key_pem: &str) -> Result<Self, Fault> {
-        let unreadable = |error: &dyn fmt::Display| Fault::Unreadable(error.to_string());
+    pub fn from_pem(certificate_pem: &str, key_pem: &str) -> Result<Self, AuthorityError> {
+        let unreadable = |error: &dyn fmt::Display| AuthorityError::Unreadable(error.to_string());
         let chain =
             certificates(certificate_pem.as_bytes(), "tls.crt").map_err(|error| unreadable(&error))?;
-        let certificate = chain.into_iter().next().ok_or(Fault::NoAuthority)?;
+        let certificate = chain.into_iter().next().ok_or(AuthorityError::NoAuthority)?;
         let (_, parsed) = X509Certificate::from_der(&certificate).map_err(|error| unreadable(&error))?;
         if !parsed.is_ca() {
-            return Err(Fault::NoAuthority);
+            return Err(AuthorityError::NoAuthority);
         }
         let key = key::read(key_pem, parsed.public_key().raw)?;
         if parsed.public_key().subject_public_key.data.as_ref() != key.public_key_raw() {
-            return Err(Fault::OtherKey);
+            return Err(AuthorityError::OtherKey);
         }
         let valid = valid(&certificate).map_err(|error| unreadable(&error))?;
         let lifetime = valid.end.duration_since(valid.start).unwrap_or_default();
@@ -146,7 +146,7 @@ impl Authority {
     ///
     /// # Errors
     /// If the key cannot sign.
-    pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Fault> {
+    pub fn sign(&self, message: &[u8]) -> Result<Vec<u8>, AuthorityError> {
         let key = KeyPair::from_pem(&self.key_pem)?;
         Ok(key.sign(&[DOMAIN, message].concat())?)
     }
@@ -160,8 +160,8 @@ impl Authority {
         identity: &Identity,
         now: SystemTime,
         valid: Duration,
-    ) -> Result<IssuedCertificate, Fault> {
-        let left = self.not_after.duration_since(now).map_err(|_| Fault::Expired)?;
+    ) -> Result<IssuedCertificate, AuthorityError> {
+        let left = self.not_after.duration_since(now).map_err(|_| AuthorityError::Expired)?;
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = distinguished_name(&format!("groupcache {}", identity.role));

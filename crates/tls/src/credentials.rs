@@ -48,7 +48,7 @@ pub struct Credentials {
 
 /// Why credentials cannot be used.
 #[derive(Debug, Error)]
-pub enum Fault {
+pub enum CredentialsError {
     /// A file is missing or cannot be read.
     #[error("{path} cannot be read: {source}", path = path.display())]
     File {
@@ -85,7 +85,7 @@ impl Credentials {
     ///
     /// # Errors
     /// If a file is missing, the files do not belong together, or the certificate has expired.
-    pub fn read(folder: &Path) -> Result<Self, Fault> {
+    pub fn read(folder: &Path) -> Result<Self, CredentialsError> {
         let [chain, key, roots] = read_files(folder, [CHAIN_FILE, KEY_FILE, ROOTS_FILE])?;
         Self::from_pem(&chain, &key, &roots)
     }
@@ -94,9 +94,9 @@ impl Credentials {
     ///
     /// # Errors
     /// As [`Credentials::read`].
-    pub fn from_pem(chain: &[u8], key: &[u8], roots: &[u8]) -> Result<Self, Fault> {
+    pub fn from_pem(chain: &[u8], key: &[u8], roots: &[u8]) -> Result<Self, CredentialsError> {
         let chain = certificates(chain, CHAIN_FILE)?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| Fault::NoKey)?;
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| CredentialsError::NoKey)?;
         let trusted = certificates(roots, ROOTS_FILE)?;
         let identity = Identity::of(&chain[0])?;
         let valid = valid(&chain[0])?;
@@ -127,7 +127,12 @@ impl Credentials {
     ///
     /// # Errors
     /// Why the signature is not valid.
-    pub fn verify(&self, signer: &str, message: &[u8], signature: &[u8]) -> Result<(), signature::Fault> {
+    pub fn verify(
+        &self,
+        signer: &str,
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), signature::SignatureError> {
         signature::verify(&self.authorities, signer, message, signature)
     }
 }
@@ -144,12 +149,15 @@ impl fmt::Debug for Credentials {
 }
 
 /// Reads files of a folder. In a Kubernetes volume all of them are of the same version.
-pub(crate) fn read_files<const N: usize>(folder: &Path, names: [&str; N]) -> Result<[Vec<u8>; N], Fault> {
+pub(crate) fn read_files<const N: usize>(
+    folder: &Path,
+    names: [&str; N],
+) -> Result<[Vec<u8>; N], CredentialsError> {
     let folder = mounted::current(folder);
     let mut files = names.map(|_| Vec::new());
     for (file, name) in files.iter_mut().zip(names) {
         let path = folder.join(name);
-        *file = fs::read(&path).map_err(|source| Fault::File { path, source })?;
+        *file = fs::read(&path).map_err(|source| CredentialsError::File { path, source })?;
     }
     Ok(files)
 }
@@ -158,9 +166,12 @@ pub(crate) fn read_files<const N: usize>(folder: &Path, names: [&str; N]) -> Res
 ///
 /// # Errors
 /// If there is none; `name` is the source in the message.
-pub fn certificates(pem: &[u8], name: &'static str) -> Result<Vec<CertificateDer<'static>>, Fault> {
+pub fn certificates(
+    pem: &[u8],
+    name: &'static str,
+) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    found.ok().filter(|found| !found.is_empty()).ok_or(Fault::NoCertificate(name))
+    found.ok().filter(|found| !found.is_empty()).ok_or(CredentialsError::NoCertificate(name))
 }
 
 /// The expiry of a certificate.

@@ -23,7 +23,7 @@ pub struct ServerRequirements {
 
 /// Why the settings are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Fault {
+pub enum RequirementsError {
     /// The text of the authorities is too long.
     #[error("tls.caBundle has {0} bytes; it must have at most {MAX_BUNDLE_BYTES}")]
     TooLong(usize),
@@ -62,13 +62,19 @@ impl ServerRequirements {
     ///
     /// # Errors
     /// All faults.
-    pub fn parse(bundle: Option<&str>, name: Option<&str>, address: &str) -> Result<Self, Vec<Fault>> {
+    pub fn parse(
+        bundle: Option<&str>,
+        name: Option<&str>,
+        address: &str,
+    ) -> Result<Self, Vec<RequirementsError>> {
         let authorities = bundle.map(authorities).transpose();
         let name = match name {
-            Some(name) => ServerName::try_from(name.to_owned()).map_err(|_| Fault::Name(name.to_owned())),
+            Some(name) => {
+                ServerName::try_from(name.to_owned()).map_err(|_| RequirementsError::Name(name.to_owned()))
+            }
             None => {
                 let host = host(address);
-                ServerName::try_from(host.to_owned()).map_err(|_| Fault::Host(host.to_owned()))
+                ServerName::try_from(host.to_owned()).map_err(|_| RequirementsError::Host(host.to_owned()))
             }
         };
         match (authorities, name) {
@@ -90,21 +96,22 @@ impl ServerRequirements {
     }
 }
 
-fn authorities(bundle: &str) -> Result<Vec<TrustAnchor<'static>>, Fault> {
+fn authorities(bundle: &str) -> Result<Vec<TrustAnchor<'static>>, RequirementsError> {
     if bundle.len() > MAX_BUNDLE_BYTES {
-        return Err(Fault::TooLong(bundle.len()));
+        return Err(RequirementsError::TooLong(bundle.len()));
     }
     if bundle.contains(PRIVATE_KEY) {
-        return Err(Fault::PrivateKey);
+        return Err(RequirementsError::PrivateKey);
     }
     let mut found = Vec::new();
     for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
-        let certificate = certificate.map_err(|error| Fault::Damaged(damage(&error)))?;
-        let anchor = webpki::anchor_from_trusted_cert(&certificate)
-            .map_err(|error| Fault::Unusable { number: found.len() + 1, reason: error.to_string() })?;
+        let certificate = certificate.map_err(|error| RequirementsError::Damaged(damage(&error)))?;
+        let anchor = webpki::anchor_from_trusted_cert(&certificate).map_err(|error| {
+            RequirementsError::Unusable { number: found.len() + 1, reason: error.to_string() }
+        })?;
         found.push(anchor.to_owned());
     }
-    if found.is_empty() { Err(Fault::NoCertificate) } else { Ok(found) }
+    if found.is_empty() { Err(RequirementsError::NoCertificate) } else { Ok(found) }
 }
 
 /// The fault as text: the error itself has only byte positions.

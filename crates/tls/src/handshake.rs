@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use crate::identity::{Identity, IdentityError, dns_name, server_name};
-use crate::keeper::Keeper;
+use crate::reloader::Reloader;
 
 /// Why a handshake failed.
 #[derive(Debug, Error)]
@@ -41,11 +41,14 @@ pub enum HandshakeError {
 ///
 /// # Errors
 /// See [`HandshakeError`].
-pub async fn accept<S>(keeper: &Keeper, stream: S) -> Result<(server::TlsStream<S>, Identity), HandshakeError>
+pub async fn accept<S>(
+    reloader: &Reloader,
+    stream: S,
+) -> Result<(server::TlsStream<S>, Identity), HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let ours = keeper.current();
+    let ours = reloader.current();
     let stream = TlsAcceptor::from(ours.server.clone()).accept(stream).await?;
     let theirs = check_cluster(&ours.identity, stream.get_ref().1)?;
     Ok((stream, theirs))
@@ -55,11 +58,11 @@ where
 ///
 /// # Errors
 /// See [`HandshakeError`]. If the other side refuses *our* certificate, that may appear only at the first read.
-pub async fn connect<S>(keeper: &Keeper, stream: S) -> Result<client::TlsStream<S>, HandshakeError>
+pub async fn connect<S>(reloader: &Reloader, stream: S) -> Result<client::TlsStream<S>, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let ours = keeper.current();
+    let ours = reloader.current();
     let name = server_name(&ours.identity.cluster)?;
     Ok(TlsConnector::from(ours.client.clone()).connect(name, stream).await?)
 }

@@ -7,7 +7,7 @@
 //! * [`identity`]: the cluster and the role in a certificate.
 //! * [`credentials`]: a certificate, its key and the trusted authorities, checked before use.
 //! * [`fingerprint`]: identifies certificates.
-//! * [`keeper`]: the credentials in use, which can be replaced while connections run.
+//! * [`reloader`]: the credentials in use, which can be replaced while connections run.
 //! * [`mounted`]: follows files that are replaced while a process runs.
 //! * [`handshake`]: both sides of a connection.
 //! * [`signature`]: signatures of an authority on memberships.
@@ -23,8 +23,8 @@ pub mod expected;
 pub mod fingerprint;
 pub mod handshake;
 pub mod identity;
-pub mod keeper;
 pub mod mounted;
+pub mod reloader;
 pub mod server_certificate;
 pub mod signature;
 pub mod token;

@@ -13,9 +13,9 @@ use rustls::pki_types::pem::PemObject;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, server};
 
-use crate::credentials::{CHAIN_FILE, Fault, KEY_FILE, certificates, read_files, valid};
+use crate::credentials::{CHAIN_FILE, CredentialsError, KEY_FILE, certificates, read_files, valid};
 use crate::fingerprint::fingerprint;
-use crate::keeper::{Keeper, Renewable};
+use crate::reloader::{Reloader, Renewable};
 
 /// The ALPN names of the protocols: HTTP/2, or else HTTP/1.1.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -38,28 +38,28 @@ impl ServerCertificate {
     ///
     /// # Errors
     /// If they are not a certificate and a key, do not belong together, or the certificate has expired.
-    pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, Fault> {
+    pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, CredentialsError> {
         let chain = certificates(chain, CHAIN_FILE)?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| Fault::NoKey)?;
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| CredentialsError::NoKey)?;
         let valid = valid(&chain[0])?;
         if valid.end <= SystemTime::now() {
-            return Err(Fault::Expired);
+            return Err(CredentialsError::Expired);
         }
         let fingerprint = fingerprint(&chain);
         // TLS 1.2 is accepted for older clients, with modern cipher suites only.
         let mut config = ServerConfig::builder_with_provider(Arc::new(provider::default_provider()))
             .with_safe_default_protocol_versions()
-            .map_err(Fault::Mismatch)?
+            .map_err(CredentialsError::Mismatch)?
             .with_no_client_auth()
             .with_single_cert(chain, key)
-            .map_err(Fault::Mismatch)?;
+            .map_err(CredentialsError::Mismatch)?;
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
         Ok(ServerCertificate { valid, chain: fingerprint, config: Arc::new(config) })
     }
 }
 
 impl Renewable for ServerCertificate {
-    fn read(folder: &Path) -> Result<Self, Fault> {
+    fn read(folder: &Path) -> Result<Self, CredentialsError> {
         let [chain, key] = read_files(folder, [CHAIN_FILE, KEY_FILE])?;
         Self::from_pem(&chain, &key)
     }
@@ -86,11 +86,14 @@ impl fmt::Debug for ServerCertificate {
 ///
 /// # Errors
 /// If the client does not use TLS, or has no version, cipher suite or protocol in common.
-pub async fn accept<S>(keeper: &Keeper<ServerCertificate>, stream: S) -> std::io::Result<server::TlsStream<S>>
+pub async fn accept<S>(
+    reloader: &Reloader<ServerCertificate>,
+    stream: S,
+) -> std::io::Result<server::TlsStream<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let config = Arc::clone(&keeper.current().config);
+    let config = Arc::clone(&reloader.current().config);
     let limit_buffer =
         |connection: &mut rustls::ServerConnection| connection.set_buffer_limit(Some(UNSENT_BYTES));
     TlsAcceptor::from(config).accept_with(stream, limit_buffer).await

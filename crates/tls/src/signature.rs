@@ -13,7 +13,7 @@ pub(crate) const DOMAIN: &[u8] = b"groupcache membership\n";
 
 /// Why a signature is not valid.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum Fault {
+pub enum SignatureError {
     /// There is no signature.
     #[error("it is not signed")]
     Missing,
@@ -28,23 +28,27 @@ pub enum Fault {
 /// Checks that the authority with this fingerprint is among these and has signed the message.
 ///
 /// # Errors
-/// See [`Fault`].
+/// See [`SignatureError`].
 pub fn verify(
     authorities: &[CertificateDer<'_>],
     signer: &str,
     message: &[u8],
     signature: &[u8],
-) -> Result<(), Fault> {
+) -> Result<(), SignatureError> {
     if signature.is_empty() {
-        return Err(Fault::Missing);
+        return Err(SignatureError::Missing);
     }
     let found = authorities.iter().find(|authority| fingerprint([*authority]) == signer);
-    let authority = found.ok_or_else(|| Fault::UnknownSigner(shortened(signer)))?;
-    let key = EndEntityCert::try_from(authority).map_err(|_| Fault::Invalid)?;
+    let authority = found.ok_or_else(|| SignatureError::UnknownSigner(shortened(signer)))?;
+    let key = EndEntityCert::try_from(authority).map_err(|_| SignatureError::Invalid)?;
     let signed = [DOMAIN, message].concat();
     let is_valid = |algorithm| key.verify_signature(algorithm, &signed, signature).is_ok();
     let algorithms = provider::default_provider().signature_verification_algorithms.all;
-    if algorithms.iter().any(|algorithm| is_valid(*algorithm)) { Ok(()) } else { Err(Fault::Invalid) }
+    if algorithms.iter().any(|algorithm| is_valid(*algorithm)) {
+        Ok(())
+    } else {
+        Err(SignatureError::Invalid)
+    }
 }
 
 /// The signer's name for the error. It comes from the message, so its length is limited.
@@ -78,18 +82,18 @@ mod tests {
             };
         let both = [other_der.clone(), ours_der.clone()];
         assert_eq!(verify_by(&both, &ours, b"a ring", &signature), Ok(()));
-        assert_eq!(verify_by(&both, &ours, b"a ring", b""), Err(Fault::Missing));
-        assert_eq!(verify_by(&both, &ours, b"another ring", &signature), Err(Fault::Invalid));
+        assert_eq!(verify_by(&both, &ours, b"a ring", b""), Err(SignatureError::Missing));
+        assert_eq!(verify_by(&both, &ours, b"another ring", &signature), Err(SignatureError::Invalid));
         assert_eq!(
             verify_by(&both, &other, b"a ring", &signature),
-            Err(Fault::Invalid),
+            Err(SignatureError::Invalid),
             "signed by one authority in the name of the other"
         );
         assert_eq!(
             verify_by(&[other_der], &ours, b"a ring", &signature),
-            Err(Fault::UnknownSigner(ours.fingerprint()))
+            Err(SignatureError::UnknownSigner(ours.fingerprint()))
         );
         let forged = other.sign(b"a ring").expect("a signature");
-        assert_eq!(verify_by(&[ours_der], &ours, b"a ring", &forged), Err(Fault::Invalid));
+        assert_eq!(verify_by(&[ours_der], &ours, b"a ring", &forged), Err(SignatureError::Invalid));
     }
 }

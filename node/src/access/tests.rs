@@ -27,7 +27,7 @@ fn rule(name: &str, groups: &[&str], verbs: &[Verb]) -> Token {
 fn access(tokens: &[(&str, &str)], rules: Vec<Token>) -> Access {
     let folder = folder(tokens);
     let access = Access::with_tokens(folder.path(), AccessMetrics::default()).unwrap();
-    access.set_rules(Ruling::Rules(rules));
+    access.set_rules(AccessPolicy::Rules(rules));
     access
 }
 
@@ -128,15 +128,15 @@ fn without_rules_calls_are_refused_unless_the_port_is_explicitly_open() {
     let folder = folder(&[("app", APP)]);
     let access = Access::with_tokens(folder.path(), AccessMetrics::default()).unwrap();
     assert_eq!(may(&access, APP, Verb::Get, "users"), Err(Denied::NotReady));
-    access.set_rules(Ruling::Unspecified);
+    access.set_rules(AccessPolicy::Unspecified);
     assert_eq!(may(&access, APP, Verb::Get, "users"), Err(Denied::Unknown));
     assert_eq!(access.allow(None, Verb::Get, "users", || None), Err(Denied::Unknown));
-    access.set_rules(Ruling::Rules(Vec::new()));
+    access.set_rules(AccessPolicy::Rules(Vec::new()));
     assert_eq!(may(&access, APP, Verb::Get, "users"), Err(Denied::Unknown));
-    access.set_rules(Ruling::Rules(vec![rule("app", &[], &[Verb::Get])]));
+    access.set_rules(AccessPolicy::Rules(vec![rule("app", &[], &[Verb::Get])]));
     assert_eq!(may(&access, APP, Verb::Get, "users"), Ok(()));
     assert_eq!(access.allow(None, Verb::Get, "users", || None), Err(Denied::Missing));
-    access.set_rules(Ruling::Open);
+    access.set_rules(AccessPolicy::Open);
     assert!(access.identify(&HeaderMap::new()).unwrap().is_none());
     assert_eq!(access.allow(None, Verb::Remove, "users", || None), Ok(()));
 }
@@ -145,7 +145,7 @@ fn without_rules_calls_are_refused_unless_the_port_is_explicitly_open() {
 async fn a_replaced_token_is_refused_even_on_an_open_stream() {
     let folder = folder(&[("app", APP)]);
     let access = Access::with_tokens(folder.path(), AccessMetrics::default()).unwrap();
-    access.set_rules(Ruling::Rules(vec![rule("app", &[], &[Verb::Get])]));
+    access.set_rules(AccessPolicy::Rules(vec![rule("app", &[], &[Verb::Get])]));
     let watching = tokio::spawn(access.clone().watch(folder.path().to_owned()));
     let caller = identify(&access, &format!("Bearer {APP}")).unwrap();
     fs::write(folder.path().join("app"), OTHER).unwrap();

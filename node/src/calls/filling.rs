@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{FillError, GetError, GetOrTurn};
+use groupcache_group::group::{FillError, GetError, GetOrLock};
 use groupcache_group::replica::Filling;
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
@@ -20,7 +20,7 @@ impl CallerCalls<'_> {
     ///
     /// # Errors
     /// See [`CallError`].
-    pub(crate) async fn get_or_turn(
+    pub(crate) async fn get_or_lock(
         &self,
         group: &str,
         key: Bytes,
@@ -29,17 +29,17 @@ impl CallerCalls<'_> {
     ) -> Result<(wire::GetResponse, Option<SendPermit>), CallError> {
         self.allow(Verb::Get, group)?;
         let group = self.group(group)?;
-        if group.has_no_loader() {
+        if group.is_key_value() {
             // A caller that may not fill a key in would only keep the others waiting.
             self.allow(Verb::Set, &group.settings().name)?;
         }
         let key = Key::new(key, group.settings().max_key_bytes)?;
-        match group.get_or_turn(key, deadline).await? {
-            GetOrTurn::Answer(answer) => {
+        match group.get_or_lock(key, deadline).await? {
+            GetOrLock::Answer(answer) => {
                 let permit = unsent.reserve(answer.entry.value_bytes(), deadline).await?;
                 Ok((to_get_response(&answer, self.calls.now()), permit))
             }
-            GetOrTurn::Turn(turn) => {
+            GetOrLock::Turn(turn) => {
                 let token = wire::FillToken {
                     token: turn.token,
                     lapses_in_ms: millis(turn.lapses),
@@ -67,7 +67,7 @@ impl CallerCalls<'_> {
         });
         let filled = async {
             if extend {
-                return group.extend_turn(key, token, deadline).await;
+                return group.extend_fill_lock(key, token, deadline).await;
             }
             let filling = Filling { key, token, outcome, ttl: ttl_ms.map(Duration::from_millis) };
             group.fill(filling, deadline).await

@@ -57,7 +57,7 @@ impl CallerCalls<'_> {
     /// forever.
     fn group_with_loader(&self, name: &str) -> Result<Arc<Group>, CallError> {
         let group = self.group(name)?;
-        if group.has_no_loader() {
+        if group.is_key_value() {
             let text = "has no loader, and a Go process cannot change it: Set and Remove its keys through the API of the nodes";
             return Err(CallError::Invalid(format!("group {name:?} {text}")));
         }

@@ -34,7 +34,7 @@ impl CallerCalls<'_> {
     ) -> Result<ListedKeys, CallError> {
         let none = "only groups without a loader can list their keys, and there is none";
         let (mut listed, mut allowed) = (ListedKeys::new(), Err(CallError::Invalid(none.to_owned())));
-        for group in self.calls.groups.all().into_iter().filter(|group| group.has_no_loader()) {
+        for group in self.calls.groups.all().into_iter().filter(|group| group.is_key_value()) {
             let group_name = Arc::clone(&group.settings().name);
             if let Err(denied) = self.allow(Verb::Get, &group_name) {
                 allowed = allowed.or(Err(denied));
@@ -65,7 +65,7 @@ impl CallerCalls<'_> {
         self.allow(Verb::Remove, group)?;
         check_key_count(keys.len())?;
         let mut count = keys.len();
-        if let Some(group) = self.calls.groups.get(group).filter(|group| group.has_no_loader()) {
+        if let Some(group) = self.calls.groups.get(group).filter(|group| group.is_key_value()) {
             let distinct: HashSet<&Bytes> = keys.iter().collect();
             let valid = distinct.into_iter().filter_map(|key| Key::new(key.clone(), usize::MAX).ok());
             count =

@@ -5,7 +5,7 @@ use std::borrow::Borrow;
 use bytes::Bytes;
 use groupcache_group::group::{Answer, Origin};
 use groupcache_group::value::Key;
-use groupcache_member::ports::outgoing::buffered::BufferRoom;
+use groupcache_member::ports::outgoing::buffered::BufferReservation;
 use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
 use tokio::time::Instant;
 
@@ -19,7 +19,7 @@ pub(crate) struct Gathered {
     /// The size of all values.
     pub(crate) bytes: usize,
     /// Memory for the values until they have a permit.
-    pub(crate) buffer: BufferRoom,
+    pub(crate) buffer: BufferReservation,
 }
 
 impl CallerCalls<'_> {
@@ -53,7 +53,7 @@ impl CallerCalls<'_> {
     ) -> Result<Gathered, CallError> {
         let group = self.readable(group)?;
         check_key_count(keys.len())?;
-        let mut buffer = unsent.buffer_room(MAX_MANY_BYTES);
+        let mut buffer = unsent.buffer_reservation(MAX_MANY_BYTES);
         let limit = group.settings().max_key_bytes;
         // The group answers its first key even without room. That should be a valid one.
         let invalid = keys.iter().take_while(|&key| Key::check(key.borrow(), limit).is_err()).count();

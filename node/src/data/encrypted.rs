@@ -5,32 +5,32 @@ use std::io;
 use anyhow::Context;
 use futures::future::BoxFuture;
 use groupcache_member::ports::accepting::{Accepted, Acceptor, Opening};
-use groupcache_tls::keeper::{Keeper, Renewable};
+use groupcache_tls::reloader::{Reloader, Renewable};
 use groupcache_tls::server_certificate::{ServerCertificate, accept};
 use tokio::net::TcpListener;
 
 use crate::start::config::Config;
 
 /// Accepts TCP connections with TLS. Without a keeper it accepts them without TLS.
-pub fn acceptor(tcp: TcpListener, keeper: Option<&Keeper<ServerCertificate>>) -> Box<dyn Acceptor> {
-    match keeper {
-        Some(keeper) => Box::new(Encrypted { tcp, keeper: keeper.clone() }),
+pub fn acceptor(tcp: TcpListener, reloader: Option<&Reloader<ServerCertificate>>) -> Box<dyn Acceptor> {
+    match reloader {
+        Some(reloader) => Box::new(Encrypted { tcp, reloader: reloader.clone() }),
         None => Box::new(tcp),
     }
 }
 
 struct Encrypted {
     tcp: TcpListener,
-    keeper: Keeper<ServerCertificate>,
+    reloader: Reloader<ServerCertificate>,
 }
 
 impl Acceptor for Encrypted {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             let opening = Acceptor::accept(&mut self.tcp).await?;
-            let keeper = self.keeper.clone();
+            let reloader = self.reloader.clone();
             let encrypted = async move {
-                match accept(&keeper, opening.await?.io).await {
+                match accept(&reloader, opening.await?.io).await {
                     Ok(io) => Ok(Accepted { io: Box::new(io), caller: None }),
                     Err(error) => {
                         tracing::debug!(%error, "a connection to the data port was refused");
@@ -47,7 +47,7 @@ impl Acceptor for Encrypted {
 ///
 /// # Errors
 /// If the configured folder has no valid certificate.
-pub(crate) fn certificate(config: &Config) -> anyhow::Result<Option<Keeper<ServerCertificate>>> {
+pub(crate) fn certificate(config: &Config) -> anyhow::Result<Option<Reloader<ServerCertificate>>> {
     let Some(folder) = &config.data_tls_dir else {
         if config.token_dir.is_some() {
             tracing::warn!(
@@ -58,5 +58,5 @@ pub(crate) fn certificate(config: &Config) -> anyhow::Result<Option<Keeper<Serve
     };
     let certificate = ServerCertificate::read(folder)
         .with_context(|| format!("the certificate in --data-tls-dir {} cannot be used", folder.display()))?;
-    Ok(Some(Keeper::new(certificate)))
+    Ok(Some(Reloader::new(certificate)))
 }

@@ -11,8 +11,8 @@ use futures::future::join_all;
 use groupcache_control::endpoint::Endpoint;
 use groupcache_control::ledger::settle::SettlementTracker;
 use groupcache_control::ledger::{Ledger, ObservedVersions};
+use groupcache_control::quiescence::{has_taken_over, is_quiescent};
 use groupcache_control::report::{self, Report};
-use groupcache_control::rest::{has_taken_over, is_at_rest};
 use groupcache_control::roster::RosterTimers;
 use groupcache_control::step::{Step, StepInput, step};
 use groupcache_member::configuration;
@@ -257,7 +257,7 @@ impl Ring {
 
     /// Replaces nodes with outdated start settings, one at a time, as a rollout does.
     fn replace_outdated(&mut self, now: Instant) {
-        let is_stable = self.ledger.as_ref().is_some_and(|ledger| is_at_rest(ledger, &self.reports));
+        let is_stable = self.ledger.as_ref().is_some_and(|ledger| is_quiescent(ledger, &self.reports));
         let settings = self.start_settings();
         let outdated = self.nodes.values_mut().rev().find(|node| !node.has_settings(&settings));
         if let Some(node) = outdated.filter(|_| is_stable) {

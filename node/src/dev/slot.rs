@@ -9,7 +9,7 @@ use groupcache_control::report::{Applied, Report};
 use groupcache_member::config as member;
 use groupcache_member::membership::Outcome;
 use groupcache_member::memory::Memory;
-use groupcache_member::peers::Patience;
+use groupcache_member::peers::IdleTimeout;
 use groupcache_process::shutdown::Shutdown;
 use groupcache_process::telemetry::LogFilter;
 use groupcache_proto::cluster::SignedSnapshot;
@@ -21,7 +21,7 @@ use crate::start::config::Config;
 
 /// There is no network between nodes of one process: a silent node only waits for the processor, and a stopped one
 /// resets its connections.
-const PATIENCE: Patience = Patience { first: Duration::from_secs(1), next: Duration::from_secs(3) };
+const IDLE_TIMEOUT: IdleTimeout = IdleTimeout { first: Duration::from_secs(1), next: Duration::from_secs(3) };
 
 /// The ports of the first node; the others use the following ones.
 #[derive(Clone, Copy, Debug)]
@@ -111,7 +111,7 @@ impl Slot {
             pod_uid: self.uid.clone(),
             cluster_address: self.cluster.unwrap_or(local.member.cluster_address),
             memory: self.memory,
-            patience: PATIENCE,
+            idle_timeout: IDLE_TIMEOUT,
             ..local.member
         };
         let config = Config {

@@ -52,7 +52,7 @@ impl CacheService for DataServer {
         // Replaced by a copy, because the message has a buffer of 8 KiB, and the call may wait for long.
         key = Bytes::copy_from_slice(&key);
         if fill_token_wanted {
-            return into_response(calls.get_or_turn(&group, key, deadline, &unsent).await);
+            return into_response(calls.get_or_lock(&group, key, deadline, &unsent).await);
         }
         let answer = calls.get_with_hit(hit, &group, key.clone(), deadline, &unsent).await;
         let (answer, permit) = answer.map_err(|error| status(&error))?;

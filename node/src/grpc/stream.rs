@@ -91,7 +91,7 @@ async fn answer(
     let mut send_permit = None;
     let answer = match request.call {
         Some(Call::Get(get)) if get.fill_token_wanted => {
-            let response = Box::pin(calls.get_or_turn(&get.group, get.key, deadline, unsent)).await;
+            let response = Box::pin(calls.get_or_lock(&get.group, get.key, deadline, unsent)).await;
             response.map(|(response, permit)| {
                 send_permit = permit;
                 Answer::Get(response)

@@ -10,7 +10,7 @@ use groupcache_group::group::{Answer, GetError, Update};
 use groupcache_group::operation::{Effect, Operation};
 use groupcache_group::value::Entry;
 use groupcache_member::ports::deadlines;
-use groupcache_member::ports::outgoing::buffered::BufferRoom;
+use groupcache_member::ports::outgoing::buffered::BufferReservation;
 use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
 use tokio::time::Instant;
 
@@ -52,7 +52,7 @@ pub(super) struct CommandResult {
     /// The size of the values that need a permit before the reply is sent.
     pub(super) bytes: usize,
     /// Memory for these values until then.
-    pub(super) buffers: Vec<BufferRoom>,
+    pub(super) buffers: Vec<BufferReservation>,
     /// The permit for all other values, to be kept until the reply is sent.
     pub(super) permit: Option<SendPermit>,
     /// The keys whose values a client may keep, and until when.
@@ -162,7 +162,7 @@ impl Call {
     pub(super) async fn answers(
         &self,
         keys: &[Bytes],
-    ) -> Result<(Vec<Answer>, usize, Vec<BufferRoom>), CallError> {
+    ) -> Result<(Vec<Answer>, usize, Vec<BufferReservation>), CallError> {
         let mut buffers = Vec::new();
         let answers = self.read(keys, |answer| answer, |buffer| buffers.push(buffer)).await?;
         let bytes = answers.iter().map(|answer| answer.entry.value_bytes()).sum();
@@ -180,7 +180,7 @@ impl Call {
         &self,
         names: &[Bytes],
         see: impl Fn(Answer) -> T,
-        mut keep: impl FnMut(BufferRoom),
+        mut keep: impl FnMut(BufferReservation),
     ) -> Result<Vec<T>, CallError> {
         if let Some(draft) = &self.draft {
             return Ok(names.iter().map(|_| see(draft.answer())).collect());

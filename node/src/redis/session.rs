@@ -9,7 +9,7 @@ use futures::FutureExt;
 use futures::future::Either;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
-use groupcache_member::ports::woken::when_woken;
+use groupcache_member::ports::poll_on_wake::poll_on_wake;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, WriteHalf};
 use tokio_util::sync::CancellationToken;
 
@@ -64,7 +64,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
 
     /// Serves the connection until the client leaves or sends an invalid command, or the port closes.
     pub(super) async fn serve(&mut self, closing: CancellationToken) -> io::Result<()> {
-        let mut closing = pin!(when_woken(closing.cancelled()));
+        let mut closing = pin!(poll_on_wake(closing.cancelled()));
         loop {
             self.run_commands().await?;
             self.write(None).await?;

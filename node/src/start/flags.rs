@@ -11,7 +11,7 @@ use groupcache_member::config as member;
 use groupcache_member::join::Join;
 use groupcache_member::membership::check_name;
 use groupcache_member::memory::{self, Memory};
-use groupcache_member::peers::Patience;
+use groupcache_member::peers::IdleTimeout;
 use groupcache_process::telemetry::TelemetryArgs;
 
 use crate::dev::DevArgs;
@@ -248,7 +248,7 @@ impl Args {
             join,
             memory: Memory::detect(self.memory_limit.or(file_config.memory_limit), share),
             tls_dir: self.tls_dir,
-            patience: Patience::default(),
+            idle_timeout: IdleTimeout::default(),
         };
         Ok(Config {
             member,

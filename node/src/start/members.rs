@@ -4,7 +4,7 @@ use anyhow::bail;
 use groupcache_member::membership::FIXED_CLUSTER_UID;
 use groupcache_proto::cluster::{Configuration, SignedSnapshot};
 use groupcache_proto::convert;
-use groupcache_ring::snapshot::MAX_GRANTORS;
+use groupcache_ring::snapshot::MAX_VOTERS;
 use groupcache_ring::{Member, Snapshot, Version};
 
 /// The version of every fixed membership.
@@ -26,7 +26,7 @@ pub fn snapshot(me: &str, members: &str, configuration: Configuration) -> anyhow
         let names: Vec<_> = list.iter().map(|member| member.name.as_str()).collect();
         bail!("this node, {me:?}, is not among the members ({}): name it in the list, too", names.join(", "));
     }
-    let snapshot = Snapshot::new(FIXED_CLUSTER_UID, VERSION, VERSION, grantors(&list), list);
+    let snapshot = Snapshot::new(FIXED_CLUSTER_UID, VERSION, VERSION, voters(&list), list);
     let snapshot = snapshot.map_err(|faults| {
         let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
         anyhow::anyhow!("the list of members is invalid: {}", faults.join("; "))
@@ -36,10 +36,10 @@ pub fn snapshot(me: &str, members: &str, configuration: Configuration) -> anyhow
 
 /// Chooses as many grantors as possible, but an odd number: one more would need a larger majority and tolerate no more
 /// failures.
-fn grantors(members: &[Member]) -> Vec<String> {
+fn voters(members: &[Member]) -> Vec<String> {
     let mut names: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
     names.sort();
-    names.truncate(MAX_GRANTORS);
+    names.truncate(MAX_VOTERS);
     if names.len().is_multiple_of(2) {
         names.pop();
     }

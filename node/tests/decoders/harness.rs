@@ -9,7 +9,8 @@ use bytes::Bytes;
 use groupcache_group::value::Key;
 use groupcache_group::view::View;
 use groupcache_member::configuration::{
-    self, MAX_GROUPS, MAX_KEY_BYTES, MAX_PURGE_TIMEOUT, MAX_TOKENS, MAX_VALUE_BYTES, Ruling, UrlTemplate,
+    self, AccessPolicy, MAX_GROUPS, MAX_KEY_BYTES, MAX_PURGE_TIMEOUT, MAX_TOKENS, MAX_VALUE_BYTES,
+    UrlTemplate,
 };
 use groupcache_member::membership::{Membership, Outcome, ThisProcess};
 use groupcache_member::metrics::SnapshotMetrics;
@@ -66,7 +67,7 @@ fn snapshot(bytes: &[u8]) -> bool {
             let view = View::new("a", std::sync::Arc::new(membership));
             let owners = view.ranked(b"key", 3);
             assert_eq!(view.owner(b"key"), owners.first().copied());
-            assert!(view.unsettled().len() <= groupcache_ring::prior::MAX_PRIORS + 1);
+            assert!(view.unsettled().len() <= groupcache_ring::previous::MAX_PREVIOUS_MEMBERSHIPS + 1);
         }
     }
     let membership = Membership::new(
@@ -113,7 +114,7 @@ fn check_configuration(wire: &cluster::Configuration) -> bool {
         assert!(loader.max_in_flight > 0 && !loader.timeout.is_zero());
         assert_eq!(group.load_timeout, loader.timeout + loader.queue_timeout);
     }
-    let Ruling::Rules(rules) = &checked.access else { return true };
+    let AccessPolicy::Rules(rules) = &checked.access else { return true };
     assert!(rules.len() <= MAX_TOKENS);
     for rule in rules {
         assert!(!rule.verbs.is_empty() && !rule.name.starts_with('.') && !rule.name.contains('/'));

@@ -124,7 +124,7 @@ async fn a_set_over_the_limit_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn without_enough_grantors_every_change_fails_and_names_the_unreachable_nodes() {
+async fn without_enough_voters_every_change_fails_and_names_the_unreachable_nodes() {
     let source = Source::start().await;
     let mut cluster = Cluster::start(3, users(source.address)).await;
     cluster.nodes.remove(2).kill().await;
@@ -172,8 +172,8 @@ async fn with_one_dead_node_a_change_succeeds_if_its_deadline_is_long_enough() {
     for node in &cluster.nodes {
         assert_eq!(value(node, &key).await, "set");
     }
-    let barred = metric(&cluster.nodes[0], "groupcache_removes_barred_total{group=\"users\"}").await;
-    assert_eq!(barred, 2);
+    let fenced = metric(&cluster.nodes[0], "groupcache_removes_barred_total{group=\"users\"}").await;
+    assert_eq!(fenced, 2);
 }
 
 /// Starts a member that only answers the handshake. The channel returns all bytes that each connection has received.

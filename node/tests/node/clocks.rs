@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use groupcache_group::clock::Clock;
-use groupcache_group::grants::{Grants, beats};
 use groupcache_group::group::{Answer, Settings};
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::loader::{FnLoader, Loaded};
 use groupcache_group::peer::{FetchOutcome, NoPeers, PeekManyRequest, PeekRequest, Peers, StoreRequest};
 use groupcache_group::value::{Entry, Outcome};
@@ -31,7 +31,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::streams::{StubControl, call, fetch_many_request, fetch_request, key, long_patience};
+use crate::streams::{StubControl, call, fetch_many_request, fetch_request, key, long_idle_timeout};
 use crate::support::{channel, get, http};
 
 const TTL: Duration = Duration::from_secs(60);
@@ -56,16 +56,16 @@ struct NodeAfterSleep {
 
 impl NodeAfterSleep {
     async fn start() -> Self {
-        let grants = Grants::new(clock_after_sleep());
+        let leases = Leases::new(clock_after_sleep());
         let bound = Duration::from_secs(2);
-        grants.set_bounds(bound, bound);
-        let groups = Arc::new(Groups::new(Arc::new(NoPeers), grants));
+        leases.set_bounds(bound, bound);
+        let groups = Arc::new(Groups::new(Arc::new(NoPeers), leases));
         let loader = FnLoader::new("source", |_| async { Ok(Loaded::value("v")) });
         let settings = Settings { ttl: Some(TTL), ..Settings::new("users", 1 << 20) };
         groups.configure(vec![(settings, Arc::new(loader))]);
         groups.adopt(Arc::new(View::alone("a").unwrap()));
-        tokio::spawn(beats::keep_up(Arc::clone(&groups)));
-        while !groups.grants().serves_now() {
+        tokio::spawn(heartbeats::renew_forever(Arc::clone(&groups)));
+        while !groups.leases().serves_now() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         let control = || Arc::new(StubControl) as Arc<dyn Control>;
@@ -85,7 +85,7 @@ async fn serve(router: axum::Router) -> SocketAddr {
 
 fn peers(clock: Clock) -> Arc<dyn Peers> {
     let ((versions, _), metrics) = (mpsc::channel(1), PeerMetrics::default());
-    Arc::new(TonicPeers::new("x".into(), 1, Dialer::tcp(), long_patience(), versions, metrics, clock))
+    Arc::new(TonicPeers::new("x".into(), 1, Dialer::tcp(), long_idle_timeout(), versions, metrics, clock))
 }
 
 /// Asserts that by this clock the entry has just been loaded.

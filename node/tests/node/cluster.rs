@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_member::peers::Patience;
+use groupcache_member::peers::IdleTimeout;
 use groupcache_ring::{Member, State, Version};
 
 use crate::support::{
@@ -22,17 +22,17 @@ async fn a_thousand_gets_of_an_uncached_key_cause_one_load() {
     let stats = || cluster.nodes.iter().map(|node| node.groups().get("users").unwrap().stats());
     // On a busy machine a thousand callers can delay heartbeats, and a node that loses its grants must load again. Such
     // a round shows nothing.
-    let without_grants = || stats().map(|stats| stats.lapses + stats.passed_through).sum::<u64>();
+    let without_lease = || stats().map(|stats| stats.lapses + stats.passed_through).sum::<u64>();
     for key in (0..20).map(|round| format!("cold-{round}")) {
         cluster.wait_until_serving().await;
-        let before = without_grants();
+        let before = without_lease();
         let gets = (0..1000).map(|n| {
             let (mut client, mut request) = (clients[n % 3].clone(), tonic::Request::new(get(key.clone())));
             request.set_timeout(Duration::from_secs(30));
             tokio::spawn(async move { client.get(request).await })
         });
         let answers = join_all(gets).await;
-        if without_grants() == before {
+        if without_lease() == before {
             for answer in answers {
                 assert_eq!(text(&answer.unwrap().unwrap().into_inner()), key);
             }
@@ -109,7 +109,7 @@ async fn a_silent_owner_delays_a_get_only_by_milliseconds() {
     let source = Source::start().await;
     // The member accepts connections but never answers.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let node = start(changed("a", |member| member.patience = Patience::default())).await;
+    let node = start(changed("a", |member| member.idle_timeout = IdleTimeout::default())).await;
     let members = vec![
         Member::active("a", node.cluster.to_string()),
         Member::active("silent", silent.local_addr().unwrap().to_string()),

@@ -16,7 +16,7 @@ use groupcache_tls::authority::{Authority, IssuedCertificate};
 use groupcache_tls::credentials::Credentials;
 use groupcache_tls::handshake::connect;
 use groupcache_tls::identity::{Identity, Role};
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 use hyper_util::rt::TokioIo;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -50,14 +50,14 @@ fn write(folder: &Path, issued: &IssuedCertificate, trusted: &[&Authority]) {
 }
 
 /// The credentials of a caller with this role.
-fn credentials(issuer: &Authority, role: Role, trusted: &[&Authority]) -> Keeper {
+fn credentials(issuer: &Authority, role: Role, trusted: &[&Authority]) -> Reloader {
     let issued = issue(issuer, role);
     let (chain, key, roots) = (issued.chain_pem, issued.key_pem, bundle(trusted));
-    Keeper::new(Credentials::from_pem(chain.as_bytes(), key.as_bytes(), roots.as_bytes()).unwrap())
+    Reloader::new(Credentials::from_pem(chain.as_bytes(), key.as_bytes(), roots.as_bytes()).unwrap())
 }
 
 /// A client for a node's cluster port that uses these credentials.
-fn tls_client(node: &Node, credentials: &Keeper) -> ClusterServiceClient<Channel> {
+fn tls_client(node: &Node, credentials: &Reloader) -> ClusterServiceClient<Channel> {
     let (credentials, address) = (credentials.clone(), node.cluster);
     let dial = move |_: http::Uri| {
         let credentials = credentials.clone();
@@ -80,7 +80,7 @@ struct TlsCluster {
     cluster: Cluster,
     /// The folder with the certificate of each node.
     folders: Vec<TempDir>,
-    operator: Keeper,
+    operator: Reloader,
     /// The authority that signs snapshots.
     signer: Authority,
 }

@@ -29,10 +29,10 @@ pub(crate) fn free_port() -> SocketAddr {
 pub(crate) fn fixed_snapshot(members: &[(&str, SocketAddr)], configuration: Configuration) -> SignedSnapshot {
     let members: Vec<Member> =
         members.iter().map(|(name, address)| Member::active(*name, address.to_string())).collect();
-    let mut grantors: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
-    grantors.truncate(if members.len().is_multiple_of(2) { members.len() - 1 } else { members.len() });
+    let mut voters: Vec<String> = members.iter().map(|member| member.name.clone()).collect();
+    voters.truncate(if members.len().is_multiple_of(2) { members.len() - 1 } else { members.len() });
     let version = Version::new(1, 1);
-    let snapshot = Snapshot::new("fixed", version, version, grantors, members).unwrap();
+    let snapshot = Snapshot::new("fixed", version, version, voters, members).unwrap();
     convert::unsigned(&convert::snapshot_to_wire(&snapshot, configuration))
 }
 

@@ -23,13 +23,13 @@ async fn push(cluster: &Cluster, sequence: u64, state_of_last: State) {
     }
     let may_keep = |node: &&Node| node.groups().view().unwrap().may_keep();
     for node in cluster.nodes.iter().filter(may_keep) {
-        let grants = node.groups().grants().clone();
-        let wait_for_grants = async {
-            while !grants.serves(grants.clock().now()) {
+        let leases = node.groups().leases().clone();
+        let wait_for_leases = async {
+            while !leases.serves(leases.clock().now()) {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(Duration::from_secs(30), wait_for_grants).await.expect("the node gets no grant");
+        timeout(Duration::from_secs(30), wait_for_leases).await.expect("the node gets no grant");
     }
 }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use axum::Router;
 use bytes::Bytes;
-use groupcache_group::grants::Grants;
 use groupcache_group::group::{Origin, Settings};
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::Leases;
 use groupcache_group::loader::{FnLoader, Loaded};
 use groupcache_group::peer::NoPeers;
 use groupcache_group::value::Key;
@@ -49,7 +49,7 @@ async fn start_ports() -> Ports {
 
 /// The endpoints of a node whose group `users` has these keys in its cache. Its loader returns the key as the value.
 pub(crate) async fn endpoints_with(cached: &[&str]) -> Endpoints {
-    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Grants::standalone()));
+    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()));
     let loader = FnLoader::new("source", |request| async move {
         let key = Bytes::copy_from_slice(request.key.as_bytes());
         Ok(match &key[..] {

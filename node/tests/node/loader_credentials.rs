@@ -8,8 +8,8 @@ use groupcache_group::loader::{LoadError, Loader};
 use groupcache_member::configuration::{LoaderKind, LoaderSettings, UrlTemplate};
 use groupcache_settings::credentials::Credentials;
 use groupcache_sources::loaders::Loaders;
+use groupcache_sources::loaders::budget::MemoryBudget;
 use groupcache_sources::loaders::metrics::LoadMetrics;
-use groupcache_sources::loaders::room::Room;
 use groupcache_sources::secrets::Secrets;
 use groupcache_tls::expected::ServerRequirements;
 use rustls::pki_types::CertificateDer;
@@ -58,7 +58,8 @@ impl Fixture {
         let with = |kind| {
             let settings =
                 LoaderSettings { credentials: credentials.clone(), tls: Some(tls.clone()), ..settings(kind) };
-            let loaders = Loaders::new(Room::new(8 << 20), LoadMetrics::default(), self.secrets.clone());
+            let loaders =
+                Loaders::new(MemoryBudget::new(8 << 20), LoadMetrics::default(), self.secrets.clone());
             loaders.make(&[("users".into(), CACHE_LIMITS, settings)]).remove(0)
         };
         vec![with(LoaderKind::Grpc { target, authority: None }), with(LoaderKind::Http(url))]

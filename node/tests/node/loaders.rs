@@ -15,8 +15,8 @@ use groupcache_proto::loader::load_result::Result as KeyResult;
 use groupcache_proto::loader::loader_service_server::{LoaderService, LoaderServiceServer};
 use groupcache_proto::loader::{self, LoadManyResponse, LoadResponse, LoadResult};
 use groupcache_settings::credentials::Credentials;
+use groupcache_sources::loaders::budget::MemoryBudget;
 use groupcache_sources::loaders::metrics::LoadMetrics;
-use groupcache_sources::loaders::room::Room;
 use groupcache_sources::loaders::{CacheLimits, Loaders};
 use groupcache_sources::secrets::Secrets;
 use parking_lot::Mutex;
@@ -135,7 +135,7 @@ pub(crate) fn settings(kind: LoaderKind) -> LoaderSettings {
 }
 
 /// The loader of each group. They share this memory.
-fn loaders(room: &Room, groups: &[(&str, &LoaderKind)]) -> Vec<Arc<dyn Loader>> {
+fn loaders(room: &MemoryBudget, groups: &[(&str, &LoaderKind)]) -> Vec<Arc<dyn Loader>> {
     let configured: Vec<_> = groups
         .iter()
         .map(|(group, kind)| (Arc::from(*group), CACHE_LIMITS, settings((*kind).clone())))
@@ -173,7 +173,7 @@ fn failure(code: i32, message: &str) -> Result<Loaded, LoadError> {
 #[tokio::test]
 async fn several_keys_are_loaded_in_one_call_with_a_result_for_each() {
     let source = Source::default();
-    let loader = &loaders(&Room::new(8 << 20), &[("users", &source.start().await)])[0];
+    let loader = &loaders(&MemoryBudget::new(8 << 20), &[("users", &source.start().await)])[0];
     assert_eq!(loader.max_keys(), 8);
     let answers = load_many(loader, "users", ["ada", "none", "fail", "absent", "nothing"]).await.unwrap();
     let loaded = |outcome| Loaded { outcome, ttl: Some(Duration::from_millis(5)), version: Some(7) };
@@ -190,7 +190,7 @@ async fn several_keys_are_loaded_in_one_call_with_a_result_for_each() {
 #[tokio::test]
 async fn a_long_error_message_is_truncated() {
     let source = Source::default();
-    let loader = &loaders(&Room::new(8 << 20), &[("users", &source.start().await)])[0];
+    let loader = &loaders(&MemoryBudget::new(8 << 20), &[("users", &source.start().await)])[0];
     let answer = load(loader, "users", key(&"verbose")).await;
     assert_eq!(answer, failure(15, &"no row ".repeat(100)[..256]));
 }
@@ -202,7 +202,7 @@ async fn a_call_has_the_configured_authority() {
     for authority in [None, Some("people.example:443".to_owned())] {
         let expected = authority.clone().unwrap_or(target.clone());
         let kind = LoaderKind::Grpc { target: target.clone(), authority };
-        let loader = &loaders(&Room::new(8 << 20), &[("users", &kind)])[0];
+        let loader = &loaders(&MemoryBudget::new(8 << 20), &[("users", &kind)])[0];
         load(loader, "users", key(&"ada")).await.unwrap();
         assert_eq!(std::mem::take(&mut *source.authorities.lock()), [expected]);
     }
@@ -211,7 +211,7 @@ async fn a_call_has_the_configured_authority() {
 #[tokio::test]
 async fn a_wrong_number_of_results_fails_the_whole_call() {
     let source = Source::default();
-    let loader = &loaders(&Room::new(8 << 20), &[("short", &source.start().await)])[0];
+    let loader = &loaders(&MemoryBudget::new(8 << 20), &[("short", &source.start().await)])[0];
     let error = load_many(loader, "short", ["a", "b", "c"]).await.unwrap_err();
     assert!(error.to_string().contains("source: LoadMany answered 2 results for 3 keys"), "{error}");
     assert_eq!(source.take_calls(), ["LoadMany 3"]);
@@ -220,7 +220,7 @@ async fn a_wrong_number_of_results_fails_the_whole_call() {
 #[tokio::test]
 async fn a_loader_without_load_many_gets_single_loads_from_then_on() {
     let source = Source::default();
-    let loader = &loaders(&Room::new(8 << 20), &[("single", &source.start().await)])[0];
+    let loader = &loaders(&MemoryBudget::new(8 << 20), &[("single", &source.start().await)])[0];
     for round in ["first", "second"] {
         let answers = load_many(loader, "single", ["a", "none"]).await.unwrap();
         assert!(answers.iter().all(Result::is_ok), "{round}: {answers:?}");
@@ -239,7 +239,7 @@ async fn a_loader_without_load_many_gets_single_loads_from_then_on() {
 #[tokio::test]
 async fn values_that_exceed_one_message_are_loaded_singly_and_later_in_smaller_calls() {
     let source = Source::default();
-    let room = Room::new(64 << 20);
+    let room = MemoryBudget::new(64 << 20);
     let loader = &loaders(&room, &[("users", &source.start().await)])[0];
     let answers = load_many(loader, "users", vec![MIB; 10]).await.unwrap();
     assert!(
@@ -262,7 +262,8 @@ async fn values_that_exceed_one_message_are_loaded_singly_and_later_in_smaller_c
 #[tokio::test]
 async fn large_values_that_together_exceed_the_memory_are_all_loaded() {
     let patient = LoaderSettings { timeout: LONG, ..settings(Source::default().start().await) };
-    let all = Loaders::new(Room::new(4 * MIB as u64), LoadMetrics::default(), Secrets::new(PathBuf::new()));
+    let all =
+        Loaders::new(MemoryBudget::new(4 * MIB as u64), LoadMetrics::default(), Secrets::new(PathBuf::new()));
     let loader = &all.make(&[("users".into(), CACHE_LIMITS, patient)])[0];
     let loads = (0..48).map(|number| load(loader, "users", key(&(2 * MIB - number))));
     let mut loads: FuturesUnordered<_> = loads.collect();
@@ -298,7 +299,7 @@ async fn a_stalled_loader_does_not_delay_other_groups() {
     let request_count: Arc<Mutex<usize>> = Arc::default();
     let source = Source::default();
     let (stalling, working) = (start_stalling_loader(Arc::clone(&request_count)).await, source.start().await);
-    let room = Room::new(8 << 20);
+    let room = MemoryBudget::new(8 << 20);
     let loaders = loaders(&room, &[("stalls", &stalling), ("users", &working)]);
     let stalled: Vec<_> = (0..20)
         .map(|number| {

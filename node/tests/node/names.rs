@@ -4,7 +4,7 @@ use groupcache_group::named::GroupName;
 use groupcache_group::peer::{Call, FetchOutcome, HeartbeatRequest};
 use tokio::time::{Duration, sleep};
 
-use crate::streams::{call, fetch_request, long_patience, peers, purge_request, start_node};
+use crate::streams::{call, fetch_request, long_idle_timeout, peers, purge_request, start_node};
 use crate::support::Source;
 
 /// Fails if a request has the name of the group but not its aliases.
@@ -12,7 +12,7 @@ use crate::support::Source;
 async fn a_node_refuses_calls_for_a_group_that_it_knows_by_other_names() {
     let source = Source::start().await;
     let (_cluster, a) = start_node(&source).await;
-    let peers = peers(long_patience());
+    let peers = peers(long_idle_timeout());
     for (aliases, is_known) in [(vec!["old/users".to_owned()], true), (Vec::new(), false)] {
         let group = GroupName::of_kind("users".into(), &aliases, "");
         let purge = Call { group: group.clone(), ..purge_request("k") };
@@ -26,14 +26,14 @@ async fn a_node_refuses_calls_for_a_group_that_it_knows_by_other_names() {
 /// Fails if the response does not have the grantor's age. A machine that was paused would then go on serving old
 /// entries.
 #[tokio::test]
-async fn a_grantor_sends_its_age_with_each_grant() {
+async fn a_voter_sends_its_age_with_each_grant() {
     let source = Source::start().await;
     let (_cluster, a) = start_node(&source).await;
-    let peers = peers(long_patience());
-    let grantor_age = async || {
+    let peers = peers(long_idle_timeout());
+    let voter_age = async || {
         peers.ask(&a, call(HeartbeatRequest)).await.unwrap().answer.uptime.expect("the response has no age")
     };
-    let before = grantor_age().await;
+    let before = voter_age().await;
     sleep(Duration::from_millis(2)).await;
-    assert!(grantor_age().await > before);
+    assert!(voter_age().await > before);
 }

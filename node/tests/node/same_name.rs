@@ -90,7 +90,7 @@ async fn a_silent_process_is_replaced_after_one_staleness_bound() {
         }
     };
     timeout(Duration::from_secs(30), acceptance).await.expect("the new process is never accepted");
-    assert!(started.elapsed() >= cluster.nodes[0].groups().grants().bound(), "{:?}", started.elapsed());
+    assert!(started.elapsed() >= cluster.nodes[0].groups().leases().bound(), "{:?}", started.elapsed());
     wait_until_serving(&second).await;
 }
 

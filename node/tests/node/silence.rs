@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use groupcache_group::peer::{Call, HeartbeatRequest, PeerError};
-use groupcache_member::peers::Patience;
+use groupcache_member::peers::IdleTimeout;
 use groupcache_node::node::Node;
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};
 use groupcache_ring::{Member, Version};
@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout};
 
 use crate::streams::{
-    call, fetch_many_request, fetch_request, fetched_value, long_patience, peers, purge_request,
+    call, fetch_many_request, fetch_request, fetched_value, long_idle_timeout, peers, purge_request,
     start_behind_proxy, start_node,
 };
 use crate::support::{Source, apply, config, snapshot, users};
@@ -24,7 +24,7 @@ async fn a_silent_node_delays_only_the_first_fetches() {
     // The node accepts connections but never answers.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let a = Member::active("a", silent.local_addr().unwrap().to_string());
-    let peers = peers(Patience::default());
+    let peers = peers(IdleTimeout::default());
     let started = Instant::now();
     // Many calls that fail at the same time count as one failure, so there are three rounds.
     for round in 0..3 {
@@ -55,7 +55,7 @@ async fn a_silent_node_delays_only_the_first_fetches() {
 async fn the_circuit_breaker_includes_calls_for_several_keys() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let a = Member::active("a", silent.local_addr().unwrap().to_string());
-    let peers = peers(Patience::default());
+    let peers = peers(IdleTimeout::default());
     for _ in 0..3 {
         for answer in join_all((0..8).map(|_| peers.ask(&a, fetch_many_request(&["k", "l"])))).await {
             assert!(matches!(answer, Err(PeerError::Unreachable(_))), "{answer:?}");
@@ -80,7 +80,7 @@ async fn the_circuit_breaker_includes_calls_for_several_keys() {
 async fn any_answer_of_a_node_closes_the_circuit_breaker() {
     let source = Source::start().await;
     let (_cluster, proxy, _, a) = start_behind_proxy(&source).await;
-    let peers = peers(Patience::default());
+    let peers = peers(IdleTimeout::default());
     proxy.hold_from(0);
     // Long enough that the circuit breaker stays open for seconds.
     let started = Instant::now();
@@ -117,7 +117,7 @@ async fn calls_on_a_broken_connection_fail_at_once_and_the_next_call_succeeds() 
             let answer = answer.unwrap();
             assert!(matches!(answer, Err(PeerError::Unreachable(_))), "{answer:?}");
         }
-        assert!(closed.elapsed() < long_patience().first / 2, "{:?}", closed.elapsed());
+        assert!(closed.elapsed() < long_idle_timeout().first / 2, "{:?}", closed.elapsed());
         // The failures may have opened the circuit breaker, which the answer to a purge closes.
         peers.ask(&a, purge_request("k")).await.unwrap();
         assert_eq!(fetched_value(peers.ask(&a, fetch_request("k")).await), "k");
@@ -150,7 +150,7 @@ async fn a_silent_connection_is_replaced() {
 async fn a_fetch_ends_at_its_deadline_despite_signs_of_life() {
     let source = Source::start().await;
     let (_cluster, a) = start_node(&source).await;
-    let peers = peers(long_patience());
+    let peers = peers(long_idle_timeout());
     let deadline = Instant::now() + Duration::from_millis(300);
     let answer = peers.ask(&a, Call { deadline, ..fetch_request("slow") }).await;
     assert_eq!(answer.unwrap_err(), PeerError::DeadlineExceeded);
@@ -169,7 +169,7 @@ async fn a_draining_node_ends_its_streams_after_the_last_answer() {
     let node = Node::start(config("a"), shutdown.clone(), None).await.unwrap();
     let a = Member::active("a", node.cluster.to_string());
     apply(&node, snapshot(Version::new(1, 1), vec![a.clone()], users(source.address))).await;
-    let peers = peers(long_patience());
+    let peers = peers(long_idle_timeout());
     assert_eq!(fetched_value(peers.ask(&a, fetch_request("k")).await), "k");
     peers.ask(&a, purge_request("k")).await.unwrap();
     let slow = tokio::spawn({

@@ -19,7 +19,7 @@ use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_member::cluster;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::metrics::PeerMetrics;
-use groupcache_member::peers::{Patience, TonicPeers};
+use groupcache_member::peers::{IdleTimeout, TonicPeers};
 use groupcache_member::ports::dialing::Dialer;
 use groupcache_node::node::Node;
 use groupcache_proto::cluster::{ApplyRequest, ApplyResponse, SignedSnapshot};
@@ -37,13 +37,13 @@ const EXCHANGE: &str = "/groupcache.cluster.v1.ClusterService/Exchange";
 const LARGE: usize = 512 << 10;
 
 /// Calls other nodes on behalf of a node `x`.
-pub(crate) fn peers(patience: Patience) -> Arc<dyn Peers> {
+pub(crate) fn peers(idle_timeout: IdleTimeout) -> Arc<dyn Peers> {
     let (versions, _) = mpsc::channel(1);
     Arc::new(TonicPeers::new(
         "x".into(),
         1,
         Dialer::tcp(),
-        patience,
+        idle_timeout,
         versions,
         PeerMetrics::default(),
         Clock::runtime(),
@@ -51,8 +51,8 @@ pub(crate) fn peers(patience: Patience) -> Arc<dyn Peers> {
 }
 
 /// Long timeouts, because test machines are busy.
-pub(crate) fn long_patience() -> Patience {
-    Patience { first: Duration::from_secs(10), next: Duration::from_secs(10) }
+pub(crate) fn long_idle_timeout() -> IdleTimeout {
+    IdleTimeout { first: Duration::from_secs(10), next: Duration::from_secs(10) }
 }
 
 pub(crate) fn default_deadline() -> Instant {
@@ -110,7 +110,7 @@ pub(crate) async fn start_behind_proxy(source: &Source) -> (Cluster, Proxy, Arc<
     let (cluster, a) = start_node(source).await;
     let proxy = Proxy::to(a.address.parse().unwrap()).await;
     let a = Member { address: proxy.address.to_string(), ..a };
-    (cluster, proxy, peers(long_patience()), a)
+    (cluster, proxy, peers(long_idle_timeout()), a)
 }
 
 /// A second cluster port of a node that only speaks HTTP, as in the previous release. It counts its streams.
@@ -225,7 +225,7 @@ async fn a_node_of_the_previous_release_is_called_over_http() {
     let source = Source::start().await;
     let (cluster, _) = start_node(&source).await;
     let port = HttpClusterPort::start(&cluster.nodes[0]).await;
-    let (peers, a) = (peers(long_patience()), Member::active("a", port.address.to_string()));
+    let (peers, a) = (peers(long_idle_timeout()), Member::active("a", port.address.to_string()));
     for _ in 0..2 {
         assert_eq!(fetched_value(peers.ask(&a, fetch_request("k")).await), "k");
         peers.ask(&a, purge_request("k")).await.unwrap();
@@ -238,7 +238,7 @@ async fn a_node_of_the_previous_release_is_called_over_http() {
 async fn signs_of_life_keep_a_slow_fetch_from_timing_out() {
     let source = Source::start().await;
     let (_cluster, a) = start_node(&source).await;
-    let peers = peers(Patience { first: Duration::from_millis(500), next: Duration::from_secs(10) });
+    let peers = peers(IdleTimeout { first: Duration::from_millis(500), next: Duration::from_secs(10) });
     let fetch = tokio::spawn(async move { peers.ask(&a, fetch_request("slow")).await });
     source.wait_for_slow_loads(1).await;
     // Longer than the first timeout, which must not end the fetch.
@@ -253,7 +253,7 @@ async fn signs_of_life_keep_a_slow_fetch_from_timing_out() {
 async fn an_abandoned_fetch_is_cancelled_but_its_load_is_finished() {
     let source = Source::start().await;
     let (cluster, a) = start_node(&source).await;
-    let peers = peers(long_patience());
+    let peers = peers(long_idle_timeout());
     let fetch = tokio::spawn({
         let (peers, a) = (Arc::clone(&peers), a.clone());
         async move { peers.ask(&a, fetch_request("slow")).await }
@@ -275,7 +275,7 @@ async fn a_call_for_a_former_process_is_refused() {
     let source = Source::start().await;
     let (cluster, a) = start_node(&source).await;
     assert_eq!(value(&cluster.nodes[0], "k").await, "k");
-    let (peers, former) = (peers(long_patience()), Member { boot: a.boot ^ 1, ..a.clone() });
+    let (peers, former) = (peers(long_idle_timeout()), Member { boot: a.boot ^ 1, ..a.clone() });
     for key in ["k", "other"] {
         let answer = peers.ask(&former, fetch_request(key)).await;
         assert!(
@@ -293,7 +293,7 @@ async fn a_call_for_a_former_process_is_refused() {
 async fn the_first_call_for_several_keys_waits_for_its_connection() {
     let source = Source::start().await;
     let (_cluster, proxy, _, a) = start_behind_proxy(&source).await;
-    let peers = peers(Patience { first: Duration::from_millis(300), next: Duration::from_secs(10) });
+    let peers = peers(IdleTimeout { first: Duration::from_millis(300), next: Duration::from_secs(10) });
     proxy.hold_from(0);
     let many = tokio::spawn(async move { peers.ask(&a, fetch_many_request(&["k", "l"])).await });
     // Longer than the first timeout, which must not end the fetch.
@@ -342,7 +342,7 @@ async fn a_large_value_that_is_not_cached_is_loaded_once_for_each_fetch() {
     // The value exceeds the group's limit, so it is returned but not cached.
     source.put("huge", &"v".repeat(2 << 20));
     let (_cluster, a) = start_node(&source).await;
-    let peers = peers(long_patience());
+    let peers = peers(long_idle_timeout());
     assert_eq!(fetched_value(peers.ask(&a, fetch_request("huge")).await).len(), 2 << 20);
     assert_eq!(source.loads_of("huge"), 1);
     assert_eq!(fetched_value(peers.ask(&a, fetch_request("huge")).await).len(), 2 << 20);
@@ -354,7 +354,7 @@ async fn a_large_value_that_is_not_cached_is_loaded_once_for_each_fetch() {
 async fn purges_and_heartbeats_do_not_wait_behind_a_thousand_slow_fetches() {
     let source = Source::start().await;
     let (cluster, a) = start_node(&source).await;
-    let peers = peers(long_patience());
+    let peers = peers(long_idle_timeout());
     let fetches: Vec<_> = (0..1100)
         .map(|_| {
             let (peers, a) = (Arc::clone(&peers), a.clone());

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_member::config as member;
-use groupcache_member::peers::Patience;
+use groupcache_member::peers::IdleTimeout;
 use groupcache_node::node::Node;
 use groupcache_node::start::config::Config;
 use groupcache_process::shutdown::Shutdown;
@@ -156,10 +156,10 @@ pub(crate) struct Cluster {
 
 /// The settings of a node for tests. Its timeouts for peers are long, because test machines are busy.
 pub(crate) fn config(name: &str) -> Config {
-    let patience = Patience { first: Duration::from_secs(5), next: Duration::from_secs(10) };
+    let idle_timeout = IdleTimeout { first: Duration::from_secs(5), next: Duration::from_secs(10) };
     let redis_address = Some(([127, 0, 0, 1], 0).into());
     let local = Config::local(name);
-    Config { member: member::Config { patience, ..local.member }, redis_address, ..local }
+    Config { member: member::Config { idle_timeout, ..local.member }, redis_address, ..local }
 }
 
 /// The same with changed settings of its member.
@@ -233,17 +233,17 @@ pub(crate) fn snapshot(
     configuration: Configuration,
 ) -> cluster::Snapshot {
     let active = members.iter().filter(|member| member.state == State::Active);
-    let mut grantors: Vec<String> = active.map(|member| member.name.clone()).collect();
-    if grantors.len().is_multiple_of(2) {
-        grantors.pop();
+    let mut voters: Vec<String> = active.map(|member| member.name.clone()).collect();
+    if voters.len().is_multiple_of(2) {
+        voters.pop();
     }
-    let snapshot = Snapshot::new("uid", version, version, grantors, members).unwrap();
+    let snapshot = Snapshot::new("uid", version, version, voters, members).unwrap();
     convert::snapshot_to_wire(&snapshot, configuration)
 }
 
 /// Waits until a node may serve copies.
 pub(crate) async fn wait_until_serving(node: &Node) {
-    while !node.groups().grants().serves_now() {
+    while !node.groups().leases().serves_now() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,7 +1,7 @@
 //! Applies the children of a cluster: checks and copies the user's Secrets, chooses the defaults, removes orphans, and
 //! applies changed objects.
 
-use groupcache_control::surplus::ScaleDown;
+use groupcache_control::scale_down::ScaleDown;
 use groupcache_crds::CacheCluster;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt;

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 
 use groupcache_control::endpoint;
 use groupcache_control::ledger::Ledger;
+use groupcache_control::quiescence::is_quiescent;
 use groupcache_control::report::Report;
-use groupcache_control::rest::is_at_rest;
 use groupcache_crds::CacheCluster;
 use k8s_openapi::api::apps::v1::StatefulSet;
 
@@ -44,7 +44,7 @@ impl<'a> Rollout<'a> {
             pods,
             update_revision: update_revision(statefulset),
             replicas: usize::try_from(cluster.spec.replicas).unwrap_or(0),
-            at_rest: is_at_rest(ledger, reports),
+            at_rest: is_quiescent(ledger, reports),
             refusing: reports
                 .iter()
                 .filter(|(_, report)| refuses(report))

@@ -10,7 +10,7 @@ use groupcache_tls::signature;
 ///
 /// # Errors
 /// If signing fails.
-pub fn sign(ledger: Ledger, authority: &Authority) -> Result<Ledger, authority::Fault> {
+pub fn sign(ledger: Ledger, authority: &Authority) -> Result<Ledger, authority::AuthorityError> {
     let signature = authority.sign(&ledger.to_wire().snapshot)?;
     Ok(Ledger { seal: Some(Seal { signer: authority.fingerprint(), signature }), ..ledger })
 }
@@ -22,7 +22,10 @@ pub fn sign(ledger: Ledger, authority: &Authority) -> Result<Ledger, authority::
 ///
 /// # Errors
 /// Why the signature is not valid.
-pub fn verify(signed: &SignedSnapshot, credentials: Option<&Credentials>) -> Result<(), signature::Fault> {
+pub fn verify(
+    signed: &SignedSnapshot,
+    credentials: Option<&Credentials>,
+) -> Result<(), signature::SignatureError> {
     credentials
         .map_or(Ok(()), |credentials| credentials.verify(&signed.key_id, &signed.snapshot, &signed.signature))
 }

@@ -26,16 +26,16 @@ pub(super) fn connect(target: &Target) -> Option<ClusterServiceClient<Channel>> 
         .keep_alive_timeout(KEEP_ALIVE.1)
         .keep_alive_while_idle(true)
         .tcp_nodelay(true);
-    let Some(keeper) = target.keeper.clone() else {
+    let Some(reloader) = target.reloader.clone() else {
         return Some(ClusterServiceClient::new(endpoint.connect_lazy()));
     };
     let address = target.address.clone();
     let dial = move |_: http::Uri| {
-        let (keeper, address) = (keeper.clone(), address.clone());
+        let (reloader, address) = (reloader.clone(), address.clone());
         async move {
             let tcp = TcpStream::connect(address).await?;
             tcp.set_nodelay(true)?;
-            handshake::connect(&keeper, tcp).await.map(TokioIo::new).map_err(std::io::Error::other)
+            handshake::connect(&reloader, tcp).await.map(TokioIo::new).map_err(std::io::Error::other)
         }
     };
     Some(ClusterServiceClient::new(endpoint.connect_with_connector_lazy(tower::service_fn(dial))))

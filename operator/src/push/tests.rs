@@ -24,7 +24,7 @@ fn snapshot(version: Version) -> VersionedSnapshot {
 }
 
 fn target(name: &str, address: SocketAddr) -> Target {
-    Target { name: name.into(), pod_uid: format!("{name}-uid"), address: address.to_string(), keeper: None }
+    Target { name: name.into(), pod_uid: format!("{name}-uid"), address: address.to_string(), reloader: None }
 }
 
 struct Harness {

@@ -144,7 +144,7 @@ impl Metrics {
         self.sequence.with(labels).set(number(version.sequence));
         self.unconverged.with(labels).set(number(unconverged as u64));
         self.guarded.with(labels).set(number(guarded as u64));
-        self.earlier.with(labels).set(number(snapshot.priors().len() as u64));
+        self.earlier.with(labels).set(number(snapshot.previous_memberships().len() as u64));
     }
 
     /// Replaces the series of a cluster's conditions.

@@ -250,7 +250,7 @@ impl Facts<'_> {
             draining: count(self.in_state(State::Draining).count()),
             acknowledged: count(self.members().filter(has).count()),
             settled: Some(self.ledger.snapshot.settled().to_string()),
-            priors: count(self.ledger.snapshot.priors().len()),
+            priors: count(self.ledger.snapshot.previous_memberships().len()),
         }
     }
 
@@ -322,10 +322,10 @@ impl Facts<'_> {
 
     /// The end of a sentence: that the members cannot change now, if that is so.
     fn blocked_change(&self) -> String {
-        if !self.ledger.has_max_priors() {
+        if !self.ledger.has_max_previous() {
             return String::new();
         }
-        let earlier = self.ledger.snapshot.priors().len();
+        let earlier = self.ledger.snapshot.previous_memberships().len();
         format!("; the members cannot change until one of {earlier} earlier memberships has settled")
     }
 }

@@ -89,7 +89,7 @@ pub const PEEKS_EXPIRY: Scenario = Scenario {
     text: "the same as peeks with W = 2, A removes, bars expire after D = B + W",
     window: 2,
     coordinators: 0b1,
-    bar_expiry: 4,
+    fence_expiry: 4,
     ..PEEKS
 };
 
@@ -99,8 +99,8 @@ pub const PEEKS_FOUR: Scenario = Scenario {
     text: "the owner has just changed from C to D, which peeks; A removes, B restarts",
     nodes: 4,
     views: &[
-        View { grantors: 0b111, ..View::of(0b1111, [C, A]) },
-        View { grantors: 0b111, ..View::of(0b1111, [D, A]) },
+        View { voters: 0b111, ..View::of(0b1111, [C, A]) },
+        View { voters: 0b111, ..View::of(0b1111, [D, A]) },
     ],
     start: 1,
     peeks: true,
@@ -140,18 +140,18 @@ pub const DRAIN: Scenario = Scenario {
 };
 
 /// The grantors change from all three to C alone.
-pub const GRANTORS_IN: Scenario = Scenario {
+pub const VOTERS_IN: Scenario = Scenario {
     name: "grantor-c",
     text: "the grantors change from A, B and C to C alone",
-    views: &[ABC, View { grantors: 0b100, ..ABC }],
+    views: &[ABC, View { voters: 0b100, ..ABC }],
     ..Scenario::BASE
 };
 
 /// The grantors change from all three to A alone.
-pub const GRANTORS_OUT: Scenario = Scenario {
+pub const VOTERS_OUT: Scenario = Scenario {
     name: "grantor-a",
     text: "the grantors change from A, B and C to A alone",
-    views: &[ABC, View { grantors: 0b001, ..ABC }],
+    views: &[ABC, View { voters: 0b001, ..ABC }],
     ..Scenario::BASE
 };
 
@@ -161,8 +161,8 @@ pub const SHRINK: Scenario = Scenario {
     text: "three nodes become one over four views",
     views: &[
         ABC,
-        View { grantors: 0b100, ..ABC },
-        View { grantors: 0b100, ..View::of(0b110, [B, C]) },
+        View { voters: 0b100, ..ABC },
+        View { voters: 0b100, ..View::of(0b110, [B, C]) },
         View::of(0b100, [C, C]),
     ],
     ..Scenario::BASE
@@ -186,30 +186,34 @@ pub const LEAVE_RESTART: Scenario = Scenario {
 };
 
 /// C joins, and B is the only grantor.
-pub const JOIN_ONE_GRANTOR: Scenario = Scenario {
+pub const JOIN_ONE_VOTER: Scenario = Scenario {
     name: "join-one-grantor",
     text: "C joins in two steps, B is the only grantor",
     views: &[
-        View { grantors: 0b010, ..AB },
-        View { grantors: 0b010, joining: 0b100, ..AB },
-        View { grantors: 0b010, ..View::of(0b111, [C, A]) },
+        View { voters: 0b010, ..AB },
+        View { voters: 0b010, joining: 0b100, ..AB },
+        View { voters: 0b010, ..View::of(0b111, [C, A]) },
     ],
     peeks: true,
     ..Scenario::BASE
 };
 
 /// Grants that arrive late.
-pub const LATE_GRANTS: Scenario = Scenario {
+pub const LATE_LEASES: Scenario = Scenario {
     name: "late-grants",
     text: "one view, grants to C arrive late",
-    late_grants: true,
+    late_leases: true,
     restarts: 0,
     ..ONE_VIEW
 };
 
 /// Bars that expire.
-pub const BAR_EXPIRY: Scenario =
-    Scenario { name: "bar-expiry", text: "one view, bars expire after D = B + W", bar_expiry: 3, ..ONE_VIEW };
+pub const FENCE_EXPIRY: Scenario = Scenario {
+    name: "bar-expiry",
+    text: "one view, bars expire after D = B + W",
+    fence_expiry: 3,
+    ..ONE_VIEW
+};
 
 /// C joins three others, A is the only grantor, D removes.
 pub const JOIN_FOUR: Scenario = Scenario {
@@ -217,9 +221,9 @@ pub const JOIN_FOUR: Scenario = Scenario {
     text: "C joins A, B and D in two steps; A alone grants, B owns, D removes",
     nodes: 4,
     views: &[
-        View { grantors: 0b1, ..View::of(0b1011, [B, D]) },
-        View { grantors: 0b1, joining: 0b100, ..View::of(0b1011, [B, D]) },
-        View { grantors: 0b1, ..View::of(0b1111, [B, D]) },
+        View { voters: 0b1, ..View::of(0b1011, [B, D]) },
+        View { voters: 0b1, joining: 0b100, ..View::of(0b1011, [B, D]) },
+        View { voters: 0b1, ..View::of(0b1111, [B, D]) },
     ],
     coordinators: 0b1000,
     ..Scenario::BASE
@@ -271,8 +275,8 @@ pub const ALL: &[Scenario] = &[
     ONE_VIEW_FLIGHTS,
     ONE_VIEW_FREE,
     TWO_NODES,
-    LATE_GRANTS,
-    BAR_EXPIRY,
+    LATE_LEASES,
+    FENCE_EXPIRY,
     OWNER_CHANGE,
     PEEKS,
     PEEKS_RESTART,
@@ -284,15 +288,15 @@ pub const ALL: &[Scenario] = &[
     ONE_VIEW_LONG,
     REJOIN,
     JOIN,
-    JOIN_ONE_GRANTOR,
+    JOIN_ONE_VOTER,
     JOIN_FOUR,
     JOIN_EARLY,
     REJOIN_EARLY,
     LEAVE,
     LEAVE_RESTART,
     DRAIN,
-    GRANTORS_IN,
-    GRANTORS_OUT,
+    VOTERS_IN,
+    VOTERS_OUT,
     SHRINK,
     FIRST,
     ALL_DRAIN,

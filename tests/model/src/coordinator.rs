@@ -35,7 +35,7 @@ impl Model {
         let rule = match remove.phase {
             Phase::Before | Phase::Done => return,
             Phase::Round1 => Rule::R1Learn,
-            Phase::Barring => Rule::R2Learn,
+            Phase::Fencing => Rule::R2Learn,
             Phase::Round2 => Rule::R3Learn,
         };
         if !self.rules.has(rule) {
@@ -43,7 +43,7 @@ impl Model {
         }
         remove.view = view;
         if remove.phase == Phase::Round2 {
-            remove.phase = Phase::Barring;
+            remove.phase = Phase::Fencing;
             remove.timer = 0;
             remove.confirmed = 0;
             // A member that has answered in round 2 is no longer barred, and must acknowledge the next round.
@@ -68,7 +68,7 @@ impl Model {
         let phase = world.remove.phase;
         world.remove.acked |= bit(node);
         if phase == Phase::Round2 && world.remove.unreached & bit(node) != 0 {
-            self.lift(world, node);
+            self.unfence(world, node);
         }
         self.receive_reply(world, view);
     }
@@ -76,7 +76,7 @@ impl Model {
     /// R4: an acknowledgement of round 1 arrives after the round.
     pub(crate) fn receive_late_ack(&self, world: &mut World, node: usize) {
         if !self.rules.has(Rule::R4LateAck) {
-            self.lift(world, node);
+            self.unfence(world, node);
         }
     }
 
@@ -99,7 +99,7 @@ impl Model {
         let targets = self.targets(&world.remove);
         let remove = &mut world.remove;
         remove.unreached = targets & !remove.acked;
-        remove.phase = Phase::Barring;
+        remove.phase = Phase::Fencing;
         remove.timer = 0;
         remove.acked = 0;
         Self::drop_acks(world);
@@ -113,55 +113,55 @@ impl Model {
     }
 
     /// R2: the grantors that the coordinator may ask for a bar.
-    pub(crate) fn may_bar(&self, world: &World) -> u8 {
+    pub(crate) fn may_fence(&self, world: &World) -> u8 {
         let remove = &world.remove;
-        if remove.phase != Phase::Barring || remove.unreached == 0 {
+        if remove.phase != Phase::Fencing || remove.unreached == 0 {
             return 0;
         }
-        let grantors =
-            (self.first_barred(remove)..=remove.view).fold(0, |set, view| set | self.view(view).grantors);
+        let voters =
+            (self.first_fenced(remove)..=remove.view).fold(0, |set, view| set | self.view(view).voters);
         let excluded = if self.rules.has(Rule::R2Unreached) { remove.unreached } else { 0 };
-        grantors & !excluded & !remove.barring
+        voters & !excluded & !remove.fencing
     }
 
     /// R2: a grantor sets its bars, and its reply reaches the coordinator.
-    pub(crate) fn ask_bar(&self, world: &mut World, grantor: usize) {
-        if world.remove.barring == 0 {
-            world.remove.deadline = self.scenario.bar_expiry;
+    pub(crate) fn ask_fence(&self, world: &mut World, voter: usize) {
+        if world.remove.fencing == 0 {
+            world.remove.deadline = self.scenario.fence_expiry;
         }
-        let last_grant = self.bar(world, grantor);
-        world.remove.barring |= bit(grantor);
-        world.remove.wait = world.remove.wait.max(last_grant);
-        self.receive_reply(world, world.nodes[grantor].view);
+        let last_lease = self.fence(world, voter);
+        world.remove.fencing |= bit(voter);
+        world.remove.wait = world.remove.wait.max(last_lease);
+        self.receive_reply(world, world.nodes[voter].view);
     }
 
     /// The oldest view that needs bars.
-    fn first_barred(&self, remove: &Remove) -> u8 {
+    fn first_fenced(&self, remove: &Remove) -> u8 {
         if self.rules.has(Rule::R2Views) { remove.settled } else { remove.view }
     }
 
     /// Whether the bars of these grantors prevent a majority of grants in every view that needs bars.
-    fn blocks(&self, remove: &Remove, barring: u8) -> bool {
-        (self.first_barred(remove)..=remove.view).all(|number| {
+    fn blocks(&self, remove: &Remove, fencing: u8) -> bool {
+        (self.first_fenced(remove)..=remove.view).all(|number| {
             let view = self.view(number);
             // The newest known view must be blocked, because later ones are not known.
             let skipped = !view.binds() && number != remove.view && self.rules.has(Rule::R2Views);
-            skipped || (view.grantors & barring).count_ones() >= u32::from(view.blocking())
+            skipped || (view.voters & fencing).count_ones() >= u32::from(view.blocking())
         })
     }
 
     /// R2: whether there are enough bars, and the last grants to barred nodes have run out.
-    pub(crate) fn bars_hold(&self, world: &World) -> bool {
+    pub(crate) fn fences_hold(&self, world: &World) -> bool {
         let remove = &world.remove;
         let waited = remove.wait == 0 || !self.rules.has(Rule::R2Wait);
-        let blocked = remove.unreached == 0 || self.blocks(remove, remove.barring);
-        remove.phase == Phase::Barring && waited && blocked && self.before_deadline(remove)
+        let blocked = remove.unreached == 0 || self.blocks(remove, remove.fencing);
+        remove.phase == Phase::Fencing && waited && blocked && self.before_deadline(remove)
     }
 
     /// R5: whether no bar can have expired yet.
     fn before_deadline(&self, remove: &Remove) -> bool {
-        let expires = self.scenario.bar_expiry > 0 && self.rules.has(Rule::R5Deadline);
-        !expires || remove.barring == 0 || remove.deadline > 0
+        let expires = self.scenario.fence_expiry > 0 && self.rules.has(Rule::R5Deadline);
+        !expires || remove.fencing == 0 || remove.deadline > 0
     }
 
     /// R3: the second round begins, with a purge of the coordinator's own node.
@@ -184,32 +184,32 @@ impl Model {
             return 0;
         }
         let needed = remove.unreached & !remove.acked;
-        let bars_all = |node: usize| world.nodes[node].bars & needed == needed;
-        let still_barring = (0..NODES).filter(|&node| bars_all(node)).fold(0, |set, node| set | bit(node));
-        remove.barring & !remove.confirmed & still_barring
+        let fences_all = |node: usize| world.nodes[node].fences & needed == needed;
+        let still_fencing = (0..NODES).filter(|&node| fences_all(node)).fold(0, |set, node| set | bit(node));
+        remove.fencing & !remove.confirmed & still_fencing
     }
 
     /// R3: a grantor confirms its bars.
-    pub(crate) fn confirm(&self, world: &mut World, grantor: usize) {
-        world.remove.confirmed |= bit(grantor);
+    pub(crate) fn confirm(&self, world: &mut World, voter: usize) {
+        world.remove.confirmed |= bit(voter);
         if self.rules.has(Rule::R5Renew) {
-            world.nodes[grantor].bars_left = self.scenario.bar_expiry;
+            world.nodes[voter].fences_left = self.scenario.fence_expiry;
         }
-        self.receive_reply(world, world.nodes[grantor].view);
+        self.receive_reply(world, world.nodes[voter].view);
     }
 
     /// R3: whether round 2 has succeeded.
     pub(crate) fn round2_succeeds(&self, world: &World) -> bool {
         let remove = &world.remove;
-        if remove.phase == Phase::Barring && !self.rules.has(Rule::R3Round) {
-            return self.bars_hold(world);
+        if remove.phase == Phase::Fencing && !self.rules.has(Rule::R3Round) {
+            return self.fences_hold(world);
         }
-        let barred = remove.unreached & !remove.acked;
-        let confirmed = if self.rules.has(Rule::R3Confirm) { remove.confirmed } else { remove.barring };
+        let fenced = remove.unreached & !remove.acked;
+        let confirmed = if self.rules.has(Rule::R3Confirm) { remove.confirmed } else { remove.fencing };
         remove.phase == Phase::Round2
             && (remove.timer > 0 || !self.rules.has(Rule::R3InTime))
             && self.targets(remove) & !remove.unreached & !remove.acked == 0
-            && (barred == 0 || self.blocks(remove, confirmed))
+            && (fenced == 0 || self.blocks(remove, confirmed))
             && self.before_deadline(remove)
     }
 
@@ -217,11 +217,11 @@ impl Model {
     pub(crate) fn succeed(&self, world: &mut World) {
         world.remove = Remove { phase: Phase::Done, ..Remove::BEFORE };
         for node in &mut world.nodes {
-            node.bars = 0;
-            node.bars_left = 0;
+            node.fences = 0;
+            node.fences_left = 0;
             node.delayed_ack = 0;
             // The grants so far do not matter any more.
-            node.last_grants = [0; NODES];
+            node.last_leases = [0; NODES];
         }
     }
 

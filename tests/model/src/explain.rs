@@ -35,14 +35,14 @@ impl Model {
         let coordinator = letter(usize::from(remove.at));
         match step {
             Step::Tick => "a tick passes".to_owned(),
-            Step::Beat(asker, grantor) => {
-                format!("{} sends a heartbeat to {}, and gets a grant", letter(asker), letter(grantor))
+            Step::Beat(asker, voter) => {
+                format!("{} sends a heartbeat to {}, and gets a grant", letter(asker), letter(voter))
             }
-            Step::DelayedBeat(asker, grantor) => {
-                format!("{} sends a heartbeat to {}; the grant is delayed", letter(asker), letter(grantor))
+            Step::DelayedBeat(asker, voter) => {
+                format!("{} sends a heartbeat to {}; the grant is delayed", letter(asker), letter(voter))
             }
-            Step::GrantArrives(asker, grantor) => {
-                format!("the grant from {} arrives at {}", letter(grantor), letter(asker))
+            Step::LeaseArrives(asker, voter) => {
+                format!("the grant from {} arrives at {}", letter(voter), letter(asker))
             }
             Step::Adopt(node, view) => format!("{} adopts view {}", letter(node), view + 1),
             Step::Restart(node, view) => format!("{} restarts with view {}", letter(node), view + 1),
@@ -64,19 +64,19 @@ impl Model {
             Step::EndRound1 => {
                 format!("{coordinator} stops waiting; unreached: {}", letters(after.remove.unreached))
             }
-            Step::Bar(grantor) => {
+            Step::Bar(voter) => {
                 format!(
                     "{} bars {}; {coordinator} has to wait {} ticks",
-                    letter(grantor),
+                    letter(voter),
                     letters(remove.unreached),
                     after.remove.wait
                 )
             }
             Step::Round2 => format!("{coordinator} begins round 2"),
-            Step::LiftByOther(grantor) => {
-                format!("{} lifts its bars for another Remove", letter(grantor))
+            Step::UnfenceByOther(voter) => {
+                format!("{} lifts its bars for another Remove", letter(voter))
             }
-            Step::Confirm(grantor) => format!("{} confirms its bar", letter(grantor)),
+            Step::Confirm(voter) => format!("{} confirms its bar", letter(voter)),
             Step::Succeed => "the Remove returns SUCCESS".to_owned(),
         }
     }
@@ -89,7 +89,7 @@ impl Model {
             if before.nodes[node].lapses_in > 0 && after.nodes[node].lapses_in == 0 && !restarted {
                 text += &format!("; {} lapses", letter(node));
             }
-            if matches!(step, Step::Tick) && before.nodes[node].bars > 0 && after.nodes[node].bars == 0 {
+            if matches!(step, Step::Tick) && before.nodes[node].fences > 0 && after.nodes[node].fences == 0 {
                 text += &format!("; the bar at {} expires", letter(node));
             }
         }

@@ -1,11 +1,11 @@
 //! The known results for each rule: the scenario that breaks without it, or a scenario that holds without it.
 
 use crate::catalogue::{
-    FOUR_SHORT, GRANTORS_IN, GRANTORS_OUT, JOIN_FOUR, JOIN_ONE_GRANTOR, LATE_GRANTS, LEAVE, LEAVE_RESTART,
-    ONE_VIEW, OWNER_CHANGE, PEEKS, PEEKS_EXPIRY, PEEKS_FOUR, PEEKS_RESTART, SHRINK,
+    FOUR_SHORT, JOIN_FOUR, JOIN_ONE_VOTER, LATE_LEASES, LEAVE, LEAVE_RESTART, ONE_VIEW, OWNER_CHANGE, PEEKS,
+    PEEKS_EXPIRY, PEEKS_FOUR, PEEKS_RESTART, SHRINK, VOTERS_IN, VOTERS_OUT,
 };
 use crate::rules::Rule::{
-    self, G1Majorities, G1UnderView, G2Lapse, G3Barred, G3Newer, G3Older, G3Self, G3Sending, G4Report,
+    self, G1Majorities, G1UnderView, G2Expiry, G3Fenced, G3Newer, G3Older, G3Self, G3Sending, G4Report,
     G4Silent, G5Cumulative, G5WaitAll, G5WaitMajority, G6Keep, G6Settled, K1Forget, K1Generation, K1OneStep,
     K2Join, K2JoinLater, K2Keep, K2Peek, K3Join, K3Keep, K3Young, K4View, K4Window, K5Copies, K5Flights,
     K5Generation, K6Forward, K6Hot, K6Serve, R1InTime, R1Learn, R1Views, R1Wait, R2Learn, R2Unreached,
@@ -49,19 +49,19 @@ pub const NEEDED: &[Finding] = &[
     breaks(&[K5Copies], ONE_VIEW, 13),
     breaks(&[K5Generation], ONE_VIEW, 15),
     breaks(&[K5Flights], ONE_VIEW, 13),
-    breaks(&[G1Majorities], GRANTORS_IN, 13),
-    breaks(&[G3Sending], LATE_GRANTS, 14),
+    breaks(&[G1Majorities], VOTERS_IN, 13),
+    breaks(&[G3Sending], LATE_LEASES, 14),
     breaks(&[G3Older], LEAVE, 8),
-    breaks(&[G3Barred], ONE_VIEW, 13),
+    breaks(&[G3Fenced], ONE_VIEW, 13),
     breaks(&[G4Silent], PEEKS_FOUR, 21),
     breaks(&[G4Report], ONE_VIEW, 14),
     breaks(&[G5Cumulative], SHRINK, 5),
-    breaks(&[G5WaitAll], GRANTORS_OUT, 15),
+    breaks(&[G5WaitAll], VOTERS_OUT, 15),
     breaks(&[G5WaitMajority], LEAVE, 5),
     breaks(&[G6Keep], JOIN_FOUR, 9),
     breaks(&[G6Settled], JOIN_FOUR, 9),
     breaks(&[R1Views], LEAVE, 4),
-    breaks(&[R1Learn], JOIN_ONE_GRANTOR, 10),
+    breaks(&[R1Learn], JOIN_ONE_VOTER, 10),
     breaks(&[R1InTime], ONE_VIEW, 7),
     breaks(&[R2Views], LEAVE, 9),
     breaks(&[R2Wait], ONE_VIEW, 11),
@@ -76,8 +76,8 @@ pub const NEEDED: &[Finding] = &[
 /// Pairs of rules of which one is enough: the promise breaks only without both.
 pub const PAIRS: &[Finding] = &[
     breaks(&[K3Young, R1Wait], ONE_VIEW, 13),
-    breaks(&[R2Learn, R3Learn], GRANTORS_IN, 16),
-    breaks(&[R2Unreached, G3Self], GRANTORS_IN, 11),
+    breaks(&[R2Learn, R3Learn], VOTERS_IN, 16),
+    breaks(&[R2Unreached, G3Self], VOTERS_IN, 11),
     breaks(&[R5Deadline, R5Renew], PEEKS_EXPIRY, 23),
 ];
 
@@ -90,8 +90,8 @@ pub const SPARE: &[Finding] = &[
     holds(&[K6Serve], ONE_VIEW),
     holds(&[K6Forward], ONE_VIEW),
     holds(&[G1UnderView], ONE_VIEW),
-    holds(&[G2Lapse], JOIN_ONE_GRANTOR),
-    holds(&[G3Newer], JOIN_ONE_GRANTOR),
+    holds(&[G2Expiry], JOIN_ONE_VOTER),
+    holds(&[G3Newer], JOIN_ONE_VOTER),
     holds(&[R1Wait], ONE_VIEW),
     holds(&[R5Deadline], PEEKS_EXPIRY),
     holds(&[R5Renew], PEEKS_EXPIRY),

@@ -39,10 +39,10 @@ struct Arguments {
     coordinators: Option<String>,
     /// Let grants for the nodes of --free arrive late
     #[arg(long)]
-    late_grants: bool,
+    late_leases: bool,
     /// Number of ticks after which bars expire
     #[arg(long, value_name = "TICKS", value_parser = clap::value_parser!(u8).range(1..=7))]
-    bar_expiry: Option<u8>,
+    fence_expiry: Option<u8>,
     /// Stop after this number of states; each takes about 50 bytes of memory
     #[arg(long, default_value_t = 20_000_000, value_name = "N")]
     states: usize,
@@ -96,7 +96,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
     if arguments.to_the_end {
         println!(
             "the Remove succeeds in {} steps, {} of them after bars",
-            outcome.successes, outcome.after_bars
+            outcome.successes, outcome.after_fences
         );
     }
     Ok(true)
@@ -108,8 +108,8 @@ fn scenario(arguments: &Arguments) -> Result<Scenario> {
         .ok_or_else(|| anyhow!("unknown scenario {:?}: --list shows the scenarios", arguments.scenario))?;
     scenario.flights = arguments.flights.map_or(scenario.flights, usize::from);
     scenario.restarts = arguments.restarts.unwrap_or(scenario.restarts);
-    scenario.bar_expiry = arguments.bar_expiry.unwrap_or(scenario.bar_expiry);
-    scenario.late_grants |= arguments.late_grants;
+    scenario.fence_expiry = arguments.fence_expiry.unwrap_or(scenario.fence_expiry);
+    scenario.late_leases |= arguments.late_leases;
     if let Some(free) = &arguments.free {
         scenario.free = nodes(&scenario, free)?;
     }

@@ -28,7 +28,7 @@ pub enum Step {
     /// The same, but the reply with the grant is delayed.
     DelayedBeat(usize, usize),
     /// The delayed grant for the first node arrives from the second.
-    GrantArrives(usize, usize),
+    LeaseArrives(usize, usize),
     /// A node adopts a view.
     Adopt(usize, u8),
     /// A node restarts, with this view.
@@ -56,7 +56,7 @@ pub enum Step {
     /// The second round begins.
     Round2,
     /// A grantor lifts its bars, because another Remove has ended (only with a rule switched off).
-    LiftByOther(usize),
+    UnfenceByOther(usize),
     /// A grantor confirms its bars.
     Confirm(usize),
     /// The Remove returns success.
@@ -85,8 +85,8 @@ impl Model {
             world.nodes[node].view = scenario.start;
         }
         for asker in 0..scenario.nodes {
-            for grantor in each(self.grantors_of(&world, asker)) {
-                self.grant(&mut world, grantor, asker);
+            for voter in each(self.voters_of(&world, asker)) {
+                self.lease(&mut world, voter, asker);
             }
         }
         for node in each(self.view(scenario.start).keepers()) {
@@ -99,7 +99,7 @@ impl Model {
     /// The changes that happen at once after every step.
     fn apply_automatic_changes(&self, world: &mut World) {
         self.settle(world);
-        self.renew_grants(world);
+        self.renew_leases(world);
         self.update_coverage(world);
         Self::drop_useless_flights(world);
     }
@@ -117,24 +117,24 @@ impl Model {
             return;
         }
         take(Step::Tick);
-        self.grant_steps(world, &mut take);
+        self.lease_steps(world, &mut take);
         self.change_steps(world, &mut take);
         self.flight_steps(world, &mut take);
         self.remove_steps(world, &mut take);
     }
 
-    fn grant_steps(&self, world: &World, take: &mut impl FnMut(Step)) {
+    fn lease_steps(&self, world: &World, take: &mut impl FnMut(Step)) {
         for asker in each(self.scenario.free) {
-            for grantor in each(self.grantors_of(world, asker) & !bit(asker)) {
-                let delayed_grants = world.nodes[asker].delayed_grants[grantor];
-                if self.would_grant(world, grantor, asker) {
-                    take(Step::Beat(asker, grantor));
-                    if self.scenario.late_grants && delayed_grants == 0 {
-                        take(Step::DelayedBeat(asker, grantor));
+            for voter in each(self.voters_of(world, asker) & !bit(asker)) {
+                let delayed_leases = world.nodes[asker].delayed_leases[voter];
+                if self.would_grant(world, voter, asker) {
+                    take(Step::Beat(asker, voter));
+                    if self.scenario.late_leases && delayed_leases == 0 {
+                        take(Step::DelayedBeat(asker, voter));
                     }
                 }
-                if delayed_grants > 0 {
-                    take(Step::GrantArrives(asker, grantor));
+                if delayed_leases > 0 {
+                    take(Step::LeaseArrives(asker, voter));
                 }
             }
         }
@@ -196,7 +196,7 @@ impl Model {
                 return;
             }
             Phase::Done => return,
-            Phase::Round1 | Phase::Barring | Phase::Round2 => {}
+            Phase::Round1 | Phase::Fencing | Phase::Round2 => {}
         }
         let in_round = matches!(remove.phase, Phase::Round1 | Phase::Round2);
         for node in each(self.targets(remove) & others) {
@@ -214,17 +214,17 @@ impl Model {
             }
         }
         if !self.rules.has(Rule::R4Own) {
-            let barring = (0..self.scenario.nodes).filter(|&node| world.nodes[node].bars != 0);
-            barring.for_each(|grantor| take(Step::LiftByOther(grantor)));
+            let fencing = (0..self.scenario.nodes).filter(|&node| world.nodes[node].fences != 0);
+            fencing.for_each(|voter| take(Step::UnfenceByOther(voter)));
         }
         if self.round1_ends(world) {
             take(Step::EndRound1);
         }
-        each(self.may_bar(world)).for_each(|grantor| take(Step::Bar(grantor)));
-        if self.bars_hold(world) && self.rules.has(Rule::R3Round) {
+        each(self.may_fence(world)).for_each(|voter| take(Step::Bar(voter)));
+        if self.fences_hold(world) && self.rules.has(Rule::R3Round) {
             take(Step::Round2);
         }
-        each(self.may_confirm(world)).for_each(|grantor| take(Step::Confirm(grantor)));
+        each(self.may_confirm(world)).for_each(|voter| take(Step::Confirm(voter)));
         if self.round1_succeeds(world) || self.round2_succeeds(world) {
             take(Step::Succeed);
         }
@@ -233,21 +233,21 @@ impl Model {
     fn apply(&self, world: &mut World, step: Step) {
         match step {
             Step::Tick => self.tick(world),
-            Step::Beat(asker, grantor) => self.grant(world, grantor, asker),
-            Step::DelayedBeat(asker, grantor) => {
-                world.nodes[asker].delayed_grants[grantor] = self.scenario.bound;
-                world.nodes[grantor].last_grants[asker] = self.scenario.bound;
+            Step::Beat(asker, voter) => self.lease(world, voter, asker),
+            Step::DelayedBeat(asker, voter) => {
+                world.nodes[asker].delayed_leases[voter] = self.scenario.bound;
+                world.nodes[voter].last_leases[asker] = self.scenario.bound;
             }
-            Step::GrantArrives(asker, grantor) => {
+            Step::LeaseArrives(asker, voter) => {
                 let node = &mut world.nodes[asker];
                 // G3: without the rule the grant runs from now.
                 let remaining = if self.rules.has(Rule::G3Sending) {
-                    node.delayed_grants[grantor]
+                    node.delayed_leases[voter]
                 } else {
                     self.scenario.bound
                 };
-                node.grants[grantor] = remaining.max(node.grants[grantor]);
-                node.delayed_grants[grantor] = 0;
+                node.leases[voter] = remaining.max(node.leases[voter]);
+                node.delayed_leases[voter] = 0;
             }
             Step::Adopt(node, view) => self.adopt(world, node, view),
             Step::Restart(node, view) => self.restart(world, node, view),
@@ -275,10 +275,10 @@ impl Model {
                 }
             }
             Step::EndRound1 => self.end_round1(world),
-            Step::Bar(grantor) => self.ask_bar(world, grantor),
+            Step::Bar(voter) => self.ask_fence(world, voter),
             Step::Round2 => self.begin_round2(world),
-            Step::LiftByOther(grantor) => world.nodes[grantor].bars = 0,
-            Step::Confirm(grantor) => self.confirm(world, grantor),
+            Step::UnfenceByOther(voter) => world.nodes[voter].fences = 0,
+            Step::Confirm(voter) => self.confirm(world, voter),
             Step::Succeed => self.succeed(world),
         }
     }
@@ -289,13 +289,13 @@ impl Model {
             node.window = node.window.saturating_sub(1);
             node.silence = node.silence.saturating_sub(1);
             for other in 0..NODES {
-                node.grants[other] = node.grants[other].saturating_sub(1);
-                node.last_grants[other] = node.last_grants[other].saturating_sub(1);
-                let delayed_grants = &mut node.delayed_grants[other];
-                *delayed_grants = if self.rules.has(Rule::G3Sending) {
-                    delayed_grants.saturating_sub(1)
+                node.leases[other] = node.leases[other].saturating_sub(1);
+                node.last_leases[other] = node.last_leases[other].saturating_sub(1);
+                let delayed_leases = &mut node.delayed_leases[other];
+                *delayed_leases = if self.rules.has(Rule::G3Sending) {
+                    delayed_leases.saturating_sub(1)
                 } else {
-                    delayed_grants.saturating_sub(1).max((*delayed_grants).min(1))
+                    delayed_leases.saturating_sub(1).max((*delayed_leases).min(1))
                 };
             }
         }
@@ -305,13 +305,13 @@ impl Model {
                 flight.join = crate::world::Joinable::Never;
             }
         }
-        self.age_bars(world);
+        self.age_fences(world);
         Self::age_remove(world);
         for node in 0..self.scenario.nodes {
             let lapses_in = world.nodes[node].lapses_in;
             world.nodes[node].lapses_in = lapses_in.saturating_sub(1);
             if lapses_in == 1 {
-                self.lapse(world, node);
+                self.expire(world, node);
             }
         }
     }

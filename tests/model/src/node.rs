@@ -14,7 +14,7 @@ impl Model {
         // A node cannot know that a view is settled if it has not adopted it.
         let first = if self.rules.has(Rule::G1Majorities) { world.settled.min(own) } else { own };
         let binding = (first..=own).map(|view| self.view(view)).filter(|view| view.binds());
-        binding.map(|view| view.coverage(&world.nodes[node].grants)).min().unwrap_or(0)
+        binding.map(|view| view.coverage(&world.nodes[node].leases)).min().unwrap_or(0)
     }
 
     /// Whether the node may serve copies now.
@@ -29,7 +29,7 @@ impl Model {
     }
 
     /// K5: the node lapses, because its grants have run out.
-    pub(crate) fn lapse(&self, world: &mut World, node: usize) {
+    pub(crate) fn expire(&self, world: &mut World, node: usize) {
         world.nodes[node].lapses_in = 0;
         if self.rules.has(Rule::K5Copies) {
             world.nodes[node].copy = OldCopy::Nothing;
@@ -62,11 +62,11 @@ impl Model {
     pub(crate) fn adopt(&self, world: &mut World, node: usize, view: u8) {
         world.nodes[node].view = view;
         if self.rules.has(Rule::G1UnderView) {
-            world.nodes[node].grants = [0; NODES];
-            world.nodes[node].delayed_grants = [0; NODES];
+            world.nodes[node].leases = [0; NODES];
+            world.nodes[node].delayed_leases = [0; NODES];
         }
-        if !self.may_keep(view, node) && self.rules.has(Rule::G2Lapse) {
-            self.lapse(world, node);
+        if !self.may_keep(view, node) && self.rules.has(Rule::G2Expiry) {
+            self.expire(world, node);
         }
         self.coordinator_learns(world, node, view);
     }
@@ -88,7 +88,7 @@ impl Model {
             }
         }
         if !self.rules.has(Rule::R4Restart) {
-            self.lift(world, node);
+            self.unfence(world, node);
         }
     }
 

@@ -108,15 +108,15 @@ fn pack_node(number: usize, node: &Node) -> u64 {
     out.put(node.lapses_in, 2);
     out.put(node.silence, 2);
     out.put(node.delayed_ack, 3);
-    out.put(node.bars, 4);
-    out.put(node.bars_left, 3);
+    out.put(node.fences, 4);
+    out.put(node.fences_left, 3);
     for other in 0..NODES {
-        out.put(node.grants[other], 2);
+        out.put(node.leases[other], 2);
         // A node's heartbeats to itself are never delayed.
         if other != number {
-            out.put(node.delayed_grants[other], 2);
+            out.put(node.delayed_leases[other], 2);
         }
-        out.put(node.last_grants[other], 2);
+        out.put(node.last_leases[other], 2);
     }
     out.value
 }
@@ -129,14 +129,14 @@ fn unpack_node(number: usize, value: u64) -> Node {
     node.lapses_in = from.take(2);
     node.silence = from.take(2);
     node.delayed_ack = from.take(3);
-    node.bars = from.take(4);
-    node.bars_left = from.take(3);
+    node.fences = from.take(4);
+    node.fences_left = from.take(3);
     for other in 0..NODES {
-        node.grants[other] = from.take(2);
+        node.leases[other] = from.take(2);
         if other != number {
-            node.delayed_grants[other] = from.take(2);
+            node.delayed_leases[other] = from.take(2);
         }
-        node.last_grants[other] = from.take(2);
+        node.last_leases[other] = from.take(2);
     }
     node
 }
@@ -177,7 +177,7 @@ fn pack_remove(remove: &Remove) -> u64 {
     out.put(remove.timer, 2);
     out.put(remove.acked, 4);
     out.put(remove.unreached, 4);
-    out.put(remove.barring, 4);
+    out.put(remove.fencing, 4);
     out.put(remove.confirmed, 4);
     out.put(remove.wait, 2);
     out.put(remove.deadline, 3);
@@ -186,7 +186,7 @@ fn pack_remove(remove: &Remove) -> u64 {
 
 fn unpack_remove(value: u64) -> Remove {
     let mut from = Register { value, at: 0 };
-    let phases = [Phase::Before, Phase::Round1, Phase::Barring, Phase::Round2, Phase::Done];
+    let phases = [Phase::Before, Phase::Round1, Phase::Fencing, Phase::Round2, Phase::Done];
     Remove {
         phase: phases[usize::from(from.take(3))],
         at: from.take(2),
@@ -195,7 +195,7 @@ fn unpack_remove(value: u64) -> Remove {
         timer: from.take(2),
         acked: from.take(4),
         unreached: from.take(4),
-        barring: from.take(4),
+        fencing: from.take(4),
         confirmed: from.take(4),
         wait: from.take(2),
         deadline: from.take(3),

@@ -22,7 +22,7 @@ pub struct Scenario {
     /// W, the window, in ticks.
     pub window: u8,
     /// D, the life of a bar in ticks; 0 means for ever.
-    pub bar_expiry: u8,
+    pub fence_expiry: u8,
     /// Nodes that send heartbeats to any grantor at any time. The others renew all grants at once.
     pub free: u8,
     /// Nodes that can be the coordinator of the Remove.
@@ -40,7 +40,7 @@ pub struct Scenario {
     /// Whether a new owner peeks at the previous one.
     pub peeks: bool,
     /// Whether a grant of a free node may arrive late.
-    pub late_grants: bool,
+    pub late_leases: bool,
     /// Whether a Joining member may also become Active once all members know it, before a view has settled.
     pub early_owners: bool,
 }
@@ -62,7 +62,7 @@ impl Scenario {
         settled: 0,
         bound: 2,
         window: 1,
-        bar_expiry: 0,
+        fence_expiry: 0,
         free: 0b100,
         coordinators: 0b111,
         unreliable: 0b1111,
@@ -71,7 +71,7 @@ impl Scenario {
         restarts: 0,
         restarting: 0b1111,
         peeks: false,
-        late_grants: false,
+        late_leases: false,
         early_owners: false,
     };
 }

@@ -40,7 +40,7 @@ pub struct Outcome {
     /// The number of steps with which the Remove succeeds. Without any, the search proves nothing.
     pub successes: usize,
     /// The number of those steps that follow bars and a second round.
-    pub after_bars: usize,
+    pub after_fences: usize,
 }
 
 impl Outcome {
@@ -61,7 +61,7 @@ impl Model {
         let first = self.start();
         seen.add(pack(&first), 0);
         let mut outcome =
-            Outcome { verdict: Verdict::Exhausted, states: 1, depth: 0, successes: 0, after_bars: 0 };
+            Outcome { verdict: Verdict::Exhausted, states: 1, depth: 0, successes: 0, after_fences: 0 };
         let (mut expanded, mut layer_end) = (0, 1);
         let mut broken = None;
         let mut next = Vec::new();
@@ -83,7 +83,7 @@ impl Model {
             self.each_step(&world, &mut |step, to| {
                 if step == Step::Succeed {
                     outcome.successes += 1;
-                    outcome.after_bars += usize::from(world.remove.phase != Phase::Round1);
+                    outcome.after_fences += usize::from(world.remove.phase != Phase::Round1);
                 }
                 let packed = pack(&to);
                 if packed != from && (self.to_the_end || !Self::harmless(&to)) {

@@ -12,7 +12,7 @@ pub struct View {
     /// Members that do not own keys any more, but still serve their copies.
     pub draining: u8,
     /// The active members that give grants.
-    pub grantors: u8,
+    pub voters: u8,
     /// The key's owners, best first.
     pub owners: [u8; 2],
 }
@@ -20,7 +20,7 @@ pub struct View {
 impl View {
     /// A view of active members only, all of them grantors.
     pub const fn of(active: u8, owners: [u8; 2]) -> View {
-        View { joining: 0, active, draining: 0, grantors: active, owners }
+        View { joining: 0, active, draining: 0, voters: active, owners }
     }
 
     /// All members, in any state.
@@ -35,7 +35,7 @@ impl View {
 
     /// The number of grants that a node needs to serve copies.
     pub const fn majority(&self) -> u8 {
-        self.grantors.count_ones() as u8 / 2 + 1
+        self.voters.count_ones() as u8 / 2 + 1
     }
 
     /// Whether a node may serve copies by this view. While all members are joining, none may, and there are no grantors
@@ -47,13 +47,13 @@ impl View {
     /// The number of bars that make a majority of grants impossible. Without grantors it is 1, which cannot be reached,
     /// so that no node can be barred.
     pub const fn blocking(&self) -> u8 {
-        if self.grantors == 0 { 1 } else { self.grantors.count_ones() as u8 - self.majority() + 1 }
+        if self.voters == 0 { 1 } else { self.voters.count_ones() as u8 - self.majority() + 1 }
     }
 
-    /// How many ticks a majority of the grantors' grants still lasts. `grants` has the remaining ticks for each
+    /// How many ticks a majority of the grantors' grants still lasts. `leases` has the remaining ticks for each
     /// grantor.
-    pub fn coverage(&self, grants: &[u8]) -> u8 {
-        let lasting = |ticks: u8| each(self.grantors).filter(|&grantor| grants[grantor] >= ticks).count();
+    pub fn coverage(&self, leases: &[u8]) -> u8 {
+        let lasting = |ticks: u8| each(self.voters).filter(|&voter| leases[voter] >= ticks).count();
         (1..=MAX_TICKS).rev().find(|&ticks| lasting(ticks) >= usize::from(self.majority())).unwrap_or(0)
     }
 
@@ -79,10 +79,10 @@ mod tests {
 
     #[test]
     fn the_fewest_bars_that_prevent_a_majority_are_enough() {
-        for (grantors, majority, blocking) in [(0b1, 1, 1), (0b11, 2, 1), (0b111, 2, 2), (0b1111, 3, 2)] {
-            let view = View::of(grantors, [0, 0]);
-            assert_eq!((view.majority(), view.blocking()), (majority, blocking), "of {grantors:b}");
-            assert!(view.grantors.count_ones() as u8 - view.blocking() < view.majority());
+        for (voters, majority, blocking) in [(0b1, 1, 1), (0b11, 2, 1), (0b111, 2, 2), (0b1111, 3, 2)] {
+            let view = View::of(voters, [0, 0]);
+            assert_eq!((view.majority(), view.blocking()), (majority, blocking), "of {voters:b}");
+            assert!(view.voters.count_ones() as u8 - view.blocking() < view.majority());
         }
     }
 

@@ -37,20 +37,20 @@ pub struct Node {
     /// The ticks until the node lapses, because its grants have run out.
     pub lapses_in: u8,
     /// The remaining ticks of the grant from each grantor, under the node's own view.
-    pub grants: [u8; NODES],
+    pub leases: [u8; NODES],
     /// The remaining ticks of a grant from each grantor whose reply is in transit; 0 for none.
-    pub delayed_grants: [u8; NODES],
+    pub delayed_leases: [u8; NODES],
     /// The view in the node's acknowledgement of this round's purge, counted from 1, while the acknowledgement is in
     /// transit; 0 for none.
     pub delayed_ack: u8,
     /// As a grantor: the remaining ticks of the last grant to each node.
-    pub last_grants: [u8; NODES],
+    pub last_leases: [u8; NODES],
     /// As a grantor: the remaining ticks after a restart in which the node gives no grants.
     pub silence: u8,
     /// As a grantor: the barred nodes, one bit per node.
-    pub bars: u8,
+    pub fences: u8,
     /// As a grantor: the ticks until the bars expire (only in scenarios where they do).
-    pub bars_left: u8,
+    pub fences_left: u8,
 }
 
 impl Node {
@@ -62,12 +62,12 @@ impl Node {
             window: 0,
             lapses_in: 0,
             delayed_ack: 0,
-            grants: [0; NODES],
-            delayed_grants: [0; NODES],
-            last_grants: [0; NODES],
+            leases: [0; NODES],
+            delayed_leases: [0; NODES],
+            last_leases: [0; NODES],
             silence: 0,
-            bars: 0,
-            bars_left: 0,
+            fences: 0,
+            fences_left: 0,
         }
     }
 }
@@ -152,7 +152,7 @@ pub enum Phase {
     /// The coordinator purges all members.
     Round1,
     /// The coordinator collects bars and waits for grants to run out.
-    Barring,
+    Fencing,
     /// The coordinator purges all members again.
     Round2,
     /// The Remove has returned success.
@@ -177,7 +177,7 @@ pub struct Remove {
     /// The members that did not acknowledge round 1.
     pub unreached: u8,
     /// The grantors that have set bars.
-    pub barring: u8,
+    pub fencing: u8,
     /// The grantors that have confirmed their bars in round 2.
     pub confirmed: u8,
     /// The ticks until the last grant to an unreached member has run out.
@@ -196,7 +196,7 @@ impl Remove {
         timer: 0,
         acked: 0,
         unreached: 0,
-        barring: 0,
+        fencing: 0,
         confirmed: 0,
         wait: 0,
         deadline: 0,

@@ -1,8 +1,8 @@
 //! The complete protocol holds in every small scenario, and a Remove can succeed there.
 
 use groupcache_model::catalogue::{
-    BAR_EXPIRY, FIRST, GRANTORS_IN, JOIN_EARLY, JOIN_ONE_GRANTOR, LEAVE, ONE_VIEW, ONE_VIEW_FLIGHTS,
-    ONE_VIEW_WIDE, PEEKS, PEEKS_EXPIRY, PEEKS_RESTART, TWO_NODES,
+    FENCE_EXPIRY, FIRST, JOIN_EARLY, JOIN_ONE_VOTER, LEAVE, ONE_VIEW, ONE_VIEW_FLIGHTS, ONE_VIEW_WIDE, PEEKS,
+    PEEKS_EXPIRY, PEEKS_RESTART, TWO_NODES, VOTERS_IN,
 };
 use groupcache_model::model::Model;
 use groupcache_model::rules::Rules;
@@ -23,7 +23,7 @@ fn check(scenarios: &[Scenario]) {
 
 #[test]
 fn one_settled_view_holds() {
-    check(&[TWO_NODES, ONE_VIEW, ONE_VIEW_FLIGHTS, ONE_VIEW_WIDE, BAR_EXPIRY]);
+    check(&[TWO_NODES, ONE_VIEW, ONE_VIEW_FLIGHTS, ONE_VIEW_WIDE, FENCE_EXPIRY]);
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn a_changed_owner_that_peeks_holds() {
 
 #[test]
 fn joins_and_leaves_hold() {
-    check(&[JOIN_EARLY, JOIN_ONE_GRANTOR, LEAVE]);
+    check(&[JOIN_EARLY, JOIN_ONE_VOTER, LEAVE]);
 }
 
 #[test]
@@ -42,16 +42,16 @@ fn the_first_view_of_a_cluster_in_which_no_node_grants_holds() {
 }
 
 #[test]
-fn a_change_of_grantors_holds() {
-    check(&[GRANTORS_IN]);
+fn a_change_of_voters_holds() {
+    check(&[VOTERS_IN]);
 }
 
 #[test]
 fn a_remove_can_succeed_with_and_without_bars() {
-    for scenario in [TWO_NODES, ONE_VIEW, PEEKS, PEEKS_EXPIRY, JOIN_ONE_GRANTOR] {
+    for scenario in [TWO_NODES, ONE_VIEW, PEEKS, PEEKS_EXPIRY, JOIN_ONE_VOTER] {
         let outcome = search(scenario, true, 400_000);
-        assert!(outcome.after_bars > 0, "{}: no Remove succeeds after bars", scenario.name);
-        assert!(outcome.successes > outcome.after_bars, "{}: no Remove succeeds in round 1", scenario.name);
+        assert!(outcome.after_fences > 0, "{}: no Remove succeeds after bars", scenario.name);
+        assert!(outcome.successes > outcome.after_fences, "{}: no Remove succeeds in round 1", scenario.name);
     }
 }
 

@@ -85,7 +85,7 @@ pub(crate) fn api(client: &Client) -> Api<CacheCluster> {
 }
 
 /// True if the status describes at least this generation, all nodes have acknowledged, and no earlier membership binds.
-pub(crate) fn is_at_rest(cluster: &CacheCluster, generation: i64) -> bool {
+pub(crate) fn is_quiescent(cluster: &CacheCluster, generation: i64) -> bool {
     let replicas = cluster.spec.replicas;
     let Some(status) = &cluster.status else { return false };
     let Some(membership) = &status.membership else { return false };

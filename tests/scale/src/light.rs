@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use groupcache_group::clock::Clock;
-use groupcache_group::grants::Grants;
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::Leases;
 use groupcache_group::peer::Peers;
 use groupcache_member::certificates::certificates;
 use groupcache_member::cluster;
@@ -63,7 +63,7 @@ impl LightNode {
             Arc::clone(&me.name),
             me.boot,
             dialer,
-            config.member.patience,
+            config.member.idle_timeout,
             announcements.clone(),
             metrics.peers.clone(),
             Clock::runtime(),
@@ -72,7 +72,7 @@ impl LightNode {
         let membership = Membership::new(me, config.member.memory.groups, metrics.snapshots.clone(), install)
             .signed_for(certificates.clone());
         let membership = Arc::new(membership);
-        let groups = Arc::new(Groups::new(Arc::clone(&peers) as Arc<dyn Peers>, Grants::standalone()));
+        let groups = Arc::new(Groups::new(Arc::clone(&peers) as Arc<dyn Peers>, Leases::standalone()));
         let program = Arc::new(OwnGroups(Arc::new([])));
         let address = config.member.cluster_address.to_string();
         let control = NodeControl::new(

@@ -117,7 +117,7 @@ impl Round<'_> {
         tokio::time::timeout(cluster_watch::LIMIT, replaced).await.context("the pod was not replaced")??;
         let reached = |cluster: &groupcache_crds::CacheCluster| {
             let membership = cluster.status.as_ref().and_then(|status| status.membership.as_ref());
-            clusters::is_at_rest(cluster, 0) && membership.is_some_and(|now| now.sequence > before + 1)
+            clusters::is_quiescent(cluster, 0) && membership.is_some_and(|now| now.sequence > before + 1)
         };
         let names = [clusters::name(0)];
         let took =
@@ -146,7 +146,7 @@ impl Round<'_> {
             clusters.iter().map(|(name, generation)| (name.as_str(), *generation)).collect();
         let reached = |cluster: &groupcache_crds::CacheCluster| {
             let name = cluster.metadata.name.as_deref().unwrap_or_default();
-            clusters::is_at_rest(cluster, generations.get(name).copied().unwrap_or_default())
+            clusters::is_quiescent(cluster, generations.get(name).copied().unwrap_or_default())
         };
         cluster_watch::wait_for_all(self.clusters.clone(), what, since, &names, reached).await
     }

@@ -77,7 +77,7 @@ impl Callers {
     pub fn new(plan: &Plan) -> Self {
         let (keys, gets, removes) = (plan.keys, plan.gets, plan.removes);
         let (rng, patience) = (SeededRng::new(plan.seed, 6), SeededRng::new(plan.seed, 8));
-        let fills = if plan.has_no_loader { FILLS } else { 0 };
+        let fills = if plan.is_key_value { FILLS } else { 0 };
         Callers {
             rng,
             patience,

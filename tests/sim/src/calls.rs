@@ -206,7 +206,7 @@ impl Call {
     }
 
     fn check_answer(&self, get: &PendingGet, answer: &Answer) {
-        if self.shared.plan.has_no_loader {
+        if self.shared.plan.is_key_value {
             return self.check_register(get, answer);
         }
         let (now, node) = (self.shared.now(), self.spec.node);

@@ -7,13 +7,13 @@ use crate::world::{Options, Outcome, RunSeed};
 /// The rules, each with a description of its mutation. Other rules are not listed: in 150 seeds the simulation does not
 /// notice that they are off, but the model in `tests/model/` does.
 pub const RULES: &[(Rule, &str)] = &[
-    (Rule::Fence, "results are kept although their key was purged meanwhile"),
+    (Rule::GenerationCheck, "results are kept although their key was purged meanwhile"),
     (Rule::RaiseAtOnce, "a purge drops the copies before it raises the generation"),
     (Rule::Window, "there is no window after a purge"),
     (Rule::JoinInWindow, "Gets join fetches in the window after a purge"),
     (Rule::WindowedPeeks, "entries are taken over in the window after a purge"),
     (Rule::HotIsALeaf, "hot copies answer other nodes"),
-    (Rule::Grants, "copies are served without grants"),
+    (Rule::Leases, "copies are served without grants"),
     (Rule::SecondRound, "a Remove that barred a member has no second round"),
     (Rule::JoiningKeeps, "joining nodes keep entries"),
     (Rule::ForwardOnce, "forwarded requests are forwarded again"),
@@ -22,7 +22,7 @@ pub const RULES: &[(Rule, &str)] = &[
     (Rule::PurgeAll, "a Remove purges only the owners of its keys"),
     (Rule::OneLoad, "each Get loads by itself"),
     (Rule::SecondOwner, "the second owner is not asked if the first is unreachable"),
-    (Rule::Lapse, "a node keeps its copies when its grants run out"),
+    (Rule::LeaseExpiry, "a node keeps its copies when its grants run out"),
     (Rule::DropMissed, "a node that was cut off keeps its stale copies"),
     (Rule::Barred, "barred nodes get grants"),
     (Rule::WaitOut, "a Remove does not wait for the last grants of unreachable members"),

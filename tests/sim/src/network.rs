@@ -99,7 +99,7 @@ pub struct ProcessState {
     /// The numbers of its entries and flights.
     pub sizes: Sizes,
     /// Removes that succeeded because unreachable nodes were barred.
-    pub barred: u64,
+    pub fenced: u64,
     /// The number of its tasks; 0 if they cannot be counted.
     pub tasks: usize,
 }
@@ -113,10 +113,10 @@ impl ProcessState {
         ProcessState {
             version: view.map(|view| view.version()).unwrap_or_default(),
             member: matches!(state, Some(State::Active | State::Draining)),
-            serves: groups.grants().serves_now()
+            serves: groups.leases().serves_now()
                 && group.as_ref().is_none_or(|group| group.waiting_for().is_none()),
             sizes: group.as_ref().map(|group| group.sizes()).unwrap_or_default(),
-            barred: group.map_or(0, |group| group.stats().removes_barred),
+            fenced: group.map_or(0, |group| group.stats().removes_barred),
             tasks: 0,
         }
     }

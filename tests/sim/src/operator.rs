@@ -7,8 +7,8 @@ use std::time::Duration;
 use groupcache_control::endpoint::Endpoint;
 use groupcache_control::ledger::settle::SettlementTracker;
 use groupcache_control::ledger::{self, Ledger, ObservedVersions, WantedLedger, recovery};
+use groupcache_control::quiescence;
 use groupcache_control::report::{self, Applied, Report};
-use groupcache_control::rest;
 use groupcache_control::roster::RosterTimers;
 use groupcache_control::step::{StepInput, step};
 use groupcache_proto::cluster::Configuration;
@@ -103,9 +103,9 @@ impl Operator {
 
     /// True if the members are exactly the pods that are to be members, and no change is under way.
     #[must_use]
-    pub fn is_at_rest(&self) -> bool {
+    pub fn is_quiescent(&self) -> bool {
         let members = self.newest().members().iter().map(|member| &member.pod_uid);
-        rest::is_at_rest(self.current(), &self.reports)
+        quiescence::is_quiescent(self.current(), &self.reports)
             && members.eq(self.endpoints.values().map(|endpoint| &endpoint.pod_uid))
     }
 

@@ -62,7 +62,7 @@ pub struct Plan {
     /// How long "no such key" is cached; `None` if it is not.
     pub negative_ttl: Option<u64>,
     /// Whether the group has no loader.
-    pub has_no_loader: bool,
+    pub is_key_value: bool,
     /// How many nodes hold an entry of such a group; `None`: all.
     pub copies: Option<usize>,
 }
@@ -94,7 +94,7 @@ impl Plan {
             late_purges: rng.one_of(&[0, 0, 150, 400]),
             deletes: rng.one_of(&[0, 3, 5]),
             negative_ttl: rng.one_of(&[None, None, Some(2000)]),
-            has_no_loader: false,
+            is_key_value: false,
             copies: None,
         }
     }
@@ -116,7 +116,7 @@ impl Plan {
             serve_stale: false,
             deletes: 0,
             negative_ttl: None,
-            has_no_loader: true,
+            is_key_value: true,
             ..plan
         }
     }
@@ -140,7 +140,7 @@ impl Plan {
     #[must_use]
     pub fn settings(&self) -> Settings {
         Settings {
-            mode: if self.has_no_loader && self.copies.is_none() { Mode::Replicated } else { Mode::Owned },
+            mode: if self.is_key_value && self.copies.is_none() { Mode::Replicated } else { Mode::Owned },
             copies: self.copies.unwrap_or(1),
             hot_percent: 40,
             ttl: self.ttl.map(Duration::from_millis),

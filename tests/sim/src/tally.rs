@@ -30,7 +30,7 @@ pub struct Tally {
     /// Those that succeeded. All later Gets are checked against them.
     pub succeeded: u64,
     /// Those that succeeded because an unreachable node was barred.
-    pub barred: u64,
+    pub fenced: u64,
     /// Those that succeeded, and during whose call a Get of the key was running.
     pub with_get: u64,
     /// Those that succeeded, and during which a fault or the view changed.
@@ -66,7 +66,7 @@ impl Tally {
             (&mut self.hot_hits, other.hot_hits),
             (&mut self.removes, other.removes),
             (&mut self.succeeded, other.succeeded),
-            (&mut self.barred, other.barred),
+            (&mut self.fenced, other.fenced),
             (&mut self.with_get, other.with_get),
             (&mut self.across, other.across),
             (&mut self.called_across, other.called_across),
@@ -115,10 +115,10 @@ impl fmt::Display for Tally {
             f,
             "Gets       {gets} called, {answered} answered, {hits} from the node itself ({hot_hits} hot); {loads} loads, {messages} messages"
         )?;
-        let Tally { removes, succeeded, barred, with_get, across, called_across, .. } = self;
+        let Tally { removes, succeeded, fenced, with_get, across, called_across, .. } = self;
         writeln!(
             f,
-            "Removes    {removes} called, {succeeded} succeeded and checked, {barred} of them barred"
+            "Removes    {removes} called, {succeeded} succeeded and checked, {fenced} of them barred"
         )?;
         writeln!(
             f,

@@ -227,7 +227,7 @@ impl<N: Network> World<N> {
     fn crash(&mut self, slot: usize) {
         self.shared.note("crashes", slot, 0, 0);
         self.shared.interrupt(slot);
-        self.shared.judge.lock().tally.barred += self.network.process(slot).barred;
+        self.shared.judge.lock().tally.fenced += self.network.process(slot).fenced;
         self.network.crash(slot);
         self.running.retain(|running| *running != slot);
     }
@@ -239,7 +239,7 @@ impl<N: Network> World<N> {
     /// Checks that nodes that are no members keep nothing, and whether there is calm.
     fn check_nodes(&mut self, now: u64) {
         let mut undisturbed =
-            self.faults.present().next().is_none() && self.leaving.is_empty() && self.operator.is_at_rest();
+            self.faults.present().next().is_none() && self.leaving.is_empty() && self.operator.is_quiescent();
         let newest = self.operator.newest();
         for (slot, process) in self.processes() {
             let entries = process.sizes.main_entries + process.sizes.hot_entries;
@@ -272,13 +272,13 @@ impl<N: Network> World<N> {
 
     /// After the last call: checks that no flight and no task is left, and no entry once all keys are removed.
     fn check_leftovers(&mut self) {
-        if self.shared.plan.has_no_loader && !self.crash_during_changes() {
+        if self.shared.plan.is_key_value && !self.crash_during_changes() {
             return;
         }
-        let tasks = IDLE_TASKS + if self.shared.plan.has_no_loader { REPLICATION_TASKS } else { 0 };
+        let tasks = IDLE_TASKS + if self.shared.plan.is_key_value { REPLICATION_TASKS } else { 0 };
         let is_idle = |process: &ProcessState| process.sizes.flights == 0 && process.tasks <= tasks;
         if !self.wait_until_idle("after the last call", is_idle)
-            || (self.shared.plan.has_no_loader && !self.wait_until_nodes_agree())
+            || (self.shared.plan.is_key_value && !self.wait_until_nodes_agree())
         {
             return;
         }

@@ -37,7 +37,7 @@ pub(super) fn restore_kind(loader: &mut Loader) {
 /// `None` if the mode is not Owned: such a node does not know other modes, and would refuse the whole membership.
 /// Without the group, it answers that it does not know it.
 pub(super) fn group(group: &Group, settings: &Settings) -> Option<cluster::Group> {
-    if group.mode != Mode::Owned || group.has_no_loader() {
+    if group.mode != Mode::Owned || group.is_key_value() {
         return None;
     }
     let millis = |time: Option<Seconds>| time.unwrap_or_default().millis();

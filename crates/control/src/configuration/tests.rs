@@ -195,7 +195,7 @@ fn nodes_of_the_first_release_do_not_get_replicated_groups() {
     let wire = configuration(&parse(&spec)).unwrap();
     assert_eq!(wire.groups.len(), 1);
     let groups = settings(&wire).unwrap().groups;
-    assert!(groups[0].has_no_loader() && !groups[1].has_no_loader(), "{groups:?}");
+    assert!(groups[0].is_key_value() && !groups[1].is_key_value(), "{groups:?}");
 }
 
 /// Catches: a node of an earlier release that refuses the whole membership because of a kind that it does not know.

@@ -7,37 +7,41 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use groupcache_ring::{Member, Prior, State, Version};
+use groupcache_ring::{Member, PreviousMembership, State, Version};
 
 use crate::ledger::Ledger;
 
 /// All memberships that bind. The last one is in force.
 #[must_use]
-pub fn memberships(ledger: &Ledger) -> Vec<Prior> {
-    let mut chain = ledger.snapshot.priors().to_vec();
+pub fn memberships(ledger: &Ledger) -> Vec<PreviousMembership> {
+    let mut chain = ledger.snapshot.previous_memberships().to_vec();
     // Early operators stored no earlier memberships. In their ledgers the settled version may be later than the last
     // change of the members.
     let version = ledger.membership_since.max(ledger.snapshot.settled());
-    chain.push(Prior { version, ..ledger.snapshot.as_prior() });
+    chain.push(PreviousMembership { version, ..ledger.snapshot.as_previous() });
     chain
 }
 
 /// The memberships that still bind if `settled` is the settled version by now. The last one is in force.
 #[must_use]
-pub fn since(ledger: &Ledger, settled: Version) -> Vec<Prior> {
+pub fn since(ledger: &Ledger, settled: Version) -> Vec<PreviousMembership> {
     let mut chain = memberships(ledger);
     chain.drain(..position(&chain, settled).unwrap_or(0));
     chain
 }
 
-/// The earlier memberships for the version after `ledger`, if `settled` is the settled version by then. `binds_alike`:
+/// The earlier memberships for the version after `ledger`, if `settled` is the settled version by then. `has_same_quorums`:
 /// whether the new version binds like `ledger`.
 ///
 /// Memberships in which no member may keep copies are left out, because no node ever served by them.
 #[must_use]
-pub fn priors(ledger: &Ledger, settled: Version, binds_alike: bool) -> Vec<Prior> {
+pub fn previous_memberships(
+    ledger: &Ledger,
+    settled: Version,
+    has_same_quorums: bool,
+) -> Vec<PreviousMembership> {
     let mut chain = since(ledger, settled);
-    if binds_alike {
+    if has_same_quorums {
         chain.pop();
     }
     chain.retain(has_keepers);
@@ -51,7 +55,7 @@ pub fn priors(ledger: &Ledger, settled: Version, binds_alike: bool) -> Vec<Prior
 pub fn known_joining(ledger: &Ledger, settled: Version) -> HashSet<String> {
     let chain = memberships(ledger);
     let Some(position) = position(&chain, settled) else { return HashSet::new() };
-    let joining = |membership: &Prior| -> HashSet<String> {
+    let joining = |membership: &PreviousMembership| -> HashSet<String> {
         let joining = membership.members.iter().filter(|member| member.state == State::Joining);
         joining.map(|member| member.pod_uid.clone()).collect()
     };
@@ -86,21 +90,24 @@ pub fn third_owner(
 /// A new pod with an old name is another member, because nodes that know its predecessor do not know it. Every node
 /// must adopt a shorter bound before other nodes may rely on it.
 #[must_use]
-pub fn binds_alike(ledger: &Ledger, members: &[Member], grantors: &[String], bound: Duration) -> bool {
-    let other =
-        Prior { version: Version::PROVISIONAL, grantors: grantors.to_vec(), members: members.to_vec() };
+pub fn has_same_quorums(ledger: &Ledger, members: &[Member], voters: &[String], bound: Duration) -> bool {
+    let other = PreviousMembership {
+        version: Version::PROVISIONAL,
+        grantors: voters.to_vec(),
+        members: members.to_vec(),
+    };
     let same_pods =
         ledger.snapshot.members().iter().map(|m| &m.pod_uid).eq(members.iter().map(|m| &m.pod_uid));
-    ledger.snapshot.as_prior().binds_like(&other) && same_pods && bound >= ledger.bound()
+    ledger.snapshot.as_previous().has_same_quorum(&other) && same_pods && bound >= ledger.bound()
 }
 
 /// True if a member may keep copies in this membership: one that is Active or Draining.
 #[must_use]
-pub fn has_keepers(membership: &Prior) -> bool {
+pub fn has_keepers(membership: &PreviousMembership) -> bool {
     membership.members.iter().any(|member| member.state != State::Joining)
 }
 
 /// The position of the settled membership. `None` if it was left out because it has no keepers, or is lost.
-fn position(chain: &[Prior], settled: Version) -> Option<usize> {
+fn position(chain: &[PreviousMembership], settled: Version) -> Option<usize> {
     chain.iter().rposition(|membership| membership.version <= settled)
 }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::time::Duration;
 
-use groupcache_ring::{Prior, Version};
+use groupcache_ring::{PreviousMembership, Version};
 use tokio::time::Instant;
 
 use crate::ledger::{Ledger, chain, is_valid};
@@ -80,7 +80,7 @@ pub enum Wait {
 /// The predecessor of a membership.
 #[derive(Clone, Copy, Debug)]
 enum Predecessor<'a> {
-    Known(&'a Prior),
+    Known(&'a PreviousMembership),
     /// No member could keep copies in it, so there are no grants to wait for.
     WithoutKeepers,
     /// It was lost with the ledger. The present members are used instead.
@@ -122,7 +122,7 @@ impl SettlementTracker {
     }
 
     /// Notes the versions that nodes have adopted, and removes nodes and memberships that no longer bind.
-    fn note_adopted(&mut self, input: &SettleInput<'_>, chain: &[Prior]) {
+    fn note_adopted(&mut self, input: &SettleInput<'_>, chain: &[PreviousMembership]) {
         for (uid, report) in input.reports {
             if let Some(applied) = report.applied.filter(|applied| is_valid(applied.version)) {
                 self.note(uid, applied.version);
@@ -139,10 +139,10 @@ impl SettlementTracker {
         &mut self,
         input: &SettleInput<'_>,
         predecessor: Predecessor<'_>,
-        membership: &Prior,
+        membership: &PreviousMembership,
     ) -> Option<Wait> {
         let version = membership.version;
-        let former = if let Predecessor::Known(prior) = predecessor { prior } else { membership };
+        let former = if let Predecessor::Known(previous) = predecessor { previous } else { membership };
         let has_adopted = |uid: &String| {
             let reported = self.adopted.get(uid).is_some_and(|adopted| *adopted >= version);
             reported || !input.alive.contains(uid)

@@ -29,8 +29,8 @@ fn configuration(marker: u64) -> cluster::Configuration {
 
 fn ledger(version: Version, names: &[&str]) -> Ledger {
     let members: Vec<Member> = names.iter().map(|name| member(name)).collect();
-    let grantors = super::grantors::choose(&members, None);
-    let snapshot = Snapshot::new("uid", version, Version::PROVISIONAL, grantors, members).unwrap();
+    let voters = super::voters::choose(&members, None);
+    let snapshot = Snapshot::new("uid", version, Version::PROVISIONAL, voters, members).unwrap();
     Ledger::new(snapshot, configuration(1))
 }
 
@@ -42,7 +42,7 @@ impl Ledger {
     fn settled_at(self, settled: Version) -> Self {
         let s = &self.snapshot;
         let snapshot =
-            Snapshot::new("uid", s.version(), settled, s.grantors().to_vec(), s.members().to_vec()).unwrap();
+            Snapshot::new("uid", s.version(), settled, s.voters().to_vec(), s.members().to_vec()).unwrap();
         Ledger { snapshot, ..self }
     }
 }
@@ -180,12 +180,12 @@ impl Writer {
     }
 
     /// The earlier memberships: their first versions and members.
-    fn priors(&self) -> Vec<String> {
-        let text = |prior: &Prior| {
-            let names: Vec<&str> = prior.members.iter().map(|member| member.name.as_str()).collect();
-            format!("{} {}", prior.version, names.join(""))
+    fn previous_memberships(&self) -> Vec<String> {
+        let text = |previous: &PreviousMembership| {
+            let names: Vec<&str> = previous.members.iter().map(|member| member.name.as_str()).collect();
+            format!("{} {}", previous.version, names.join(""))
         };
-        self.0.snapshot.priors().iter().map(text).collect()
+        self.0.snapshot.previous_memberships().iter().map(text).collect()
     }
 }
 
@@ -193,22 +193,22 @@ impl Writer {
 fn a_snapshot_has_all_earlier_memberships_since_the_settled_one() {
     let mut writer = Writer::settled(&["a"]);
     assert!(writer.write_members(&["a", "b"]));
-    assert_eq!(writer.priors(), ["3.7 a"]);
+    assert_eq!(writer.previous_memberships(), ["3.7 a"]);
     assert!(writer.write_members(&["a", "b", "c"]));
-    assert_eq!(writer.priors(), ["3.7 a", "3.8 ab"]);
-    assert_eq!(writer.0.snapshot.priors()[1].grantors, ["a"], "with its grantors");
+    assert_eq!(writer.previous_memberships(), ["3.7 a", "3.8 ab"]);
+    assert_eq!(writer.0.snapshot.previous_memberships()[1].grantors, ["a"], "with its grantors");
 
     assert!(
         writer.write(WantedLedger { settled: v(3, 8), ..wanted(&["a", "b", "c"]) }),
         "memberships before the settled one are dropped"
     );
     assert_eq!((writer.0.version(), writer.0.snapshot.settled()), (v(3, 10), v(3, 8)));
-    assert_eq!(writer.priors(), ["3.8 ab"]);
+    assert_eq!(writer.previous_memberships(), ["3.8 ab"]);
     assert!(
         writer.write(WantedLedger { settled: v(3, 9), ..wanted(&["a", "b", "c", "d"]) }),
         "with new members"
     );
-    assert_eq!(writer.priors(), ["3.9 abc"]);
+    assert_eq!(writer.previous_memberships(), ["3.9 abc"]);
 }
 
 #[test]
@@ -220,10 +220,14 @@ fn versions_that_bind_alike_are_one_membership() {
     assert!(writer.write(moved.clone()));
     assert!(writer.write(WantedLedger { configuration: Some(configuration(2)), ..moved }));
     assert_eq!((writer.0.version(), writer.0.membership_since), (v(3, 10), v(3, 8)));
-    assert_eq!(writer.priors(), ["3.7 a"]);
+    assert_eq!(writer.previous_memberships(), ["3.7 a"]);
     writer.write_members(&["b"]);
-    assert_eq!(writer.priors(), ["3.7 a", "3.8 ab"], "with the first version that bound alike");
-    assert_eq!(writer.0.snapshot.priors()[1].members[0].address, "elsewhere:1", "with the last address");
+    assert_eq!(writer.previous_memberships(), ["3.7 a", "3.8 ab"], "with the first version that bound alike");
+    assert_eq!(
+        writer.0.snapshot.previous_memberships()[1].members[0].address,
+        "elsewhere:1",
+        "with the last address"
+    );
 }
 
 #[test]
@@ -232,7 +236,7 @@ fn a_new_pod_with_an_old_name_starts_a_new_membership() {
     let mut replaced = wanted(&["a", "b"]);
     replaced.members[1].pod_uid = "new".into();
     writer.write(replaced);
-    assert_eq!(writer.priors(), ["3.7 ab"]);
+    assert_eq!(writer.previous_memberships(), ["3.7 ab"]);
 }
 
 #[test]
@@ -243,14 +247,18 @@ fn memberships_without_keepers_are_left_out() {
     };
     let mut writer = Writer::settled(&["a"]);
     writer.write(joining(wanted(&["b"])));
-    assert_eq!(writer.priors(), ["3.7 a"]);
+    assert_eq!(writer.previous_memberships(), ["3.7 a"]);
     writer.write_members(&["b"]);
-    assert_eq!(writer.priors(), ["3.7 a"], "no member could keep copies in 3.8");
+    assert_eq!(writer.previous_memberships(), ["3.7 a"], "no member could keep copies in 3.8");
     let mut leaving = wanted(&["b"]);
     leaving.members[0].state = State::Draining;
     writer.write(leaving);
     writer.write_members(&[]);
-    assert_eq!(writer.priors(), ["3.7 a", "3.9 b", "3.10 b"], "a draining member keeps its entries");
+    assert_eq!(
+        writer.previous_memberships(),
+        ["3.7 a", "3.9 b", "3.10 b"],
+        "a draining member keeps its entries"
+    );
 }
 
 #[test]
@@ -260,7 +268,7 @@ fn a_settled_version_is_published_once() {
     let settled = || WantedLedger { settled: v(3, 8), ..wanted(&["a", "b"]) };
     assert!(writer.write(settled()));
     assert_eq!((writer.0.version(), writer.0.snapshot.settled()), (v(3, 9), v(3, 8)));
-    assert!(writer.priors().is_empty());
+    assert!(writer.previous_memberships().is_empty());
     assert!(!writer.write(settled()), "otherwise every version would cause another one");
     let settlement = settle::SettlementTracker::default().update(&settle::SettleInput {
         now: tokio::time::Instant::now(),
@@ -274,11 +282,11 @@ fn a_settled_version_is_published_once() {
 #[test]
 fn with_the_most_earlier_memberships_the_members_do_not_change() {
     let mut writer = Writer::settled(&["a"]);
-    for n in 0..MAX_PRIORS {
-        assert!(!writer.0.has_max_priors(), "{n}");
+    for n in 0..MAX_PREVIOUS_MEMBERSHIPS {
+        assert!(!writer.0.has_max_previous(), "{n}");
         writer.write_members(&[if n % 2 == 0 { "b" } else { "c" }]);
     }
-    assert!(writer.0.has_max_priors());
+    assert!(writer.0.has_max_previous());
     let (version, members) = (writer.0.version(), writer.0.snapshot.members().to_vec());
     assert!(!writer.write_members(&["d"]), "the members do not change");
     assert!(
@@ -292,7 +300,7 @@ fn with_the_most_earlier_memberships_the_members_do_not_change() {
 
     assert!(writer.write(WantedLedger { settled: v(3, 8), ..wanted(&["d"]) }), "a membership has settled");
     assert_eq!(writer.0.snapshot.members()[0].name, "d");
-    assert_eq!(writer.priors().len(), MAX_PRIORS);
+    assert_eq!(writer.previous_memberships().len(), MAX_PREVIOUS_MEMBERSHIPS);
 }
 
 #[test]

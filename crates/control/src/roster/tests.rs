@@ -234,7 +234,7 @@ async fn the_loss_of_most_members_is_accepted_only_after_a_while() {
     let mut world = World::active(&["a", "b", "c", "d"]);
     assert_eq!(world.step(&[endpoint("a")]), "a=Active b=Active c=Active d=Active");
     assert_eq!(world.last.guarded, ["b", "c", "d"]);
-    assert_eq!(world.last.recheck_after, Some(GUARD_PATIENCE));
+    assert_eq!(world.last.recheck_after, Some(GUARD_TIMEOUT));
     assert_eq!(
         world.step(&[endpoint("a"), endpoint("b")]),
         "a=Active b=Active",
@@ -243,7 +243,7 @@ async fn the_loss_of_most_members_is_accepted_only_after_a_while() {
 
     let mut world = World::active(&["a", "b", "c", "d"]);
     world.step(&[endpoint("a")]);
-    assert_eq!(world.after(GUARD_PATIENCE).step(&[endpoint("a")]), "a=Active", "the loss has lasted");
+    assert_eq!(world.after(GUARD_TIMEOUT).step(&[endpoint("a")]), "a=Active", "the loss has lasted");
 }
 
 #[tokio::test]
@@ -276,14 +276,14 @@ async fn while_no_member_is_ready_members_with_a_pod_keep_their_keys() {
     world.step(&none);
     world.after(HOLD_DOWN).step(&none);
     // An empty ring would answer no Get. Only d, which has no pod, is removed.
-    assert_eq!(world.after(GUARD_PATIENCE).step(&none), "a=Active b=Active c=Active");
-    assert_eq!(world.after(GUARD_PATIENCE).step(&none), "a=Active b=Active c=Active");
+    assert_eq!(world.after(GUARD_TIMEOUT).step(&none), "a=Active b=Active c=Active");
+    assert_eq!(world.after(GUARD_TIMEOUT).step(&none), "a=Active b=Active c=Active");
     assert_eq!(world.last.guarded, ["a", "b", "c"]);
 
     // The members become ready again one after the other.
     let one_ready = [endpoint("a"), none[1].clone(), none[2].clone()];
     assert_eq!(world.step(&one_ready), "a=Active b=Active c=Active");
-    assert_eq!(world.after(GUARD_PATIENCE).step(&one_ready), "a=Active b=Joining c=Joining");
+    assert_eq!(world.after(GUARD_TIMEOUT).step(&one_ready), "a=Active b=Joining c=Joining");
 }
 
 #[tokio::test]
@@ -297,7 +297,7 @@ async fn no_member_loses_its_keys_when_all_become_unready_one_after_the_other() 
     assert_eq!(world.after(HOLD_DOWN - moment).step(&none), "a=Active b=Active c=Active");
     assert_eq!(world.last.guarded, ["a"], "the hold-down of the others is still running");
     assert_eq!(world.after(moment).step(&none), "a=Active b=Active c=Active");
-    assert_eq!(world.after(GUARD_PATIENCE).step(&none), "a=Active b=Active c=Active");
+    assert_eq!(world.after(GUARD_TIMEOUT).step(&none), "a=Active b=Active c=Active");
 
     // They become ready again in the same way. The last one gets a new hold-down, once.
     let last = [none[0].clone(), ready[1].clone(), ready[2].clone()];

@@ -200,9 +200,9 @@ async fn an_instance_whose_ring_has_lost_its_majority_names_the_missing_one() {
         let join = addresses.iter().map(ToString::to_string);
         Cache::new(&format!("app-{at}")).listen(addresses[at]).join(join, KEY).start().await.unwrap()
     };
-    let (grantor, other) = (start(0).await, start(1).await);
+    let (voter, other) = (start(0).await, start(1).await);
     other.ready().await.unwrap();
-    drop(grantor);
+    drop(voter);
     // No message comes any more, so the time may pass at once.
     tokio::time::pause();
     tokio::time::sleep(Duration::from_secs(60)).await;

@@ -247,7 +247,7 @@ async fn no_flight_starts_beyond_the_limit() {
 
 /// Starts or joins a flight like a node that may not serve copies. The first [`Notify`] signals that the load was sent,
 /// the second one ends it.
-fn start_without_grants(fixture: &Fixture, run_to_end: bool) -> (Waiter<u32>, Arc<Notify>, Arc<Notify>) {
+fn start_without_lease(fixture: &Fixture, run_to_end: bool) -> (Waiter<u32>, Arc<Notify>, Arc<Notify>) {
     let (sent, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (sent_too, go_too) = (sent.clone(), go.clone());
     let run = |leader: Arc<FlightLeader<u32>>| async move {
@@ -265,11 +265,11 @@ fn start_without_grants(fixture: &Fixture, run_to_end: bool) -> (Waiter<u32>, Ar
 async fn a_node_that_may_not_serve_copies_joins_no_load_that_was_sent() {
     for run_to_end in [true, false] {
         let fixture = Fixture::new(2);
-        let (first, sent, go) = start_without_grants(&fixture, run_to_end);
-        let (joins, ..) = start_without_grants(&fixture, run_to_end);
+        let (first, sent, go) = start_without_lease(&fixture, run_to_end);
+        let (joins, ..) = start_without_lease(&fixture, run_to_end);
         assert!(joins.joined, "it was not sent yet");
         sent.notified().await;
-        let (next, _, go_next) = start_without_grants(&fixture, run_to_end);
+        let (next, _, go_next) = start_without_lease(&fixture, run_to_end);
         assert!(!next.joined, "the first flight was sent before this call; runs to its end: {run_to_end}");
         go.notify_one();
         assert_eq!(first.wait(in_a_second()).await, Ok(1));
@@ -284,12 +284,12 @@ async fn a_node_that_may_not_serve_copies_joins_no_load_that_was_sent() {
 async fn a_load_that_was_dropped_in_the_queue_lets_no_other_overtake_the_running_one() {
     for run_to_end in [true, false] {
         let fixture = Fixture::new(3);
-        let (first, sent, go) = start_without_grants(&fixture, run_to_end);
+        let (first, sent, go) = start_without_lease(&fixture, run_to_end);
         sent.notified().await;
-        let (impatient, ..) = start_without_grants(&fixture, run_to_end);
+        let (impatient, ..) = start_without_lease(&fixture, run_to_end);
         tokio::task::yield_now().await;
         assert_eq!(impatient.wait(Instant::now()).await, Err(WaitError::Deadline));
-        let (next, sent_next, go_next) = start_without_grants(&fixture, run_to_end);
+        let (next, sent_next, go_next) = start_without_lease(&fixture, run_to_end);
         assert!(!next.joined);
         let early = timeout_at(Instant::now() + Duration::from_millis(10), sent_next.notified()).await;
         assert!(early.is_err(), "two loads at a time");
@@ -305,7 +305,7 @@ async fn a_load_that_was_dropped_in_the_queue_lets_no_other_overtake_the_running
 async fn a_running_load_can_be_joined_again_after_grants_were_lost() {
     let fixture = Fixture::new(3);
     let (shared, go) = fixture.start_held(7);
-    let (passing, sent, go_on) = start_without_grants(&fixture, true);
+    let (passing, sent, go_on) = start_without_lease(&fixture, true);
     assert!(!passing.joined);
     sent.notified().await;
     let joins = fixture.join();

@@ -6,7 +6,7 @@ use groupcache_ring::Version;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
-use crate::group::{Answer, GetError, Group, Origin, ValueRoom};
+use crate::group::{Answer, GetError, Group, Origin, ValueBudget};
 use crate::peer::{Call, FetchOutcome, PeerError};
 
 impl Group {
@@ -30,7 +30,7 @@ impl Group {
         self: &Arc<Self>,
         keys: Vec<Key>,
         deadline: Instant,
-        room: impl ValueRoom,
+        room: impl ValueBudget,
     ) -> Result<Vec<FetchOutcome>, PeerError> {
         keys.iter().try_for_each(|key| self.check_key(key).map(drop))?;
         let mut outcomes = Vec::with_capacity(keys.len());

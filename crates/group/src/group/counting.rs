@@ -44,7 +44,7 @@ impl Group {
     /// Notes an event of a Get. That of a peer is noted by the node that its application has called.
     pub(super) fn note(&self, event: Event, key: &Key, origin: Origin) {
         if origin == Origin::Client {
-            self.activity.note(event, key.as_bytes(), self.grants.clock().now());
+            self.activity.note(event, key.as_bytes(), self.leases.clock().now());
         }
     }
 
@@ -52,7 +52,7 @@ impl Group {
     #[cold]
     #[inline(never)]
     pub(super) fn note_sampled_hit(&self, key: &[u8]) {
-        self.activity.note_sampled_hit(key, self.grants.clock().now());
+        self.activity.note_sampled_hit(key, self.leases.clock().now());
     }
 
     /// Notes a load that has ended. `duration`: `None` if the loader was not called. `not_kept`: why its result was not
@@ -69,7 +69,7 @@ impl Group {
             Ok(answer) => Ok(answer.entry.value().map(<[u8]>::len)),
             Err(error) => Err(error.to_string().chars().take(MAX_FAILURE_CHARS).collect::<String>().into()),
         };
-        let (ended, fate) = (self.grants.clock().now(), not_kept.map_or(Ok(expires), Err));
+        let (ended, fate) = (self.leases.clock().now(), not_kept.map_or(Ok(expires), Err));
         self.activity.note_load(
             request.key.as_bytes(),
             request.hash,
@@ -88,7 +88,7 @@ impl Group {
 
     /// Notes that all entries are dropped.
     pub(super) fn note_emptied(&self) {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         self.activity.with_notes(|notes| notes.emptied = Some(now));
     }
 
@@ -100,7 +100,7 @@ impl Group {
             PurgeTarget::Keys(keys) => keys.first().map(Key::compact),
             PurgeTarget::Group => None,
         };
-        let failed = FailedRemove { at: self.grants.clock().now(), key, reason: error.to_string() };
+        let failed = FailedRemove { at: self.leases.clock().now(), key, reason: error.to_string() };
         self.activity.with_notes(|notes| notes.failed_remove = Some(failed));
     }
 }

@@ -99,7 +99,7 @@ impl Group {
         request: &KeyRequest,
         serves: bool,
     ) -> Result<JoinedFlight, GetError> {
-        self.recent_requests.note(request.hash, self.grants.clock().now());
+        self.recent_requests.note(request.hash, self.leases.clock().now());
         let joinable = serves && rules::may_join_fetch(request.purge_state.in_window);
         let policy = if joinable { JoinPolicy::Shared } else { JoinPolicy::Exclusive };
         self.join_or_start(&self.fetches, request, policy, Origin::Client, None)
@@ -213,7 +213,7 @@ impl Group {
                 if rank > 0 {
                     self.counters.add(Count::SecondOwnerFetches);
                 }
-                let now = self.grants.clock().now();
+                let now = self.leases.clock().now();
                 let (entry, keep) = context.limit_ttl(entry, keep, now);
                 // An entry that may be kept but has expired is a stale answer of the owner.
                 let stale = keep && entry.is_expired(now);

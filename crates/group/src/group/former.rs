@@ -41,8 +41,9 @@ impl FormerRings {
         let (ring, members) = match before {
             Some(before) => other(before.ring().clone(), before.snapshot().members()),
             None => {
-                let mut priors = view.unsettled().iter().rev();
-                priors.find_map(|prior| other(view.ring_of(&prior.members), &prior.members))
+                let mut previous_memberships = view.unsettled().iter().rev();
+                previous_memberships
+                    .find_map(|previous| other(view.ring_of(&previous.members), &previous.members))
             }
         }?;
         let latest = FormerRing { ring, members, until: after(now, FORMER_RING_LIFETIME) };
@@ -89,7 +90,7 @@ fn holder<'a>(name: &str, view: &'a View) -> Option<&'a Member> {
 
 #[cfg(test)]
 mod tests {
-    use groupcache_ring::{Prior, Ring, Snapshot, Version};
+    use groupcache_ring::{PreviousMembership, Ring, Snapshot, Version};
 
     use super::*;
 
@@ -101,11 +102,11 @@ mod tests {
         states.iter().map(member).collect()
     }
 
-    fn view(sequence: u64, states: &[(&str, State)], priors: Vec<Prior>) -> View {
+    fn view(sequence: u64, states: &[(&str, State)], previous_memberships: Vec<PreviousMembership>) -> View {
         let version = Version::new(1, sequence);
-        let settled = priors.first().map_or(version, |prior| prior.version);
+        let settled = previous_memberships.first().map_or(version, |previous| previous.version);
         let snapshot = Snapshot::new("u", version, settled, Vec::new(), members(states)).unwrap();
-        View::new("a", Arc::new(snapshot.with_priors(priors).unwrap()))
+        View::new("a", Arc::new(snapshot.with_previous(previous_memberships).unwrap()))
     }
 
     const A: (&str, State) = ("a", State::Active);
@@ -155,13 +156,13 @@ mod tests {
 
     #[test]
     fn a_new_process_uses_the_newest_different_ring_of_the_snapshot() {
-        let prior = |sequence, states: &[(&str, State)]| Prior {
+        let previous = |sequence, states: &[(&str, State)]| PreviousMembership {
             version: Version::new(1, sequence),
             grantors: Vec::new(),
             members: members(states),
         };
-        let priors = vec![prior(1, &[B]), prior(2, &[C, B]), prior(3, &[A, B, C])];
-        let view = view(4, &[A, B, C, ("d", State::Joining)], priors);
+        let previous_memberships = vec![previous(1, &[B]), previous(2, &[C, B]), previous(3, &[A, B, C])];
+        let view = view(4, &[A, B, C, ("d", State::Joining)], previous_memberships);
         let rings = FormerRings::default().after_adopting(None, &view, Instant::now()).unwrap();
         assert_eq!(rings.0.len(), 1);
         assert_eq!(rings.holders(&view), ["b", "c"]);

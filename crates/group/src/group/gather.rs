@@ -7,13 +7,13 @@ use crate::group::FlightResult;
 use crate::stats::Count;
 
 /// Limits the bytes of values of one call, from their arrival until the call is answered.
-pub trait ValueRoom: Send {
+pub trait ValueBudget: Send {
     /// Reserves room for `bytes` of values in total; false if there is none.
     fn holds(&mut self, bytes: usize) -> bool;
 }
 
 /// A fixed limit of bytes.
-impl ValueRoom for usize {
+impl ValueBudget for usize {
     fn holds(&mut self, bytes: usize) -> bool {
         bytes <= *self
     }
@@ -29,12 +29,12 @@ pub(super) struct Batch<'a> {
     /// Bytes of each key's value; 0 until it has arrived.
     bytes: Vec<usize>,
     total: usize,
-    room: &'a mut dyn ValueRoom,
+    room: &'a mut dyn ValueBudget,
 }
 
 impl<'a> Batch<'a> {
     /// A batch of keys with the bytes of their cached values, 0 for missing keys.
-    pub(super) fn new(bytes: Vec<usize>, room: &'a mut dyn ValueRoom) -> Self {
+    pub(super) fn new(bytes: Vec<usize>, room: &'a mut dyn ValueBudget) -> Self {
         let mut batch = Batch { total: bytes.iter().sum(), bytes, room };
         batch.drop_excess();
         batch

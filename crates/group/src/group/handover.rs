@@ -27,7 +27,7 @@ impl Group {
     /// The key's entry in the main cache, if this node may serve it to peers (K6).
     #[must_use]
     pub fn held(&self, key: &[u8]) -> Option<Entry> {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let state = self.state.load();
         if !state.may_serve_to(Origin::Peer, now) {
             return None;
@@ -39,7 +39,7 @@ impl Group {
     /// now.
     #[must_use]
     pub fn held_of(&self, keys: &[Key]) -> Option<Vec<Option<Entry>>> {
-        if !self.state.load().may_serve_to(Origin::Peer, self.grants.clock().now()) {
+        if !self.state.load().may_serve_to(Origin::Peer, self.leases.clock().now()) {
             return None;
         }
         let (mut entries, mut bytes) = (Vec::with_capacity(keys.len()), 0);
@@ -62,7 +62,7 @@ impl Group {
         let permit = self.list_permits.clone().acquire_owned().await.ok()?;
         let state = self.state.load_full();
         let view =
-            state.view.clone().filter(|_| state.may_serve_to(Origin::Peer, self.grants.clock().now()))?;
+            state.view.clone().filter(|_| state.may_serve_to(Origin::Peer, self.leases.clock().now()))?;
         let owner = owner.to_owned();
         let list = move || {
             let _permit = permit;

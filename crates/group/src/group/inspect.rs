@@ -29,13 +29,13 @@ impl Group {
             key.truncate(MAX_KEY_BYTES);
             HotKey { key, is_cut, gets, waits, loads, owner, value_bytes }
         };
-        self.activity.hot_keys(self.grants.clock().now()).into_iter().map(describe).collect()
+        self.activity.hot_keys(self.leases.clock().now()).into_iter().map(describe).collect()
     }
 
     /// What this node knows of a key. This is no use of the key, and does not load it.
     #[must_use]
     pub fn explain(&self, key: &Key) -> Explanation {
-        let (state, now, hash) = (self.state.load(), self.grants.clock().now(), self.hasher.hash_one(key));
+        let (state, now, hash) = (self.state.load(), self.leases.clock().now(), self.hasher.hash_one(key));
         let main = state.caches.main.find(key.as_bytes(), now).map(|entry| (entry.entry(), false));
         let hot = state.caches.hot.as_ref().and_then(|hot| hot.find(key.as_bytes(), now));
         let copies = main.into_iter().chain(hot.map(|entry| (entry.entry(), true)));
@@ -47,7 +47,7 @@ impl Group {
             _ if !state.serves(now) || !state.answers_whole(self) => Some(NotCached::NotServing),
             (Some(entry), _) if !entry.is_expired(now) => None,
             _ if self.is_held_elsewhere(key) => Some(NotCached::NotOwner),
-            _ if self.has_no_loader() => Some(NotCached::NotSet),
+            _ if self.is_key_value() => Some(NotCached::NotSet),
             // A key that is never kept is loaded most of the time, and the reason matters more than that.
             (_, Some(LastLoad { fate: Err(reason), .. })) if *reason != NotCached::Removed => Some(*reason),
             _ if flights.iter().any(Option::is_some) => Some(NotCached::Loading),
@@ -71,7 +71,7 @@ impl Group {
     /// at most an eighth.
     #[must_use]
     pub fn load_times(&self) -> Vec<(Duration, u64)> {
-        self.activity.load_times(self.grants.clock().now())
+        self.activity.load_times(self.leases.clock().now())
     }
 
     /// The last Remove or Flush that this node coordinated and that failed.

@@ -42,8 +42,8 @@ impl Group {
     ) -> bool {
         let state = self.state.load_full();
         let Some(cache) = cache_of(&state.caches, kind) else { return false };
-        let (policy, now) = (state.aging_policy(kind, key), self.grants.clock().now());
-        let second = self.grants.second(entry.loaded);
+        let (policy, now) = (state.aging_policy(kind, key), self.leases.clock().now());
+        let second = self.leases.second(entry.loaded);
         let Some(prepared) = cache.prepare(key, entry, policy, second, now) else {
             self.counters.add(Count::NoRoom);
             return false;
@@ -51,7 +51,7 @@ impl Group {
         let insert = || {
             // The state is read inside the fence: a view or a budget that comes into force at this moment is either
             // seen here, or it finds and drops the entry.
-            let (present, now) = (self.state.load(), self.grants.clock().now());
+            let (present, now) = (self.state.load(), self.leases.clock().now());
             let may_keep = present.serves(now) && Arc::ptr_eq(&present.caches, &state.caches);
             let is_wanted = may_keep && is_wanted();
             let kept = is_wanted && cache.insert(prepared, now);
@@ -76,7 +76,7 @@ impl Group {
             let state = self.state.load();
             // A node that may keep nothing now can use its entry again once it has grants, provided that the source
             // still returns the same.
-            let is_confirmed = !state.serves(self.grants.clock().now())
+            let is_confirmed = !state.serves(self.leases.clock().now())
                 && state.caches.holds_outcome(key.as_bytes(), &entry.outcome);
             if !is_confirmed {
                 state.caches.remove_older(key.as_bytes(), entry);

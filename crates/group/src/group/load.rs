@@ -53,7 +53,7 @@ impl Group {
         origin: Origin,
         older: Option<Instant>,
     ) -> Result<JoinedFlight, GetError> {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let policy = state.join_policy(origin, now);
         let lookup_origin = state.lookup_origin(policy == JoinPolicy::Shared, now);
         // Even a node that may not serve copies calls the loader for one Get at a time: a Get that joins a load before
@@ -68,7 +68,7 @@ impl Group {
         if !misses.is_empty() {
             let group = self.clone();
             spawn_flights(async move {
-                let moved = group.state.load().former_rings.any_active(group.grants.clock().now());
+                let moved = group.state.load().former_rings.any_active(group.leases.clock().now());
                 // Boxed, so that the task of every load does not reserve space for a peek.
                 let misses = if moved { Box::pin(group.peek(misses)).await } else { misses };
                 group.load(misses).await;
@@ -134,7 +134,7 @@ impl Group {
         let Some(answers) = span.around(while_active(flights(&misses), pin!(answers))).await else { return };
         drop(admission);
         let took =
-            sent.first().map(|first| self.grants.clock().now().saturating_duration_since(first.sent_at));
+            sent.first().map(|first| self.leases.clock().now().saturating_duration_since(first.sent_at));
         let answers: Vec<_> =
             answers.unwrap_or_else(|error| misses.iter().map(|_| Err(error.clone())).collect());
         answers.iter().for_each(|answer| span.note_result(answer));
@@ -198,7 +198,7 @@ impl Group {
     /// Notes the state as a load is sent. The generation is read before the view: if a view that forbids keeping
     /// entries is adopted in between, either it is seen here, or it has already raised the generation (K1, K3).
     fn load_conditions(&self, request: &KeyRequest) -> LoadConditions {
-        let sent_at = self.grants.clock().now();
+        let sent_at = self.leases.clock().now();
         let purge_state = self.generations.purge_state(request.hash, sent_at);
         let state = self.state.load();
         LoadConditions {
@@ -218,7 +218,7 @@ impl Group {
         loaded: Loaded,
     ) -> (Answer, Option<NotCached>) {
         let (hash, settings) = (*hash, self.settings());
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         if self.state.load().former_rings.any_active(now) {
             self.recent_loads.note(hash, now);
         }
@@ -263,7 +263,7 @@ impl Group {
             self.remove_older(key, hash, &entry, conditions.purge_state.generation);
         }
         // An entry that is kept while this node is cut off must not be copied to other nodes.
-        let keep = kept && self.grants.serves(conditions.sent_at);
+        let keep = kept && self.leases.serves(conditions.sent_at);
         (Answer { entry, source: Source::Loader, keep }, not_kept)
     }
 }

@@ -10,7 +10,7 @@ use groupcache_store::value::{IntoKey, Key, KeyError};
 use tokio::time::Instant;
 
 use crate::activity::recent::Event;
-use crate::group::gather::{Batch, ValueRoom, value_bytes};
+use crate::group::gather::{Batch, ValueBudget, value_bytes};
 use crate::group::{Answer, FlightResult, GetError, Group, Origin, count_for_answer, miss_count};
 use crate::loader::LoadError;
 use crate::stats::{Count, GetInProgress};
@@ -68,7 +68,7 @@ struct FirstResults<R> {
     is_full: bool,
 }
 
-impl<R: ValueRoom> FirstResults<R> {
+impl<R: ValueBudget> FirstResults<R> {
     /// Adds the next result, if it has room or is the first. Returns whether more may follow.
     fn add(&mut self, result: FlightResult) -> bool {
         self.bytes += value_bytes(&result);
@@ -90,7 +90,7 @@ impl Group {
         keys: &[K],
         origin: Origin,
         deadline: Instant,
-        room: impl ValueRoom,
+        room: impl ValueBudget,
     ) -> Vec<Result<Answer, GetError>>
     where
         for<'k> &'k K: IntoKey,
@@ -114,7 +114,7 @@ impl Group {
     /// Answers the `rest` of the keys in a group without a loader, where they share no flights.
     async fn get_each<K: Borrow<[u8]> + Sync>(
         self: &Arc<Self>,
-        mut first: FirstResults<impl ValueRoom>,
+        mut first: FirstResults<impl ValueBudget>,
         rest: &[K],
         origin: Origin,
         deadline: Instant,
@@ -131,7 +131,7 @@ impl Group {
     /// Answers the `rest` of the keys in a group with a loader.
     async fn get_together<K: Borrow<[u8]> + Sync>(
         self: &Arc<Self>,
-        FirstResults { results, mut room, .. }: FirstResults<impl ValueRoom>,
+        FirstResults { results, mut room, .. }: FirstResults<impl ValueBudget>,
         rest: &[K],
         origin: Origin,
         deadline: Instant,
@@ -143,7 +143,7 @@ impl Group {
         let keys: Vec<_> = rest.iter().map(|key| key.into_key(limit)).collect();
         for key in keys.iter().flatten() {
             // Only the first of these calls can wait: afterwards the grants are there, or are no longer waited for.
-            self.wait_for_new_grants(key, origin, deadline).await;
+            self.wait_for_new_leases(key, origin, deadline).await;
         }
         let (mut batch_keys, mut misses) = self.look_up_all(results, keys, origin);
         let mut batch = Batch::new(batch_keys.iter().map(BatchKey::bytes).collect(), &mut room);
@@ -207,7 +207,7 @@ impl Group {
         keys: Vec<Result<Key, KeyError>>,
         origin: Origin,
     ) -> (Vec<BatchKey<'_>>, Vec<Key>) {
-        let (state, now) = (self.state.load(), self.grants.clock().now());
+        let (state, now) = (self.state.load(), self.leases.clock().now());
         let lookup_time = state.lookup_time(origin);
         let (mut firsts, mut misses) = (HashMap::new(), Vec::new());
         let look_up = |(index, key): (usize, Result<Key, KeyError>)| {

@@ -44,7 +44,7 @@ pub(super) fn flights(misses: &[Miss]) -> impl ExactSizeIterator<Item = &FlightL
 impl Group {
     /// Notes the state of the keys' purges for flights that start now.
     pub(super) fn key_requests(&self, keys: impl IntoIterator<Item = Key>) -> Vec<KeyRequest> {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let request = |key: Key| {
             let hash = self.hasher.hash_one(&key);
             KeyRequest { purge_state: self.generations.purge_state(hash, now), hash, key }
@@ -69,7 +69,7 @@ impl Group {
         let Some(flight) = flight else { return Ok((waiter, None)) };
         // The third lookup: the key's previous flight may have ended since the second one, and the key would be loaded
         // twice.
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let found = self.state.load().find(request.key.as_bytes(), origin, now);
         if let Some(answer) = found.as_ref().and_then(|found| found.fresh_answer(older, now)) {
             flight.finish(Ok(answer));
@@ -92,14 +92,14 @@ impl Group {
         origin: Origin,
         error: GetError,
     ) -> FlightResult {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let found = self.state.load().find(request.key.as_bytes(), origin, now);
         self.stale_or_error(request, found.as_ref(), error, now)
     }
 
     /// Ends a miss. All Gets that wait for its flight get the result, or a stale entry in place of a failure.
     pub(super) fn finish_miss(&self, Miss { request, flight, stale }: Miss, result: FlightResult) {
-        let now = || self.grants.clock().now();
+        let now = || self.leases.clock().now();
         flight.finish(result.or_else(|error| self.stale_or_error(&request, stale.as_ref(), error, now())));
     }
 

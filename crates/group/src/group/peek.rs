@@ -57,7 +57,7 @@ impl Group {
                 unanswered.extend(peeks.into_iter().map(|peek| peek.miss));
                 break;
             }
-            let now = self.grants.clock().now();
+            let now = self.leases.clock().now();
             let mut by_owner = BTreeMap::<String, (Member, Vec<PendingPeek>)>::new();
             let mut others = Vec::new();
             for mut peek in peeks {
@@ -82,7 +82,7 @@ impl Group {
 
     /// Splits the misses into those whose keys former owners may hold and those that need the loader.
     fn plan_peeks(&self, misses: Vec<Miss>) -> (Vec<PendingPeek>, Vec<Miss>, PeekContext) {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let state = self.state.load();
         let view = state.view().filter(|_| state.serves(now));
         let (mut peeks, mut unanswered) = (Vec::new(), Vec::new());
@@ -133,7 +133,7 @@ impl Group {
         while !peeks.is_empty() {
             let peeked = timeout_at(context.deadline, self.request_entries(owner, &peeks, context)).await;
             let peeked = peeked.unwrap_or(Err(PeerError::DeadlineExceeded));
-            self.peer_health.record(&owner.name, &peeked, self.grants.clock().now());
+            self.peer_health.record(&owner.name, &peeked, self.leases.clock().now());
             let entries = match peeked {
                 Ok(entries) => entries,
                 Err(error) => {
@@ -173,7 +173,7 @@ impl Group {
     /// Answers a miss with the entry that was found, and keeps the entry if the key was not purged since the flight
     /// started (K1). Returns the peek if there is no usable entry.
     fn finish_peek(&self, peek: PendingPeek, entry: Option<Entry>) -> Option<PendingPeek> {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let is_usable = |entry: &Entry| !entry.is_expired(now) && self.fits(entry.value_bytes());
         let Some(entry) = entry.filter(is_usable) else { return Some(peek) };
         self.counters.add(Count::PeekHits);

@@ -27,7 +27,7 @@ impl Group {
         source_version: Option<u64>,
         store_follows: bool,
     ) -> u64 {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let lag = self.settings().source_lag;
         let effect = PurgeEffect { window, lag, min_version: source_version, store_follows };
         let answer = self.purge_here(what, now, effect, source_version);
@@ -125,9 +125,9 @@ impl Group {
     /// If it is unknown whether the key was purged since.
     pub fn store(&self, key: &Key, entry: &Entry, generation: u64) -> Result<bool, TooManyChanges> {
         let hash = self.hasher.hash_one(key);
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let state = self.state.load_full();
-        let (policy, second) = (state.aging_policy(CacheKind::Main, key), self.grants.second(now));
+        let (policy, second) = (state.aging_policy(CacheKind::Main, key), self.leases.second(now));
         let Some(prepared) = state.caches.main.prepare(key, entry, policy, second, now) else {
             self.counters.add(Count::NoRoom);
             return Ok(true);

@@ -66,7 +66,7 @@ impl Group {
             if failed && started_here {
                 group.counters.add(Count::RefreshFailures);
             }
-            group.postpone_refresh(&found, pause, group.grants.clock().now());
+            group.postpone_refresh(&found, pause, group.leases.clock().now());
             drop(permit);
         });
     }

@@ -19,9 +19,9 @@ use crate::stats::Count;
 use crate::trace;
 
 mod acknowledged;
-mod bars;
 pub(super) mod caller;
 pub(super) mod failure;
+mod fencing;
 mod go_processes;
 mod holders;
 pub(super) mod removal;
@@ -36,8 +36,8 @@ const MAX_REMOVES: usize = 1024;
 const MAX_CHANGES: usize = 256;
 
 /// How many Removes, Sets and Flushes of a group this node coordinates at a time.
-pub(super) fn most_at_a_time(has_no_loader: bool) -> usize {
-    if has_no_loader { MAX_CHANGES } else { MAX_REMOVES }
+pub(super) fn most_at_a_time(is_key_value: bool) -> usize {
+    if is_key_value { MAX_CHANGES } else { MAX_REMOVES }
 }
 
 impl Group {
@@ -113,7 +113,7 @@ impl Removal {
     pub(super) async fn coordinate(&mut self) -> Result<(), RemoveError> {
         self.wait_for_permit().await?;
         let result = self.run_everywhere().await;
-        self.lift_all();
+        self.unfence_all();
         result.map_err(RemoveError::Partial)
     }
 
@@ -134,7 +134,7 @@ impl Removal {
             false if self.refusal().is_some() || Instant::now() >= self.deadline => {
                 Err(first.failures(&BTreeMap::new()))
             }
-            false => Box::pin(self.bar(&first.missing(), &first.reasons))
+            false => Box::pin(self.fence(&first.missing(), &first.reasons))
                 .await
                 .map_err(AttemptError::into_failures),
         };
@@ -148,7 +148,7 @@ impl Removal {
         if self.permit.is_none() {
             let permits = self.group.remove_permits.clone();
             let Ok(Ok(permit)) = timeout_at(self.deadline, permits.acquire_owned()).await else {
-                let most = most_at_a_time(self.group.has_no_loader());
+                let most = most_at_a_time(self.group.is_key_value());
                 let reason = format!("{most} Removes are running at this node; try again later");
                 return Err(RemoveError::Partial(vec![NodeFailure { node: self.me().to_owned(), reason }]));
             };
@@ -193,18 +193,18 @@ impl Removal {
         let mut reasons = first.reasons;
         loop {
             if !self.has_blocked(&unreachable) {
-                Box::pin(self.bar(&unreachable, &reasons)).await?;
+                Box::pin(self.fence(&unreachable, &reasons)).await?;
             }
             if !rules::needs_second_round() && !self.is_change() {
                 return Ok(());
             }
-            self.check_grants().await?;
+            self.check_leases().await?;
             self.store_at_holders(&unreachable).await?;
             let second = self.round(2, &unreachable).await;
             // A node that acknowledges the second round is no longer barred (R4).
             let acknowledged: Vec<String> = unreachable.intersection(&second.acknowledged).cloned().collect();
             unreachable.retain(|node| !second.acknowledged.contains(node));
-            self.lift(&acknowledged);
+            self.unfence(&acknowledged);
             if !second.is_complete() {
                 let failures = second.failures(&reasons);
                 let may_retry = self.refusal().is_none();
@@ -214,7 +214,7 @@ impl Removal {
                     AttemptError::Failed(failures)
                 });
             }
-            if self.are_blocked(&unreachable, |grantor| second.confirms(grantor, &unreachable)) {
+            if self.are_blocked(&unreachable, |voter| second.confirms(voter, &unreachable)) {
                 self.group.counters.add_many(Count::RemovesBarred, u64::from(!unreachable.is_empty()));
                 return Ok(());
             }
@@ -228,11 +228,11 @@ impl Removal {
     }
 
     /// Fails if this node may not make a change any more: other changes may have succeeded without it.
-    async fn check_grants(&self) -> Result<(), AttemptError> {
+    async fn check_leases(&self) -> Result<(), AttemptError> {
         if !self.is_change() {
             return Ok(());
         }
-        self.group.grants.wait_after_change(self.deadline).await;
+        self.group.leases.wait_after_change(self.deadline).await;
         if self.group.may_change() {
             return Ok(());
         }
@@ -245,7 +245,7 @@ impl Removal {
 impl Drop for Removal {
     fn drop(&mut self) {
         if Handle::try_current().is_ok() {
-            self.lift_all();
+            self.unfence_all();
         }
     }
 }

@@ -65,7 +65,7 @@ impl Group {
         is_wanted: impl Fn(&[u8]) -> bool + Send + 'static,
     ) -> Option<Vec<(u64, Key)>> {
         let permit = self.list_permits.clone().acquire_owned().await.ok()?;
-        let (state, now) = (self.state.load_full(), self.grants.clock().now());
+        let (state, now) = (self.state.load_full(), self.leases.clock().now());
         let holds_all =
             self.whole.is_some() && state.answers_whole(self) && state.may_serve_to(Origin::Client, now);
         if !holds_all {

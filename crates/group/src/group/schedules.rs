@@ -97,16 +97,16 @@ impl World {
 
 /// Grants that never run out, because their clock stands still. Whenever it is read, other threads may run first, also
 /// inside the fence.
-fn granted() -> Arc<Grants> {
+fn granted() -> Arc<Leases> {
     let epoch = Instant::now();
-    let grants = Grants::new(Clock::new(move || {
+    let leases = Leases::new(Clock::new(move || {
         thread::yield_now();
         epoch
     }));
-    grants.adopt(&view(1, "alone"), || ());
-    let asking = grants.heartbeat_plan().expect("one grantor");
-    grants.add_grant("alone", asking.term, epoch, Duration::from_secs(5), || (), || ());
-    grants
+    leases.adopt(&view(1, "alone"), || ());
+    let asking = leases.heartbeat_plan().expect("one grantor");
+    leases.add_lease("alone", asking.term, epoch, Duration::from_secs(5), || (), || ());
+    leases
 }
 
 fn view(sequence: u64, me: &str) -> Arc<View> {

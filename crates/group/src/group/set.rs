@@ -77,7 +77,7 @@ impl Group {
         deadline: Instant,
     ) -> Result<(), SetError> {
         self.check_size(&key, value.len())?;
-        let called = self.grants.clock().now();
+        let called = self.leases.clock().now();
         let entry = self.new_entry(&key, value, ttl, source_version);
         if self.whole.is_some() {
             return self.set_whole(key, entry, deadline).await;
@@ -101,7 +101,7 @@ impl Group {
         ttl: Option<Duration>,
         source_version: Option<u64>,
     ) -> Entry {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         // Without a loader, nothing is loaded when many keys expire together.
         let hash = if self.whole.is_some() { 0 } else { self.hasher.hash_one(key) };
         let expires = expiry_time(now, [self.settings().ttl, ttl, None], hash);
@@ -134,16 +134,16 @@ impl Group {
         // More than a window has passed since the call, because of a barred node, a wait for a permit or a sleeping
         // machine. A Remove that was called meanwhile may have purged the key before this Set did, so the value may be
         // outdated.
-        if self.grants.clock().now() >= after(called, self.settings().purge_timeout) {
+        if self.leases.clock().now() >= after(called, self.settings().purge_timeout) {
             let reason = "this node took longer than the purge timeout; set it again";
-            return if removal.has_barred() { Ok(()) } else { not_stored(view.me(), reason) };
+            return if removal.has_fenced() { Ok(()) } else { not_stored(view.me(), reason) };
         }
         // Without an owner no member keeps entries.
         let Some(owner) = owner else { return Ok(()) };
         let name = if let Place::Peer(owner) = owner { &owner.name } else { view.me() };
         let Some(generation) = removal.generation_at(name) else {
             // A barred owner holds no value that could be served.
-            return if removal.has_barred() { Ok(()) } else { not_stored(name, "it was not purged") };
+            return if removal.has_fenced() { Ok(()) } else { not_stored(name, "it was not purged") };
         };
         // `Group::purge` returns 0 if the version is outdated.
         if let (0, Some(version)) = (generation, version) {

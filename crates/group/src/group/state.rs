@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 use crate::flight::JoinPolicy;
 use crate::generation::Generations;
-use crate::grants::Grants;
 use crate::group::former::FormerRings;
 use crate::group::settings::QuorumLoss;
 use crate::group::whole::WholeGroup;
 use crate::group::{Group, Origin, Settings, Source, is_mine};
+use crate::leases::Leases;
 use crate::loader::Loader;
 use crate::named::GroupName;
 use crate::peer::PurgeTarget;
@@ -34,7 +34,7 @@ pub(super) struct State {
     pub(super) loader: Arc<dyn Loader>,
     pub(super) view: Option<Arc<View>>,
     pub(super) caches: Arc<Caches>,
-    pub(super) grants: Arc<Grants>,
+    pub(super) leases: Arc<Leases>,
     /// The rings before that of the present view.
     pub(super) former_rings: FormerRings,
     /// True after the grants have run out, if the copies stay to be served as stale ones. Removes may have missed them.
@@ -63,7 +63,7 @@ impl State {
     /// Like [`State::serves`], for Gets of this origin. A node that is cut off serves stale copies only to its own
     /// clients: a peer that is not cut off would pass them on as fresh.
     pub(super) fn may_serve_to(&self, origin: Origin, now: Instant) -> bool {
-        (self.grants.serves(now) || (origin == Origin::Client && self.serves_stale()))
+        (self.leases.serves(now) || (origin == Origin::Client && self.serves_stale()))
             && self.view.as_ref().is_some_and(|view| view.may_keep())
     }
 
@@ -75,7 +75,7 @@ impl State {
 
     /// The origin for which a load looks up the cache again: a peer, unless only clients can join the load.
     pub(super) fn lookup_origin(&self, shared: bool, now: Instant) -> Origin {
-        if shared && self.serves_stale() && !self.grants.serves(now) { Origin::Client } else { Origin::Peer }
+        if shared && self.serves_stale() && !self.leases.serves(now) { Origin::Client } else { Origin::Peer }
     }
 
     fn serves_stale(&self) -> bool {
@@ -85,18 +85,18 @@ impl State {
     /// The time of a lookup, for a Get or all keys of one call; `None` if no copy may be served.
     #[inline]
     pub(super) fn lookup_time(&self, origin: Origin) -> Option<LookupTime> {
-        if self.grants.is_standalone() {
+        if self.leases.is_standalone() {
             return Some(LookupTime { now: None, second: 0 });
         }
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         self.may_serve_to(origin, now)
-            .then(|| LookupTime { now: Some(Timestamp::of(now)), second: self.grants.second(now) })
+            .then(|| LookupTime { now: Some(Timestamp::of(now)), second: self.leases.second(now) })
     }
 
     /// The key's entry if it is a plain hit, and where it was found. The hot cache answers only clients (K6).
     #[inline]
     pub(super) fn look_up(&self, key: &[u8], origin: Origin, at: LookupTime) -> Option<(Hit, Source)> {
-        let now = || at.now.unwrap_or_else(|| Timestamp::of(self.grants.clock().now()));
+        let now = || at.now.unwrap_or_else(|| Timestamp::of(self.leases.clock().now()));
         if let Some(hit) = self.caches.main.get(key, at.second, now) {
             return Some((hit, Source::Main));
         }
@@ -119,7 +119,7 @@ impl Group {
         let (version, lapse) = (view.version(), !view.may_keep());
         let caches = state.caches.clone();
         let new_former_rings =
-            state.former_rings.after_adopting(state.view(), &view, self.grants.clock().now());
+            state.former_rings.after_adopting(state.view(), &view, self.leases.clock().now());
         let moved = new_former_rings.is_some();
         let former_rings = new_former_rings.unwrap_or_else(|| state.former_rings.clone());
         self.replace(state, |state| State { view: Some(view), caches, former_rings, ..state });
@@ -143,13 +143,13 @@ impl Group {
     ///
     /// This has the same effect as a later call of the Get: all lookups come after the wait, and read the clock then
     /// (G1).
-    pub(super) async fn wait_for_new_grants(&self, key: &Key, origin: Origin, deadline: Instant) -> bool {
+    pub(super) async fn wait_for_new_leases(&self, key: &Key, origin: Origin, deadline: Instant) -> bool {
         let would_load = || {
             let state = self.state.load();
             let answers = |view: &View| origin == Origin::Peer || self.whole.is_some() || is_mine(view, key);
-            !state.may_serve_to(origin, self.grants.clock().now()) && state.view().is_some_and(answers)
+            !state.may_serve_to(origin, self.leases.clock().now()) && state.view().is_some_and(answers)
         };
-        self.grants.are_awaited() && would_load() && self.grants.wait_after_change(deadline).await
+        self.leases.are_awaited() && would_load() && self.leases.wait_after_change(deadline).await
     }
 
     /// True while this node is cut off and answers its own clients with stale copies, which Removes may have missed.
@@ -164,7 +164,7 @@ impl Group {
     ///
     /// In a group without a loader the entries exist nowhere else. So they stay, but answer no Get until it is certain
     /// that none is missing (W5). `distrust`: this node cannot tell when its grants ended.
-    pub(crate) fn lapse(&self, distrust: bool) {
+    pub(crate) fn on_lease_expiry(&self, distrust: bool) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
         let keeps_copies = state.settings.on_quorum_loss == QuorumLoss::ServeStale
@@ -175,7 +175,7 @@ impl Group {
         }
         if keeps_copies {
             self.replace(state, |state| State { cut_off: true, ..state });
-        } else if self.whole.is_none() && rules::lapse_drops_copies() {
+        } else if self.whole.is_none() && rules::expiry_drops_copies() {
             self.drop_everything(Generations::raise_all);
             self.counters.add(Count::Lapses);
         }
@@ -228,7 +228,7 @@ impl Group {
         let caches = match &self.whole {
             _ if same => state.caches.clone(),
             Some(_) => {
-                let now = self.grants.clock().now();
+                let now = self.leases.clock().now();
                 Arc::new(settings.new_caches(true).with_entries_of(&state.caches, now))
             }
             None => self.empty_caches(&state, &settings),

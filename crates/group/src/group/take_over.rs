@@ -130,7 +130,7 @@ impl Group {
     /// Copies the first entries of `keys` from `holder`, as many as one call may return.
     async fn pull(&self, holder: &str, keys: &[Key]) -> PullOutcome {
         let keys = &keys[..keys.len().min(KEYS_PER_CALL)];
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         // The generations are read before the view: see `load_conditions`.
         let purge_state = |key: &Key| {
             let hash = self.hasher.hash_one(key);
@@ -169,7 +169,7 @@ impl Group {
     /// The present view, and whether this node may serve copies under it.
     fn view_and_serves(&self) -> Option<(Arc<View>, bool)> {
         let state = self.state.load();
-        let serves = state.serves(self.grants.clock().now());
+        let serves = state.serves(self.leases.clock().now());
         state.view.clone().map(|view| (view, serves))
     }
 
@@ -201,11 +201,11 @@ impl Group {
         for ((key, (hash, purge_state)), entry) in pull.keys.iter().zip(&pull.purge_states).zip(entries) {
             let Some(entry) = entry else { continue };
             bytes += entry.value_bytes() as u64;
-            let is_useful = self.fits(entry.value_bytes()) && !entry.is_expired(self.grants.clock().now());
+            let is_useful = self.fits(entry.value_bytes()) && !entry.is_expired(self.leases.clock().now());
             let has_room = !self.state.load().caches.main.is_nearly_full();
             // A load or Set in the meantime is newer, even if its entry was not kept.
             let absent = || {
-                let now = self.grants.clock().now();
+                let now = self.leases.clock().now();
                 let present = self.state.load().caches.main.peek(key.as_bytes(), now);
                 present.is_none() && !self.recent_loads.is_noted(*hash, now)
             };

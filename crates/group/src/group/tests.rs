@@ -23,7 +23,7 @@ enum Step {
     Purge(u8),
     PurgeMany,
     /// This node leaves the ring and returns.
-    Lapse,
+    LeaseExpiry,
     Wait(u8),
 }
 
@@ -33,7 +33,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => (0..8usize).prop_map(Step::FinishLoad),
         3 => (0..6u8).prop_map(Step::Purge),
         1 => Just(Step::PurgeMany),
-        1 => Just(Step::Lapse),
+        1 => Just(Step::LeaseExpiry),
         1 => (0..200u8).prop_map(Step::Wait),
     ]
 }
@@ -100,7 +100,7 @@ impl Model {
                 let others: Vec<_> = (0..200u8).map(|n| Key::new(vec![n, 0], 8).unwrap()).collect();
                 self.purge(others);
             }
-            Step::Lapse => {
+            Step::LeaseExpiry => {
                 self.views += 2;
                 self.group.adopt(view(self.views, "stranger"));
                 self.group.adopt(view(self.views + 1, "alone"));
@@ -175,7 +175,7 @@ impl Peers for SilentPeers {
 async fn running_flights_do_not_keep_a_replaced_cache_in_memory() {
     let loader = Arc::new(FnLoader::new("slow", |_| std::future::pending()));
     let group =
-        Group::new(Settings::new("g", 8 << 20), loader.clone(), Arc::new(SilentPeers), Grants::standalone());
+        Group::new(Settings::new("g", 8 << 20), loader.clone(), Arc::new(SilentPeers), Leases::standalone());
     let version = Version::new(1, 1);
     let members = vec![Member::active("a", "h:1"), Member::active("b", "h:2")];
     let snapshot = groupcache_ring::Snapshot::new("u", version, version, Vec::new(), members).unwrap();
@@ -209,7 +209,7 @@ async fn a_time_that_the_clock_cannot_count_is_no_limit() {
     let loader = Arc::new(FnLoader::new("any", |_| async { Ok(Loaded::value("v")) }));
     let end = Duration::MAX;
     let settings = Settings { load_timeout: end, purge_timeout: end, ..Settings::new("g", 8 << 20) };
-    let group = Group::new(settings, loader, Arc::new(NoPeers), Grants::standalone());
+    let group = Group::new(settings, loader, Arc::new(NoPeers), Leases::standalone());
     group.adopt(view(1, "alone"));
     let in_a_second = Instant::now() + Duration::from_secs(1);
     assert!(group.get(key(0), Origin::Client, in_a_second).await.is_ok());

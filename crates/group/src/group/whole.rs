@@ -45,7 +45,7 @@ mod share;
 mod turns;
 mod update;
 
-pub use filling::{FillError, FillTurn, GetOrTurn};
+pub use filling::{FillError, FillLock, GetOrLock};
 pub use update::{Expiry, Update, UpdateError};
 
 /// The state of such a group beside its entries.
@@ -136,7 +136,7 @@ impl Group {
 
     /// True if the group has no loader.
     #[must_use]
-    pub fn has_no_loader(&self) -> bool {
+    pub fn is_key_value(&self) -> bool {
         self.whole.is_some()
     }
 
@@ -159,7 +159,7 @@ impl Group {
     /// Starts the task that keeps the group whole, unless it is running.
     pub(super) fn keep_whole(self: &Arc<Self>) {
         let Some(whole) = &self.whole else { return };
-        if self.grants.is_standalone() {
+        if self.leases.is_standalone() {
             // A process that is its own whole cluster cannot miss a change.
             whole.is_whole.store(true, Ordering::Release);
             whole.share.iter().for_each(Share::complete_alone);
@@ -199,14 +199,14 @@ impl Group {
                 part.map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Part)
             }
             ReplicaQuestion::Read(key) => {
-                self.grants.wait_after_change(deadline).await;
+                self.leases.wait_after_change(deadline).await;
                 self.read_here(whole, &key).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Reading)
             }
             ReplicaQuestion::ChangesWithin(time) => {
                 self.changes_within(whole, time).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Changes)
             }
             ReplicaQuestion::List(range) => {
-                self.grants.wait_after_change(deadline).await;
+                self.leases.wait_after_change(deadline).await;
                 self.list_here(range).await
             }
             ReplicaQuestion::Turn(key) => self.turn_here(&key, Origin::Peer, answer_time(deadline)).await,

@@ -221,7 +221,7 @@ async fn a_node_without_a_membership_is_not_ready() {
     let cluster = Cluster::just_started(1, &settings());
     let groups = groupcache_group::groups::Groups::new(
         std::sync::Arc::new(groupcache_group::peer::NoPeers),
-        groupcache_group::grants::Grants::standalone(),
+        groupcache_group::leases::Leases::standalone(),
     );
     groups.configure(vec![(settings(), cluster.source.clone())]);
     let group = groups.get(GROUP).unwrap();

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_group::grants::{DEFAULT_BOUND, Grants, beats};
 use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::peer::{Answer, Call, PeerError, Peers, Reply, Request};
 use groupcache_group::view::View;
@@ -86,9 +86,9 @@ impl Cluster {
     pub(crate) fn start_process(&mut self, at: usize, settings: &Settings, bound: Duration) -> Arc<Groups> {
         let me = format!("n{at}");
         let peers = NetworkPeers { network: self.network.clone(), me: me.clone() };
-        let groups = Arc::new(Groups::new(Arc::new(peers), Grants::new(self.network.clock(&me))));
-        groups.grants().set_bounds(bound, bound);
-        self.heartbeats.insert(at, tokio::spawn(beats::keep_up(groups.clone())).abort_handle());
+        let groups = Arc::new(Groups::new(Arc::new(peers), Leases::new(self.network.clock(&me))));
+        groups.leases().set_bounds(bound, bound);
+        self.heartbeats.insert(at, tokio::spawn(heartbeats::renew_forever(groups.clone())).abort_handle());
         let has_none = settings.mode == Mode::Replicated || settings.aliases == [WITHOUT_LOADER];
         let loader: Arc<dyn Loader> = if has_none { Arc::new(NoLoader) } else { self.source.clone() };
         groups.configure(vec![(settings.clone(), loader)]);

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use groupcache_group::clock::Clock;
-use groupcache_group::grants::DEFAULT_BOUND;
 use groupcache_group::group::{Answer, GetError, Group, Origin, RemoveError, Settings};
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_group::peer::PeerError;
 use groupcache_group::value::Key;
 use groupcache_group::view::View;
@@ -255,12 +255,12 @@ pub(crate) fn member(at: usize, state: State) -> Member {
 
 pub(crate) fn view(me: &str, sequence: u64, members: &[Member]) -> Arc<View> {
     let version = Version::new(1, sequence);
-    let snapshot = Snapshot::new("uid", version, version, grantors(members), members.to_vec()).unwrap();
+    let snapshot = Snapshot::new("uid", version, version, voters(members), members.to_vec()).unwrap();
     Arc::new(View::new(me, Arc::new(snapshot)))
 }
 
 /// The first three Active members, or only the first one if there are fewer: an odd number makes clear majorities.
-fn grantors(members: &[Member]) -> Vec<String> {
+fn voters(members: &[Member]) -> Vec<String> {
     let active = members.iter().filter(|member| member.state == State::Active).map(|m| m.name.clone());
     let mut names: Vec<String> = active.take(3).collect();
     if names.len() == 2 {
@@ -310,7 +310,7 @@ impl Cluster {
     /// Waits until every node that may keep entries has the grants to serve them.
     pub(crate) async fn wait_until_serving(&self) {
         let may_keep = |node: &Groups| node.view().unwrap().may_keep();
-        let serves = |node: &Groups| node.grants().serves_now();
+        let serves = |node: &Groups| node.leases().serves_now();
         while !self.nodes.iter().all(|node| serves(node) || !may_keep(node)) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

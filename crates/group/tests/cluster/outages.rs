@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::grants::DEFAULT_BOUND;
 use groupcache_group::group::{RemoveError, Settings, Source};
+use groupcache_group::leases::DEFAULT_BOUND;
 use tokio::time::Instant;
 
 use crate::callers::long_deadline;
@@ -32,7 +32,7 @@ async fn a_remove_succeeds_once_an_unreachable_node_has_lost_its_grants() {
     cluster.group(0).remove(vec![key.clone()], None, long_deadline()).await.unwrap();
     assert!(started.elapsed() <= WINDOW * 2 + DEFAULT_BOUND * 65 / 64 + Duration::from_millis(20));
     assert_eq!(cluster.group(0).stats().removes_barred, 1);
-    assert!(!cluster.nodes[2].grants().serves(Instant::now()));
+    assert!(!cluster.nodes[2].leases().serves(Instant::now()));
     assert_eq!(
         counter(&cluster.get(2, &key).await.unwrap()),
         1,
@@ -68,11 +68,11 @@ async fn only_the_first_remove_waits_for_a_silent_node() {
         cluster.network.rejoin("n2");
         cluster.wait_until_serving().await;
         let purged = cluster.group(2).stats().purged_keys;
-        let barred = cluster.group(0).stats().removes_barred;
+        let fenced = cluster.group(0).stats().removes_barred;
         cluster.remove(0, &key).await.unwrap();
         assert_eq!(cluster.group(2).stats().purged_keys, purged + 1);
-        assert_eq!(cluster.group(0).stats().removes_barred, barred);
-        assert!(cluster.nodes[2].grants().serves_now());
+        assert_eq!(cluster.group(0).stats().removes_barred, fenced);
+        assert!(cluster.nodes[2].leases().serves_now());
     }
 }
 
@@ -93,7 +93,7 @@ async fn a_node_that_returns_drops_its_entries_before_it_serves_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_enough_grantors_a_remove_fails_and_names_the_unreachable_nodes() {
+async fn without_enough_voters_a_remove_fails_and_names_the_unreachable_nodes() {
     let cluster = Cluster::start(4).await;
     let key = key("k");
     cluster.network.isolate("n1");
@@ -133,7 +133,7 @@ async fn an_isolated_node_serves_copies_until_its_grants_run_out() {
     assert_eq!((answer.source, answer.keep), (Source::Loader, false));
     tokio::time::sleep(DEFAULT_BOUND).await;
     assert_eq!((cluster.group(2).stats().lapses, cluster.group(2).sizes().main_entries), (1, 0));
-    assert!(cluster.nodes[0].grants().serves(Instant::now()), "the other nodes still serve");
+    assert!(cluster.nodes[0].leases().serves(Instant::now()), "the other nodes still serve");
 }
 
 /// Fails if the second owner keeps such keys only briefly.
@@ -197,7 +197,7 @@ async fn a_barred_node_stops_serving_copies_but_does_not_drop_them_at_once() {
     let (group, removed) = (cluster.group(0), key.clone());
     let remove = tokio::spawn(async move { group.remove(vec![removed], None, long_deadline()).await });
     advance_in_steps(WINDOW + DEFAULT_BOUND / 5).await;
-    assert!(!cluster.nodes[2].grants().serves(Instant::now()), "before its grants have run out");
+    assert!(!cluster.nodes[2].leases().serves(Instant::now()), "before its grants have run out");
     assert_eq!((cluster.group(2).stats().lapses, cluster.group(2).sizes().main_entries), (0, 1));
     cluster.network.release(Message::Purge, "n2");
     remove.await.unwrap().unwrap();

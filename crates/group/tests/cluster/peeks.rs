@@ -208,12 +208,12 @@ async fn k3_a_load_that_was_queued_without_grants_does_not_peek_when_they_arrive
     let group = cluster.group(3);
     let mut get = Box::pin(group.get(key.clone(), Origin::Client, default_deadline()));
     assert!(futures::poll!(&mut get).is_pending(), "its load is queued and has not started");
-    let grants = cluster.nodes[3].grants();
-    let term = grants.heartbeat_plan().unwrap().term;
-    for grantor in ["n0", "n1"] {
-        cluster.nodes[3].granted(grantor, term, Instant::now(), Duration::from_secs(5));
+    let leases = cluster.nodes[3].leases();
+    let term = leases.heartbeat_plan().unwrap().term;
+    for voter in ["n0", "n1"] {
+        cluster.nodes[3].granted(voter, term, Instant::now(), Duration::from_secs(5));
     }
-    assert!(grants.serves(Instant::now()));
+    assert!(leases.serves(Instant::now()));
     assert_eq!(get.await.unwrap().source, Source::Loader);
     assert_eq!(group.stats().peeks, 0);
 }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::clock::Clock;
-use groupcache_group::grants::Grants;
 use groupcache_group::group::{Origin, Source};
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::Leases;
 use groupcache_group::loader::{FnLoader, Loaded};
 use groupcache_group::peer::{Ask, Call, NoPeers, PeekManyRequest, PeerError};
 use groupcache_group::view::View;
@@ -93,19 +93,19 @@ fn adopt(groups: &Groups, sequence: u64, names: &[&str]) {
     groups.adopt(Arc::new(View::new("a", Arc::new(snapshot))));
 }
 
-fn grant(groups: &Groups) {
-    let term = groups.grants().heartbeat_plan().unwrap().term;
+fn lease(groups: &Groups) {
+    let term = groups.leases().heartbeat_plan().unwrap().term;
     groups.granted("a", term, Instant::now(), Duration::from_secs(5));
 }
 
 /// Catches: an answer at once, which is a refusal while a new view waits for its grants.
 #[tokio::test(start_paused = true)]
 async fn a_peek_at_many_keys_waits_briefly_for_the_grants_under_a_new_view() {
-    let groups = Groups::new(Arc::new(NoPeers), Grants::new(Clock::runtime()));
+    let groups = Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime()));
     let loader = FnLoader::new("source", |_| async { Ok(Loaded::value("v")) });
     groups.configure(vec![(settings(), Arc::new(loader))]);
     adopt(&groups, 1, &["a"]);
-    grant(&groups);
+    lease(&groups);
     let group = groups.get(GROUP).unwrap();
     assert!(group.get(key("k"), Origin::Client, default_deadline()).await.unwrap().keep);
 
@@ -117,7 +117,7 @@ async fn a_peek_at_many_keys_waits_briefly_for_the_grants_under_a_new_view() {
     adopt(&groups, 2, &["a", "b"]);
     let mut waits = Box::pin(peek());
     assert!(futures::poll!(&mut waits).is_pending());
-    grant(&groups);
+    lease(&groups);
     let entries = PeekManyRequest::answer(waits.await.unwrap().answer).unwrap();
     assert!(entries[0].is_some());
 

@@ -1,7 +1,7 @@
 //! Groups with `onQuorumLoss: ServeStale`: an isolated node serves stale copies, but only to its own clients.
 
-use groupcache_group::grants::DEFAULT_BOUND;
 use groupcache_group::group::{Origin, QuorumLoss, Settings, Source};
+use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_group::value::Key;
 use tokio::time::Instant;
 
@@ -21,7 +21,7 @@ async fn with_missed_remove() -> (Cluster, Key) {
     cluster.network.isolate("n2");
     cluster.source.bump(&key);
     cluster.group(0).remove(vec![key.clone()], None, long_deadline()).await.unwrap();
-    assert!(!cluster.nodes[2].grants().serves(Instant::now()));
+    assert!(!cluster.nodes[2].leases().serves(Instant::now()));
     (cluster, key)
 }
 

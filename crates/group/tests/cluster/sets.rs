@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::clock::Clock;
-use groupcache_group::grants::{Grants, beats};
 use groupcache_group::group::{Origin, SetError, Settings, Source as AnswerSource};
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::peer::NoPeers;
 use groupcache_group::view::View;
 use tokio::time::{Instant, sleep};
@@ -46,13 +46,13 @@ async fn a_set_that_needs_a_second_round_only_purges() {
 #[tokio::test(start_paused = true)]
 async fn after_a_sleep_of_the_machine_entries_still_live_for_their_ttl() {
     let clock = Clock::new(|| Instant::now() + Duration::from_secs(3600));
-    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Grants::new(clock.clone())));
-    tokio::spawn(beats::keep_up(groups.clone()));
+    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::new(clock.clone())));
+    tokio::spawn(heartbeats::renew_forever(groups.clone()));
     let mut settings = settings();
     settings.ttl = Some(Duration::from_secs(60));
     groups.configure(vec![(settings, Arc::new(Source::default()))]);
     groups.adopt(Arc::new(View::alone("alone").unwrap()));
-    while !groups.grants().serves(clock.now()) {
+    while !groups.leases().serves(clock.now()) {
         sleep(Duration::from_millis(10)).await;
     }
     let group = groups.get(GROUP).unwrap();

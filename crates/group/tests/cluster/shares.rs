@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::explanation::NotCached;
-use groupcache_group::grants::DEFAULT_BOUND;
 use groupcache_group::group::{Expiry, GetError, Origin, Settings, Source, Update};
+use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_group::loader::Loaded;
 use groupcache_group::replica::{Change, Step};
 use groupcache_group::value::{Entry, Key, Outcome};

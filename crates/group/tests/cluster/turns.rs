@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_group::group::{Answer, FillError, FillTurn, GetError, GetOrTurn, QuorumLoss, Settings};
+use groupcache_group::group::{Answer, FillError, FillLock, GetError, GetOrLock, QuorumLoss, Settings};
 use groupcache_group::loader::{LoadError, Loaded};
 use groupcache_group::replica::{Filling, ReplicaAnswer, ReplicaQuestion};
 use groupcache_group::value::{Key, Outcome};
@@ -21,7 +21,7 @@ impl Cluster {
         &self,
         at: usize,
         key: &Key,
-        turn: &FillTurn,
+        turn: &FillLock,
         value: &'static str,
     ) -> Result<(), FillError> {
         let (token, outcome) = (turn.token.clone(), Some(Outcome::Value(value.into())));
@@ -29,10 +29,10 @@ impl Cluster {
     }
 
     /// Gets a missing key, and returns the right to fill it in.
-    async fn take_turn(&self, at: usize, key: &Key) -> FillTurn {
-        match self.group(at).get_or_turn(key.clone(), default_deadline()).await.unwrap() {
-            GetOrTurn::Turn(turn) => turn,
-            GetOrTurn::Answer(answer) => panic!("{answer:?}"),
+    async fn take_turn(&self, at: usize, key: &Key) -> FillLock {
+        match self.group(at).get_or_lock(key.clone(), default_deadline()).await.unwrap() {
+            GetOrLock::Turn(turn) => turn,
+            GetOrLock::Answer(answer) => panic!("{answer:?}"),
         }
     }
 }
@@ -88,7 +88,7 @@ async fn an_expired_turn_goes_to_the_next_caller() {
     let second = cluster.take_turn(1, &key).await;
     assert!(started.elapsed() >= first.lapses);
     assert_eq!(cluster.fill(2, &other, &second, "of another key").await, Err(FillError::Foreign));
-    let garbled = FillTurn { token: "garbled".into(), ..second.clone() };
+    let garbled = FillLock { token: "garbled".into(), ..second.clone() };
     assert_eq!(cluster.fill(2, &key, &garbled, "of no cluster").await, Err(FillError::Foreign));
     cluster.fill(2, &key, &second, "in time").await.unwrap();
     assert_eq!(cluster.fill(2, &key, &second, "twice").await, Err(FillError::Lapsed));
@@ -120,7 +120,7 @@ async fn a_late_value_is_stored_unless_the_key_has_changed() {
             cluster.remove(2, &key).await.unwrap();
         }
         let third = cluster.group(2);
-        let waits = third.get_or_turn(key.clone(), default_deadline());
+        let waits = third.get_or_lock(key.clone(), default_deadline());
         let fill = async {
             sleep(Duration::from_millis(100)).await;
             cluster.fill(0, &key, &first, "late").await.unwrap();
@@ -128,10 +128,10 @@ async fn a_late_value_is_stored_unless_the_key_has_changed() {
         let (waited, ()) = futures::join!(waits, fill);
         let answer = cluster.get(1, &key).await;
         if is_changed {
-            assert!(matches!(waited, Ok(GetOrTurn::Turn(_))), "{waited:?}");
+            assert!(matches!(waited, Ok(GetOrLock::Turn(_))), "{waited:?}");
             assert_eq!(outcome(answer), Outcome::NotFound);
         } else {
-            assert!(matches!(waited, Ok(GetOrTurn::Answer(_))), "{waited:?}");
+            assert!(matches!(waited, Ok(GetOrLock::Answer(_))), "{waited:?}");
             assert_eq!(outcome(answer), Outcome::Value("late".into()));
             assert_eq!(cluster.fill(1, &key, &second, "second").await, Err(FillError::Lapsed));
         }
@@ -186,8 +186,8 @@ async fn a_silent_owner_is_replaced_by_the_second() {
     let key = cluster.key_owned_by(&[0, 2]);
     cluster.network.hold(Message::ReplicaRequest, "n0");
     let soon = Instant::now() + Duration::from_secs(1);
-    let turn = cluster.group(1).get_or_turn(key.clone(), soon).await.unwrap();
-    assert!(matches!(turn, GetOrTurn::Turn(_)), "the second owner gives the turn");
+    let turn = cluster.group(1).get_or_lock(key.clone(), soon).await.unwrap();
+    assert!(matches!(turn, GetOrLock::Turn(_)), "the second owner gives the turn");
 }
 
 /// Fails if a turn lasts longer than the call that has it.
@@ -235,9 +235,9 @@ async fn a_fill_is_finished_after_its_caller_has_left() {
     assert!(fill.await.unwrap_err().is_cancelled());
     cluster.network.release(Message::Purge, "n1");
     let started = Instant::now();
-    let answer = cluster.group(2).get_or_turn(key, default_deadline()).await.unwrap();
+    let answer = cluster.group(2).get_or_lock(key, default_deadline()).await.unwrap();
     assert!(
-        matches!(answer, GetOrTurn::Answer(answer) if answer.entry.outcome == Outcome::Value("stored".into()))
+        matches!(answer, GetOrLock::Answer(answer) if answer.entry.outcome == Outcome::Value("stored".into()))
     );
     assert!(started.elapsed() < Duration::from_secs(1));
 }

@@ -10,7 +10,7 @@ use tonic::Status;
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::{Answers, ClusterServer};
 use crate::ports::outgoing::UnsentResponses;
-use crate::ports::outgoing::buffered::BufferRoom;
+use crate::ports::outgoing::buffered::BufferReservation;
 use crate::wire::{RequestMessage, error_status};
 
 /// Most bytes of values in one call: a GetMany of an application may not have more either.
@@ -20,7 +20,7 @@ const MAX_BYTES: usize = 4 << 20;
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// The outcomes, with memory for their values until the last one is sent.
-type Gathered = Result<(Vec<FetchOutcome>, BufferRoom), PeerError>;
+type Gathered = Result<(Vec<FetchOutcome>, BufferReservation), PeerError>;
 
 /// A FetchMany in progress. Dropped when the caller is gone.
 struct FetchingMany {
@@ -29,7 +29,7 @@ struct FetchingMany {
     call: Option<PendingAnswer<Gathered>>,
     /// The outcomes that are not sent yet.
     outcomes: VecDeque<FetchOutcome>,
-    buffer: Option<BufferRoom>,
+    buffer: Option<BufferReservation>,
 }
 
 impl ClusterServer {
@@ -42,7 +42,7 @@ impl ClusterServer {
     ) -> Answers<wire::FetchManyResponse> {
         let server = self.clone();
         let gathered = async move {
-            let mut buffer = unsent.buffer_room(MAX_BYTES);
+            let mut buffer = unsent.buffer_reservation(MAX_BYTES);
             let reply = server.answer(&caller, call, &mut buffer).await?;
             Ok((FetchManyRequest::answer(reply.answer).unwrap_or_default(), buffer))
         };

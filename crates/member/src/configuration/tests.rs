@@ -76,7 +76,7 @@ groups:
         (loader.max_attempts, loader.breaker),
         (5, BreakerSettings { failure_percent: 50, window, open })
     );
-    assert_eq!((checked.staleness_bound, checked.access), (Duration::from_secs(2), Ruling::Open));
+    assert_eq!((checked.staleness_bound, checked.access), (Duration::from_secs(2), AccessPolicy::Open));
 }
 
 #[test]
@@ -121,18 +121,18 @@ fn the_longest_bound_is_at_least_the_present_one() {
 
 #[test]
 fn the_port_is_open_only_if_the_configuration_says_so() {
-    let ruling = |access| {
+    let policy = |access| {
         let (groups, loaders) = (vec![group("users")], vec![loader("users")]);
         check(&Configuration { groups, loaders, access, ..Default::default() }, 8 << 20)
             .map(|configuration| configuration.access)
     };
-    assert_eq!(ruling(None), Ok(Ruling::Unspecified));
-    assert_eq!(ruling(Some(Access::default())), Ok(Ruling::Rules(Vec::new())));
-    assert_eq!(ruling(Some(Access { open: true, tokens: Vec::new() })), Ok(Ruling::Open));
+    assert_eq!(policy(None), Ok(AccessPolicy::Unspecified));
+    assert_eq!(policy(Some(Access::default())), Ok(AccessPolicy::Rules(Vec::new())));
+    assert_eq!(policy(Some(Access { open: true, tokens: Vec::new() })), Ok(AccessPolicy::Open));
     let tokens = vec![TokenRule { name: "app".into(), groups: vec!["users".into()], verbs: vec![1, 3] }];
-    let rules = ruling(Some(Access { open: false, tokens: tokens.clone() }));
+    let rules = policy(Some(Access { open: false, tokens: tokens.clone() }));
     let (groups, verbs) = (Some(vec!["users".to_owned()]), vec![Verb::Get, Verb::Remove]);
-    assert_eq!(rules, Ok(Ruling::Rules(vec![Token { name: "app".into(), groups, verbs }])));
-    let both = ruling(Some(Access { open: true, tokens })).unwrap_err();
+    assert_eq!(rules, Ok(AccessPolicy::Rules(vec![Token { name: "app".into(), groups, verbs }])));
+    let both = policy(Some(Access { open: true, tokens })).unwrap_err();
     assert!(both[0].starts_with("access: it must not be open and have tokens"), "{both:?}");
 }

@@ -151,7 +151,7 @@ impl NodeControl {
         if known.boot != 0 && !has_replaced_former {
             // The former process has stopped serving copies once its grants have run out.
             let since = *self.unheard_since.lock().entry(node.clone()).or_insert_with(Instant::now);
-            if since.elapsed() < self.groups.grants().bound() {
+            if since.elapsed() < self.groups.leases().bound() {
                 return Err(format!("the former process of {node} may still run"));
             }
         }

@@ -67,12 +67,12 @@ pub struct Gossip {
 
 /// Figures for metrics. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Figures {
+pub struct GossipStats {
     traffic: Arc<Traffic>,
     alive: watch::Receiver<Arc<[Process]>>,
 }
 
-impl Figures {
+impl GossipStats {
     /// The counts of datagrams.
     #[must_use]
     pub fn traffic(&self) -> &Traffic {
@@ -122,8 +122,8 @@ impl Gossip {
 
     /// The figures for metrics.
     #[must_use]
-    pub fn figures(&self) -> Figures {
-        Figures { traffic: Arc::clone(&self.traffic), alive: self.alive() }
+    pub fn stats(&self) -> GossipStats {
+        GossipStats { traffic: Arc::clone(&self.traffic), alive: self.alive() }
     }
 
     /// Leaves the gossip, and tells the other processes so that they need not find out by themselves.

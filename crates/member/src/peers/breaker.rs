@@ -100,7 +100,7 @@ impl Breaker {
     }
 
     /// The node has shown a sign of life, which closes the breaker.
-    pub fn note_sign_of_life(&self) {
+    pub fn note_alive(&self) {
         let mut state = self.state.lock();
         let was_open = state.open.is_some();
         *state = State { last_sign_of_life: Some(Instant::now()), ..State::default() };
@@ -152,7 +152,7 @@ impl FetchPermit {
     /// Notes the result of the fetch.
     pub fn ended<T>(self, answer: &Result<T, PeerError>) {
         match answer {
-            Ok(_) | Err(PeerError::Refused(_)) => self.breaker.note_sign_of_life(),
+            Ok(_) | Err(PeerError::Refused(_)) => self.breaker.note_alive(),
             Err(PeerError::Unreachable(_)) => self.breaker.note_silence(self.began, self.probe),
             // The caller's deadline was too short to prove silence.
             Err(PeerError::DeadlineExceeded) => {}
@@ -243,7 +243,7 @@ mod tests {
         let breaker = breaker();
         fail(&breaker, 100 * FAILURES, SHORT_SILENCE - Duration::from_millis(1)).await;
         assert!(breaker.ask().is_ok());
-        breaker.note_sign_of_life();
+        breaker.note_alive();
         advance(Duration::from_millis(1)).await;
         fail(&breaker, 100 * FAILURES, SHORT_SILENCE - Duration::from_millis(1)).await;
         assert!(breaker.ask().is_ok());
@@ -264,7 +264,7 @@ mod tests {
         let breaker = breaker();
         let slow: Vec<_> = (0..FAILURES).map(|_| breaker.ask().unwrap()).collect();
         advance(Duration::from_millis(150)).await;
-        breaker.note_sign_of_life();
+        breaker.note_alive();
         slow.into_iter().for_each(|permit| permit.ended(&unreachable()));
         assert!(breaker.ask().is_ok());
     }
@@ -293,7 +293,7 @@ mod tests {
     async fn any_sign_of_life_closes_the_breaker() {
         let breaker = open_breaker().await;
         assert!(breaker.ask().is_err());
-        breaker.note_sign_of_life();
+        breaker.note_alive();
         assert!(breaker.ask().is_ok());
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::peers::Patience;
+use crate::peers::IdleTimeout;
 use crate::peers::breaker::Breaker;
 use crate::peers::lane::{Connector, Lane};
 use crate::ports::dialing::Dialer;
@@ -44,11 +44,11 @@ impl Exchange {
         Exchange { small, urgent: lane(), next: AtomicU64::new(1) }
     }
 
-    /// Makes a call over a stream. Without `patience` only the deadline ends the wait.
+    /// Makes a call over a stream. Without `idle_timeout` only the deadline ends the wait.
     pub(super) async fn ask(
         &self,
         call: Call,
-        patience: Option<Patience>,
+        idle_timeout: Option<IdleTimeout>,
         deadline: Instant,
     ) -> Result<Answer, PeerError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
@@ -59,7 +59,7 @@ impl Exchange {
             }
             _ => &self.small,
         };
-        lane.call(id, call, patience, deadline).await
+        lane.call(id, call, idle_timeout, deadline).await
     }
 }
 

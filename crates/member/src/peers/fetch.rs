@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use crate::peers::exchange::unexpected_answer;
-use crate::peers::silence::with_patience;
+use crate::peers::silence::with_idle_timeout;
 use crate::peers::{MARGIN, Target, TonicPeers, acquire};
 use crate::wire::StreamMessage;
 use crate::wire::fetches::fetched;
@@ -40,15 +40,15 @@ impl TonicPeers {
     async fn fetch_over(&self, to: &Target, request: &FetchRequest) -> Result<Fetched, PeerError> {
         let _permit = acquire(&to.link.call_permits, to.deadline).await?;
         let message: wire::FetchRequest = self.message(to, MARGIN, request);
-        match to.link.exchange.ask(message.into_call(), Some(self.patience), to.deadline).await? {
+        match to.link.exchange.ask(message.into_call(), Some(self.idle_timeout), to.deadline).await? {
             StreamAnswer::Fetch(answer) => fetched(answer, self.clock.now())
                 .ok_or_else(|| PeerError::Refused("its answer to a fetch is empty".into())),
             StreamAnswer::Large(wire::Large { ticket }) => {
                 // The node is alive, but the connection may have to be made first.
-                let patience = Instant::now() + self.patience.next;
+                let idle_timeout = Instant::now() + self.idle_timeout.next;
                 let message = wire::FetchRequest { ticket, ..self.message(to, MARGIN, request) };
                 // Boxed, so that the future of a small fetch is small: it is moved several times.
-                Box::pin(self.fetch_by_call(to.link.bulk.clone(), message, patience, to.deadline)).await
+                Box::pin(self.fetch_by_call(to.link.bulk.clone(), message, idle_timeout, to.deadline)).await
             }
             other => Err(unexpected_answer(other)),
         }
@@ -58,18 +58,18 @@ impl TonicPeers {
         &self,
         mut client: ClusterServiceClient<Channel>,
         call: wire::FetchRequest,
-        mut patience: Instant,
+        mut idle_timeout: Instant,
         deadline: Instant,
     ) -> Result<Fetched, PeerError> {
-        let mut answers = with_patience(client.fetch(call), patience, deadline).await?.into_inner();
+        let mut answers = with_idle_timeout(client.fetch(call), idle_timeout, deadline).await?.into_inner();
         loop {
-            let Some(answer) = with_patience(answers.message(), patience, deadline).await? else {
+            let Some(answer) = with_idle_timeout(answers.message(), idle_timeout, deadline).await? else {
                 return Err(PeerError::Unreachable("it ended the call without an answer".into()));
             };
             if let Some(fetched) = fetched(answer, self.clock.now()) {
                 return Ok(fetched);
             }
-            patience = Instant::now() + self.patience.next;
+            idle_timeout = Instant::now() + self.idle_timeout.next;
         }
     }
 }

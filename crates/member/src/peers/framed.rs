@@ -79,7 +79,7 @@ async fn read(
             answer = answers.next() => match answer {
                 Some(Ok(answer)) => {
                     has_received = true;
-                    breaker.note_sign_of_life();
+                    breaker.note_alive();
                     calls.deliver(answer);
                 }
                 Some(Err(error)) => return error.to_string(),

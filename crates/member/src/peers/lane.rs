@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
-use crate::peers::Patience;
+use crate::peers::IdleTimeout;
 use crate::peers::breaker::Breaker;
 use crate::peers::framed;
 use crate::peers::silence;
@@ -51,11 +51,11 @@ impl Lane {
         &self,
         id: u64,
         call: Call,
-        patience: Option<Patience>,
+        idle_timeout: Option<IdleTimeout>,
         deadline: Instant,
     ) -> Result<Answer, PeerError> {
         let RegisteredCall { guard, queue, mut answer } = self.register(id)?;
-        let mut until = patience.map_or(deadline, |patience| Instant::now() + patience.first);
+        let mut until = idle_timeout.map_or(deadline, |idle_timeout| Instant::now() + idle_timeout.first);
         let request = wire::ExchangeRequest { id, call: Some(call) };
         if let Err(mpsc::error::TrySendError::Full(request)) = queue.try_send(request) {
             tokio::select! {
@@ -77,8 +77,10 @@ impl Lane {
                 }
                 () = silence::wait(until, deadline) => {}
             }
-            let next_sign =
-                guard.last_sign_of_life().zip(patience).map(|(last, patience)| last + patience.next);
+            let next_sign = guard
+                .last_sign_of_life()
+                .zip(idle_timeout)
+                .map(|(last, idle_timeout)| last + idle_timeout.next);
             match next_sign {
                 Some(next) if until < deadline && next > until => until = next,
                 _ => return Err(silence_error(deadline <= until)),
@@ -146,7 +148,7 @@ async fn read_answers(
     loop {
         match answers.message().await {
             Ok(Some(answer)) => {
-                breaker.note_sign_of_life();
+                breaker.note_alive();
                 calls.deliver(answer);
             }
             Ok(None) => return PeerError::Unreachable("it ended the stream without an answer".into()),

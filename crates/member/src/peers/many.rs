@@ -7,7 +7,7 @@ use groupcache_proto::cluster as wire;
 use groupcache_ring::Version;
 use tokio::time::Instant;
 
-use crate::peers::silence::with_patience;
+use crate::peers::silence::with_idle_timeout;
 use crate::peers::{MARGIN, Target, TonicPeers, acquire};
 use crate::wire::RequestMessage;
 
@@ -39,13 +39,14 @@ impl TonicPeers {
         let call: wire::FetchManyRequest = self.message(to, MARGIN, request);
         // The connection may have to be made first.
         let is_known = link.has_answered_many.load(Ordering::Relaxed);
-        let first = if is_known { self.patience.first } else { self.patience.next };
-        let mut patience = Instant::now() + first;
-        let mut messages =
-            with_patience(link.client.clone().fetch_many(call), patience, deadline).await?.into_inner();
+        let first = if is_known { self.idle_timeout.first } else { self.idle_timeout.next };
+        let mut idle_timeout = Instant::now() + first;
+        let mut messages = with_idle_timeout(link.client.clone().fetch_many(call), idle_timeout, deadline)
+            .await?
+            .into_inner();
         let mut many = Reply { version: Version::PROVISIONAL, answer: Vec::new() };
         while many.answer.len() < count {
-            let message = match with_patience(messages.message(), patience, deadline).await {
+            let message = match with_idle_timeout(messages.message(), idle_timeout, deadline).await {
                 Ok(Some(message)) => message,
                 // The answers so far are useful; the group asks for the rest.
                 Ok(None) | Err(_) if !many.answer.is_empty() => break,
@@ -60,7 +61,7 @@ impl TonicPeers {
             many.version = part.version;
             self.note_answer(to, part.version);
             many.answer.extend(part.answer);
-            patience = Instant::now() + self.patience.next;
+            idle_timeout = Instant::now() + self.idle_timeout.next;
         }
         if many.answer.len() > count {
             return Err(PeerError::Refused(format!("it sent too many answers for {count} keys").into()));

@@ -162,7 +162,7 @@ impl TonicPeers {
 
     /// Notes the sign of life and the version in an answer.
     pub(super) fn note_answer(&self, to: &Target, version: Version) {
-        to.link.breaker.note_sign_of_life();
+        to.link.breaker.note_alive();
         self.report_version(to, version);
     }
 }

@@ -15,20 +15,20 @@ const LATE_TIMER: Duration = Duration::from_millis(10);
 /// After such a delay this process waits this much longer.
 const EXTRA_WAIT: Duration = Duration::from_millis(30);
 
-/// Waits until `patience`, or the deadline if that comes first. If this process itself was late, it waits a little
-/// longer than `patience`.
-pub(super) async fn wait(patience: Instant, deadline: Instant) {
-    sleep_until(patience.min(deadline)).await;
+/// Waits until `idle_timeout`, or the deadline if that comes first. If this process itself was late, it waits a little
+/// longer than `idle_timeout`.
+pub(super) async fn wait(idle_timeout: Instant, deadline: Instant) {
+    sleep_until(idle_timeout.min(deadline)).await;
     let now = Instant::now();
-    if now >= patience + LATE_TIMER {
+    if now >= idle_timeout + LATE_TIMER {
         sleep_until(deadline.min(now + EXTRA_WAIT)).await;
     }
 }
 
-/// Waits for the next message of a fetch until `patience` or the deadline.
-pub(super) async fn with_patience<T>(
+/// Waits for the next message of a fetch until `idle_timeout` or the deadline.
+pub(super) async fn with_idle_timeout<T>(
     message: impl Future<Output = Result<T, Status>>,
-    patience: Instant,
+    idle_timeout: Instant,
     deadline: Instant,
 ) -> Result<T, PeerError> {
     tokio::select! {
@@ -36,7 +36,7 @@ pub(super) async fn with_patience<T>(
         biased;
         answer = message => answer.map_err(|status| peer_error(&status)),
         // This drops the call, and the peer sees that no caller waits.
-        () = wait(patience, deadline) => Err(if deadline <= patience {
+        () = wait(idle_timeout, deadline) => Err(if deadline <= idle_timeout {
             PeerError::DeadlineExceeded
         } else {
             PeerError::Unreachable("no answer and no sign of life".into())
@@ -58,8 +58,12 @@ mod tests {
         message: oneshot::Receiver<u8>,
         deadline: Duration,
     ) -> impl Future<Output = Result<u8, PeerError>> {
-        let (patience, deadline) = (Instant::now() + FIRST, Instant::now() + deadline);
-        with_patience(async { message.await.map_err(|_| Status::aborted("gone")) }, patience, deadline)
+        let (idle_timeout, deadline) = (Instant::now() + FIRST, Instant::now() + deadline);
+        with_idle_timeout(
+            async { message.await.map_err(|_| Status::aborted("gone")) },
+            idle_timeout,
+            deadline,
+        )
     }
 
     #[tokio::test(start_paused = true)]

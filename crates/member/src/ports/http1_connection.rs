@@ -20,9 +20,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::ports::http1_messages::{PlainRequest, Responses};
 use crate::ports::outgoing::SMALL_BYTES;
+use crate::ports::poll_on_wake::poll_on_wake;
 use crate::ports::preface::PeekedStream;
 use crate::ports::serving::{ConnectionService, Hits, MAX_HEAD_BYTES, Served};
-use crate::ports::woken::when_woken;
 
 mod lent;
 
@@ -69,7 +69,7 @@ pub(super) async fn serve(
     tokio::select! {
         biased;
         result = http.as_mut() => return Ok(result?),
-        () = when_woken(shut_down.cancelled()) => http.as_mut().graceful_shutdown(),
+        () = poll_on_wake(shut_down.cancelled()) => http.as_mut().graceful_shutdown(),
     }
     Ok(http.await?)
 }
@@ -83,7 +83,7 @@ async fn serve_plain(
 ) -> Result<bool, BoxError> {
     let (served, mut responses) = (service.served(), Responses::default());
     // One timer for all requests: setting one for each costs as much as the look-up of a key.
-    let mut idle = pin!(when_woken(async {
+    let mut idle = pin!(poll_on_wake(async {
         shut_down.run_until_cancelled(served.last_use.wait_until_idle(HEAD_TIMEOUT)).await;
     }));
     loop {

@@ -25,9 +25,9 @@ use crate::ports::gathered::Gathered;
 use crate::ports::http1_connection;
 use crate::ports::http2_connection::Http2Connection;
 use crate::ports::outgoing::{Outgoing, UnsentResponses};
+use crate::ports::poll_on_wake::poll_on_wake;
 use crate::ports::preface::{self, Protocol};
 use crate::ports::serving::{ConnectionService, Endpoints, LastUse, MAX_HEAD_BYTES, Served};
-use crate::ports::woken::when_woken;
 
 /// How long a new connection may take to open and to send the bytes that identify its protocol.
 pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
@@ -123,7 +123,7 @@ pub async fn accept_all<F>(
                 biased;
                 () = served => {}
                 // The calls of the connection are lost, which is what an abort means.
-                () = when_woken(abort.cancelled()) => {}
+                () = poll_on_wake(abort.cancelled()) => {}
             }
             drop(permit);
         });
@@ -238,7 +238,7 @@ pub async fn run_unless_stalled(
         biased;
         () = connection => {}
         // Its calls and their responses are dropped.
-        () = when_woken(stalled) => {
+        () = poll_on_wake(stalled) => {
             tracing::debug!(port = limits.port, "a connection was cut because its client does not read");
         }
     }
@@ -258,7 +258,7 @@ async fn run_until<C, E: std::fmt::Display>(
     let result = tokio::select! {
         biased;
         result = connection.as_mut() => Some(result),
-        () = when_woken(until) => None,
+        () = poll_on_wake(until) => None,
     };
     let result = match result {
         Some(result) => result,

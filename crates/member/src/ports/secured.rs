@@ -4,7 +4,7 @@ use std::io;
 
 use futures::future::BoxFuture;
 use groupcache_tls::handshake::{accept, connect};
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 
 use crate::ports::accepting::{Accepted, Acceptor, Opening};
 use crate::ports::dialing::Dialer;
@@ -12,26 +12,26 @@ use crate::ports::io::BoxedIo;
 
 /// Accepts connections of callers whose certificate the keeper's credentials trust at that time. Without a keeper it
 /// accepts all connections, without TLS.
-pub fn acceptor(tcp: impl Acceptor, keeper: Option<&Keeper>) -> Box<dyn Acceptor> {
-    match keeper {
-        Some(keeper) => Box::new(Secured { tcp, keeper: keeper.clone() }),
+pub fn acceptor(tcp: impl Acceptor, reloader: Option<&Reloader>) -> Box<dyn Acceptor> {
+    match reloader {
+        Some(reloader) => Box::new(Secured { tcp, reloader: reloader.clone() }),
         None => Box::new(tcp),
     }
 }
 
 struct Secured<A> {
     tcp: A,
-    keeper: Keeper,
+    reloader: Reloader,
 }
 
 impl<A: Acceptor> Acceptor for Secured<A> {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             let opening = self.tcp.accept().await?;
-            let keeper = self.keeper.clone();
+            let reloader = self.reloader.clone();
             let secured = async move {
                 let io = opening.await?.io;
-                match accept(&keeper, io).await {
+                match accept(&reloader, io).await {
                     Ok((io, caller)) => Ok(Accepted { io: Box::new(io), caller: Some(caller) }),
                     Err(refused) => {
                         tracing::debug!(%refused, "a connection to the cluster port was refused");
@@ -46,13 +46,13 @@ impl<A: Acceptor> Acceptor for Secured<A> {
 
 /// Connects over TCP. With a keeper it shows this node's certificate, and talks only to nodes of its cluster.
 #[must_use]
-pub fn dialer(keeper: Option<&Keeper>) -> Dialer {
+pub fn dialer(reloader: Option<&Reloader>) -> Dialer {
     let tcp = Dialer::tcp();
-    let Some(keeper) = keeper.cloned() else { return tcp };
+    let Some(reloader) = reloader.cloned() else { return tcp };
     Dialer::new(move |address| {
-        let (dialing, keeper) = (tcp.dial(address), keeper.clone());
+        let (dialing, reloader) = (tcp.dial(address), reloader.clone());
         Box::pin(async move {
-            let io = connect(&keeper, dialing.await?).await.map_err(io::Error::other)?;
+            let io = connect(&reloader, dialing.await?).await.map_err(io::Error::other)?;
             Ok(Box::new(io) as BoxedIo)
         })
     })

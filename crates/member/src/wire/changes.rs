@@ -66,12 +66,13 @@ impl RequestMessage for wire::PurgeRequest {
     }
 
     fn new_answer(Reply { version, answer }: Reply<PurgeAck>, _: Instant) -> wire::PurgeResponse {
-        let PurgeAck { barred, generation, highest, refused, checks_basis, holds, is_latest } = answer;
+        let PurgeAck { barred: fenced, generation, highest, refused, checks_basis, holds, is_latest } =
+            answer;
         let (version, is_latest) = (Some(convert::version_to_wire(version)), Some(is_latest));
         wire::PurgeResponse {
             version,
             boot: 0,
-            barred,
+            barred: fenced,
             generation,
             highest,
             refused,
@@ -84,7 +85,7 @@ impl RequestMessage for wire::PurgeRequest {
     fn read_answer(answer: wire::PurgeResponse, _: Instant) -> Option<Reply<PurgeAck>> {
         let wire::PurgeResponse {
             version,
-            barred,
+            barred: fenced,
             generation,
             highest,
             refused,
@@ -94,7 +95,8 @@ impl RequestMessage for wire::PurgeRequest {
             ..
         } = answer;
         let is_latest = is_latest.unwrap_or(holds);
-        let answer = PurgeAck { barred, generation, highest, refused, checks_basis, holds, is_latest };
+        let answer =
+            PurgeAck { barred: fenced, generation, highest, refused, checks_basis, holds, is_latest };
         Some(Reply { version: convert::version(version.as_ref()), answer })
     }
 }
@@ -217,8 +219,8 @@ impl RequestMessage for wire::BarRequest {
     type Answer = wire::BarResponse;
 
     fn new(Head { caller, .. }: Head, request: &BarRequest, _: Instant) -> Self {
-        let (nodes, lift) = (request.nodes.to_vec(), request.lift);
-        wire::BarRequest { caller, purge_id: request.id.0, nodes, lift }
+        let (nodes, unfence) = (request.nodes.to_vec(), request.lift);
+        wire::BarRequest { caller, purge_id: request.id.0, nodes, lift: unfence }
     }
 
     fn into_request(self, _: Instant) -> Result<(Head, BarRequest), Status> {

@@ -65,7 +65,7 @@ pub(super) async fn remove_from(
 ) -> Result<(), Failures> {
     let settings = group.settings();
     // Enough time for the grants of an unreachable node to run out.
-    let deadline = Instant::now() + groups.grants().bound() + settings.purge_timeout * 4;
+    let deadline = Instant::now() + groups.leases().bound() + settings.purge_timeout * 4;
     let removed = match keys {
         Some(keys) => group.remove(keys, None, deadline).await,
         None => group.flush(deadline).await,

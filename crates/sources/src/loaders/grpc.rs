@@ -18,6 +18,7 @@ use tonic_prost::ProstCodec;
 
 use crate::loaders::batch_limit::BatchLimit;
 use crate::loaders::breaker::Verdict;
+use crate::loaders::budget::GroupBudget;
 use crate::loaders::call_loss::{CallLoss, call_loss};
 use crate::loaders::connections::Connections;
 use crate::loaders::credentials::{Credentials, hide_secrets};
@@ -27,7 +28,6 @@ use crate::loaders::failure::{
 };
 use crate::loaders::metered::{MeteredConnection, TooLarge};
 use crate::loaders::resolver::Resolver;
-use crate::loaders::room::GroupRoom;
 use crate::loaders::source::{KeyResults, Source};
 
 /// Space in a message for everything but the values.
@@ -56,7 +56,7 @@ pub struct GrpcLoader {
     credentials: Credentials,
     connections: Connections,
     batch_limit: BatchLimit,
-    room: GroupRoom,
+    room: GroupBudget,
 }
 
 impl GrpcLoader {
@@ -69,7 +69,7 @@ impl GrpcLoader {
         dialer: Dialer,
         calls: usize,
         credentials: Credentials,
-        room: GroupRoom,
+        room: GroupBudget,
     ) -> Self {
         let scheme = if dialer.uses_tls() { "https" } else { "http" };
         let origin = format!("{scheme}://{}", authority.unwrap_or(&target)).parse().unwrap_or_default();

@@ -17,13 +17,13 @@ use hyper::body::{Body, Incoming};
 use tokio::time::Instant;
 
 use crate::loaders::breaker::Verdict;
+use crate::loaders::budget::GroupBudget;
 use crate::loaders::credentials::{Credentials, hide_secrets};
 use crate::loaders::dialer::Dialer;
 use crate::loaders::failure::{Failure, INVALID_ARGUMENT, RESOURCE_EXHAUSTED, UNAVAILABLE, UNKNOWN, failure};
 use crate::loaders::freshness::ttl;
 use crate::loaders::pool::Pool;
 use crate::loaders::resolver::Resolver;
-use crate::loaders::room::GroupRoom;
 use crate::loaders::source::Source;
 use crate::loaders::{AGENT, CacheLimits};
 use groupcache_settings::credentials::MAX_HEADER_BYTES;
@@ -45,7 +45,7 @@ pub struct HttpLoader {
     template: UrlTemplate,
     cache_limits: CacheLimits,
     credentials: Credentials,
-    room: GroupRoom,
+    room: GroupBudget,
     /// The connections, or the reason why there can be none.
     pub(crate) pool: Result<Arc<Pool>, String>,
 }
@@ -59,7 +59,7 @@ impl HttpLoader {
         resolver: Resolver,
         cache_limits: CacheLimits,
         credentials: Credentials,
-        room: GroupRoom,
+        room: GroupBudget,
     ) -> Self {
         let host = HeaderValue::from_str(&template.host()).unwrap_or(HeaderValue::from_static(""));
         let expected = settings.tls.as_ref();

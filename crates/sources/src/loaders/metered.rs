@@ -19,7 +19,7 @@ use tonic::body::Body;
 use tower::Service;
 
 use crate::loaders::AGENT;
-use crate::loaders::room::{GroupRoom, Reserved};
+use crate::loaders::budget::{GroupBudget, Reserved};
 
 /// Each message has a prefix: a flag and its length.
 const PREFIX_BYTES: usize = 5;
@@ -36,12 +36,12 @@ pub(crate) struct TooLarge {
 #[derive(Clone, Debug)]
 pub(crate) struct MeteredConnection {
     calls: SendRequest<Body>,
-    room: GroupRoom,
+    room: GroupBudget,
     max_bytes: usize,
 }
 
 impl MeteredConnection {
-    pub(crate) fn new(calls: SendRequest<Body>, room: GroupRoom, max_bytes: usize) -> Self {
+    pub(crate) fn new(calls: SendRequest<Body>, room: GroupBudget, max_bytes: usize) -> Self {
         MeteredConnection { calls, room, max_bytes }
     }
 }
@@ -69,7 +69,7 @@ impl Service<Request<Body>> for MeteredConnection {
 /// The body of a response.
 pub(crate) struct MeteredBody {
     inner: Incoming,
-    room: GroupRoom,
+    room: GroupBudget,
     max_bytes: usize,
     stage: Stage,
 }

@@ -12,10 +12,10 @@ use groupcache_postgres::error::Error;
 
 use crate::loaders::batch_limit::BatchLimit;
 use crate::loaders::breaker::Verdict;
+use crate::loaders::budget::GroupBudget;
 use crate::loaders::failure::{
     FAILED_PRECONDITION, Failure, INVALID_ARGUMENT, OUT_OF_RANGE, UNAVAILABLE, UNKNOWN, failure,
 };
-use crate::loaders::room::GroupRoom;
 use crate::loaders::source::{KeyResults, Source};
 
 /// Size limit of an answer, to one key or to several. The memory is reserved before the size is known, so this is the
@@ -32,12 +32,12 @@ pub(crate) struct SqlLoader {
     database: Database,
     query: Arc<str>,
     batch_limit: BatchLimit,
-    room: GroupRoom,
+    room: GroupBudget,
 }
 
 impl SqlLoader {
     /// Creates a loader for `query`. `room` is the budget for its answers.
-    pub(crate) fn new(name: String, database: Database, query: Arc<str>, room: GroupRoom) -> Self {
+    pub(crate) fn new(name: String, database: Database, query: Arc<str>, room: GroupBudget) -> Self {
         let batch_limit = BatchLimit::default();
         // Every database can load several keys.
         batch_limit.note_support();

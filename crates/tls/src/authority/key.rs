@@ -15,7 +15,7 @@ use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use yasna::models::ObjectIdentifier;
 use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, Tag, construct_der, parse_der};
 
-use crate::authority::Fault;
+use crate::authority::AuthorityError;
 
 /// `rsaEncryption`.
 const RSA: [u64; 7] = [1, 2, 840, 113_549, 1, 1, 1];
@@ -31,17 +31,18 @@ const ENCRYPTED: &str = "ENCRYPTED";
 ///
 /// # Errors
 /// If there is no key, or none that can sign.
-pub(super) fn read(pem: &str, public: &[u8]) -> Result<KeyPair, Fault> {
+pub(super) fn read(pem: &str, public: &[u8]) -> Result<KeyPair, AuthorityError> {
     if pem.contains(ENCRYPTED) {
-        return Err(Fault::Encrypted);
+        return Err(AuthorityError::Encrypted);
     }
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
-        .map_err(|error| Fault::Unreadable(format!("the key: {error}")))?;
+        .map_err(|error| AuthorityError::Unreadable(format!("the key: {error}")))?;
     if let Ok(key) = KeyPair::try_from(&key) {
         return Ok(key);
     }
-    let key = to_pkcs8(&key, public).map_err(|error| Fault::Unreadable(format!("the key: {error}")))?;
-    KeyPair::try_from(&PrivatePkcs8KeyDer::from(key)).map_err(|_| Fault::CannotSign)
+    let key =
+        to_pkcs8(&key, public).map_err(|error| AuthorityError::Unreadable(format!("the key: {error}")))?;
+    KeyPair::try_from(&PrivatePkcs8KeyDer::from(key)).map_err(|_| AuthorityError::CannotSign)
 }
 
 /// The key as PKCS #8 with the public key and without other optional parts.

@@ -9,7 +9,7 @@ use ring::hkdf::{HKDF_SHA256, Salt};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use time::OffsetDateTime;
 
-use crate::authority::{Authority, Fault, distinguished_name};
+use crate::authority::{Authority, AuthorityError, distinguished_name};
 
 /// The structure around the 32 bytes of an Ed25519 key in PKCS #8 (RFC 8410, section 7).
 const PKCS8: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
@@ -25,12 +25,14 @@ impl Authority {
     ///
     /// # Errors
     /// If the certificate cannot be made.
-    pub fn of_shared_key(shared_key: &[u8]) -> Result<Self, Fault> {
+    pub fn of_shared_key(shared_key: &[u8]) -> Result<Self, AuthorityError> {
         let mut pkcs8 = [0; 48];
         pkcs8[..16].copy_from_slice(&PKCS8);
         let derived = Salt::new(HKDF_SHA256, b"groupcache authority").extract(shared_key);
         let expanded = derived.expand(&[b"ed25519"], HKDF_SHA256);
-        expanded.and_then(|expanded| expanded.fill(&mut pkcs8[16..])).map_err(|_| Fault::CannotSign)?;
+        expanded
+            .and_then(|expanded| expanded.fill(&mut pkcs8[16..]))
+            .map_err(|_| AuthorityError::CannotSign)?;
         // Ed25519, because its signatures are deterministic.
         let pkcs8 = PrivatePkcs8KeyDer::from(&pkcs8[..]);
         let key = KeyPair::from_pkcs8_der_and_sign_algo(&pkcs8, &PKCS_ED25519)?;

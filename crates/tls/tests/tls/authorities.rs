@@ -4,7 +4,7 @@
 
 use std::time::SystemTime;
 
-use groupcache_tls::authority::{Authority, Fault};
+use groupcache_tls::authority::{Authority, AuthorityError};
 use groupcache_tls::credentials::Credentials;
 use groupcache_tls::identity::{Identity, Role};
 
@@ -44,12 +44,12 @@ fn an_unusable_key_has_a_message() {
     let (rsa, sec1) = (include_str!("authorities/rsa-pkcs1.pem"), include_str!("authorities/p256-sec1.pem"));
     let fault = |certificate, key| Authority::from_pem(certificate, key).expect_err("a fault");
     let encrypted = include_str!("authorities/rsa-locked.pem");
-    assert!(matches!(fault(rsa, encrypted), Fault::Encrypted));
+    assert!(matches!(fault(rsa, encrypted), AuthorityError::Encrypted));
     let large = include_str!("authorities/p521-sec1.pem");
-    assert!(matches!(fault(large, large), Fault::CannotSign));
+    assert!(matches!(fault(large, large), AuthorityError::CannotSign));
     let other = include_str!("authorities/p384-sec1.pem");
     for (certificate, key) in [(rsa, sec1), (sec1, rsa), (sec1, other)] {
-        assert!(matches!(fault(certificate, key), Fault::OtherKey), "{}", fault(certificate, key));
+        assert!(matches!(fault(certificate, key), AuthorityError::OtherKey), "{}", fault(certificate, key));
     }
-    assert!(matches!(fault(rsa, "no key"), Fault::Unreadable(_)));
+    assert!(matches!(fault(rsa, "no key"), AuthorityError::Unreadable(_)));
 }

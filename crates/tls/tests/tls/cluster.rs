@@ -6,7 +6,7 @@ use groupcache_tls::authority::{Authority, IssuedCertificate};
 use groupcache_tls::credentials::Credentials;
 use groupcache_tls::handshake::{HandshakeError, accept, connect};
 use groupcache_tls::identity::{Identity, Role};
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
 pub(crate) const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -26,12 +26,12 @@ pub(crate) fn credentials(by: &Authority, cluster: &str, role: Role, trusted: &[
         .expect("credentials")
 }
 
-pub(crate) fn keeper(by: &Authority, cluster: &str, role: Role) -> Keeper {
-    Keeper::new(credentials(by, cluster, role, &[by]))
+pub(crate) fn reloader(by: &Authority, cluster: &str, role: Role) -> Reloader {
+    Reloader::new(credentials(by, cluster, role, &[by]))
 }
 
 /// Connects two sides; returns the identity that the server sees, and whether a byte passed in both directions.
-pub(crate) async fn meet(called: &Keeper, caller: &Keeper) -> (Result<Identity, HandshakeError>, bool) {
+pub(crate) async fn meet(called: &Reloader, caller: &Reloader) -> (Result<Identity, HandshakeError>, bool) {
     let (near, far) = duplex(16 << 10);
     let server = async {
         let (mut stream, identity) = accept(called, far).await?;

@@ -5,9 +5,9 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use groupcache_tls::authority::Authority;
-use groupcache_tls::credentials::{Credentials, Fault};
+use groupcache_tls::credentials::{Credentials, CredentialsError};
 use groupcache_tls::identity::Role;
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 
 use crate::cluster::{authority, issue};
 
@@ -29,25 +29,25 @@ fn new_files_are_used_and_invalid_ones_are_not() {
     let folder = tempfile::tempdir().expect("it works");
     let (old, new) = (authority("old"), authority("new"));
     publish(folder.path(), "..1", &old);
-    let keeper = Keeper::new(Credentials::read(folder.path()).expect("it works"));
-    let first = keeper.current();
+    let reloader = Reloader::new(Credentials::read(folder.path()).expect("it works"));
+    let first = reloader.current();
 
-    keeper.reload(folder.path()).expect("it works");
-    assert_eq!(keeper.current().leaf, first.leaf, "the files have not changed");
+    reloader.reload(folder.path()).expect("it works");
+    assert_eq!(reloader.current().leaf, first.leaf, "the files have not changed");
 
     publish(folder.path(), "..2", &new);
-    keeper.reload(folder.path()).expect("it works");
-    let second = keeper.current();
+    reloader.reload(folder.path()).expect("it works");
+    let second = reloader.current();
     assert_ne!((&second.leaf, &second.trust), (&first.leaf, &first.trust));
 
     publish(folder.path(), "..3", &old);
     fs::write(folder.path().join("..3/ca.crt"), new.certificate_pem()).expect("it works");
-    let fault = keeper.reload(folder.path()).expect_err("a fault");
-    assert!(matches!(fault, Fault::Rustls(_)), "{fault}");
+    let fault = reloader.reload(folder.path()).expect_err("a fault");
+    assert!(matches!(fault, CredentialsError::Rustls(_)), "{fault}");
     fs::remove_file(folder.path().join("..3/tls.key")).expect("it works");
-    let fault = keeper.reload(folder.path()).expect_err("a fault");
+    let fault = reloader.reload(folder.path()).expect_err("a fault");
     assert!(fault.to_string().contains("tls.key cannot be read"), "{fault}");
-    assert_eq!(keeper.current().leaf, second.leaf, "the old certificate stays in use");
+    assert_eq!(reloader.current().leaf, second.leaf, "the old certificate stays in use");
 }
 
 #[test]

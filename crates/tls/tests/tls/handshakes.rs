@@ -4,24 +4,24 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use groupcache_tls::authority::{self, Authority};
-use groupcache_tls::credentials::{Credentials, Fault, certificates};
+use groupcache_tls::credentials::{Credentials, CredentialsError, certificates};
 use groupcache_tls::handshake::{HandshakeError, accept};
 use groupcache_tls::identity::{Identity, Role, server_name};
-use groupcache_tls::keeper::Keeper;
+use groupcache_tls::reloader::Reloader;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncWriteExt, duplex};
 use tokio_rustls::TlsConnector;
 
-use crate::cluster::{DAY, authority as new_authority, credentials, issue, keeper, meet};
+use crate::cluster::{DAY, authority as new_authority, credentials, issue, meet, reloader};
 
 #[tokio::test]
 async fn nodes_and_the_operator_of_a_cluster_can_connect() {
     let ours = new_authority("ours");
-    let node = keeper(&ours, "uid-1", Role::Node);
+    let node = reloader(&ours, "uid-1", Role::Node);
     for role in [Role::Node, Role::Operator] {
-        let (seen, answered) = meet(&node, &keeper(&ours, "uid-1", role)).await;
+        let (seen, answered) = meet(&node, &reloader(&ours, "uid-1", role)).await;
         assert_eq!(seen.expect("a caller"), Identity::new("uid-1", role));
         assert!(answered);
     }
@@ -30,9 +30,9 @@ async fn nodes_and_the_operator_of_a_cluster_can_connect() {
 #[tokio::test]
 async fn a_client_with_another_authority_is_refused() {
     let (ours, theirs) = (new_authority("ours"), new_authority("theirs"));
-    let called = keeper(&ours, "uid-1", Role::Node);
+    let called = reloader(&ours, "uid-1", Role::Node);
     // It trusts our authority, so that the server refuses and not the client.
-    let caller = Keeper::new(credentials(&theirs, "uid-1", Role::Node, &[&theirs, &ours]));
+    let caller = Reloader::new(credentials(&theirs, "uid-1", Role::Node, &[&theirs, &ours]));
     let (seen, answered) = meet(&called, &caller).await;
     assert!(matches!(seen, Err(HandshakeError::Tls(_))), "{seen:?}");
     assert!(!answered);
@@ -41,8 +41,8 @@ async fn a_client_with_another_authority_is_refused() {
 #[tokio::test]
 async fn a_node_of_another_cluster_with_the_same_authority_is_refused() {
     let shared = new_authority("shared");
-    let called = keeper(&shared, "uid-1", Role::Node);
-    let caller = keeper(&shared, "uid-2", Role::Node);
+    let called = reloader(&shared, "uid-1", Role::Node);
+    let caller = reloader(&shared, "uid-2", Role::Node);
     let (_, answered) = meet(&called, &caller).await;
     assert!(!answered, "the client wants a node of its own cluster");
 
@@ -81,14 +81,14 @@ fn impostor_config(shared: &Authority) -> Arc<ClientConfig> {
 #[tokio::test]
 async fn an_operator_cannot_act_as_a_server() {
     let ours = new_authority("ours");
-    let operator = keeper(&ours, "uid-1", Role::Operator);
-    let (_, answered) = meet(&operator, &keeper(&ours, "uid-1", Role::Node)).await;
+    let operator = reloader(&ours, "uid-1", Role::Operator);
+    let (_, answered) = meet(&operator, &reloader(&ours, "uid-1", Role::Node)).await;
     assert!(!answered);
 }
 
 #[tokio::test]
 async fn plain_text_is_refused() {
-    let called = keeper(&new_authority("ours"), "uid-1", Role::Node);
+    let called = reloader(&new_authority("ours"), "uid-1", Role::Node);
     let (mut near, far) = duplex(16 << 10);
     near.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.expect("it works");
     let refused = accept(&called, far).await.expect_err("a refusal");
@@ -98,7 +98,7 @@ async fn plain_text_is_refused() {
 #[tokio::test]
 async fn all_nodes_can_connect_during_a_change_of_the_authority() {
     let (old, new) = (new_authority("old"), new_authority("new"));
-    let node = |by, trusted: &[_]| Keeper::new(credentials(by, "uid-1", Role::Node, trusted));
+    let node = |by, trusted: &[_]| Reloader::new(credentials(by, "uid-1", Role::Node, trusted));
     // The order of steps: trust the new authority as well, use its certificates, stop trusting the old one.
     let steps =
         [node(&old, &[&old]), node(&old, &[&old, &new]), node(&new, &[&new, &old]), node(&new, &[&new])];
@@ -120,20 +120,26 @@ fn credentials_that_peers_would_refuse_are_refused_when_read() {
         Credentials::from_pem(chain.as_bytes(), key.as_bytes(), roots.as_bytes()).expect_err("a fault")
     };
     let roots = ours.certificate_pem();
-    assert!(matches!(check("", &one.key_pem, roots), Fault::NoCertificate("tls.crt")));
-    assert!(matches!(check(&one.chain_pem, "no key", roots), Fault::NoKey));
-    assert!(matches!(check(&one.chain_pem, &one.key_pem, "none"), Fault::NoCertificate("ca.crt")));
-    assert!(matches!(check(&one.chain_pem, &other.key_pem, roots), Fault::Rustls(_)), "another's key");
-    let stranger = check(&one.chain_pem, &one.key_pem, theirs.certificate_pem());
-    assert!(matches!(stranger, Fault::Rustls(_)), "it is not trusted: {stranger}");
+    assert!(matches!(check("", &one.key_pem, roots), CredentialsError::NoCertificate("tls.crt")));
+    assert!(matches!(check(&one.chain_pem, "no key", roots), CredentialsError::NoKey));
+    assert!(matches!(check(&one.chain_pem, &one.key_pem, "none"), CredentialsError::NoCertificate("ca.crt")));
     assert!(
-        matches!(check(roots, ours.key_pem(), roots), Fault::Identity(_)),
+        matches!(check(&one.chain_pem, &other.key_pem, roots), CredentialsError::Rustls(_)),
+        "another's key"
+    );
+    let stranger = check(&one.chain_pem, &one.key_pem, theirs.certificate_pem());
+    assert!(matches!(stranger, CredentialsError::Rustls(_)), "it is not trusted: {stranger}");
+    assert!(
+        matches!(check(roots, ours.key_pem(), roots), CredentialsError::Identity(_)),
         "an authority has no identity"
     );
 
     let past = SystemTime::now() - 50 * DAY;
     let ended = ours.issue(&Identity::new("uid-1", Role::Node), past, DAY).expect("it works");
-    assert!(matches!(check(&ended.chain_pem, &ended.key_pem, roots), Fault::Rustls(_)), "it has expired");
+    assert!(
+        matches!(check(&ended.chain_pem, &ended.key_pem, roots), CredentialsError::Rustls(_)),
+        "it has expired"
+    );
 }
 
 #[test]
@@ -144,9 +150,9 @@ fn only_certificates_of_authorities_are_read_as_such() {
     assert_eq!(again.lifetime().as_secs() / DAY.as_secs(), 100, "{:?}", again.lifetime());
     let leaf = issue(&ours, "uid-1", Role::Node);
     let fault = |certificate: &str, key: &str| Authority::from_pem(certificate, key).expect_err("a fault");
-    assert!(matches!(fault(&leaf.chain_pem, &leaf.key_pem), authority::Fault::NoAuthority));
-    assert!(matches!(fault(ours.certificate_pem(), &leaf.key_pem), authority::Fault::OtherKey));
-    assert!(matches!(fault("", ours.key_pem()), authority::Fault::Unreadable(_)));
+    assert!(matches!(fault(&leaf.chain_pem, &leaf.key_pem), authority::AuthorityError::NoAuthority));
+    assert!(matches!(fault(ours.certificate_pem(), &leaf.key_pem), authority::AuthorityError::OtherKey));
+    assert!(matches!(fault("", ours.key_pem()), authority::AuthorityError::Unreadable(_)));
     let late = ours.issue(&Identity::new("uid-1", Role::Node), SystemTime::now() + 200 * DAY, DAY);
-    assert!(matches!(late, Err(authority::Fault::Expired)));
+    assert!(matches!(late, Err(authority::AuthorityError::Expired)));
 }

@@ -46,7 +46,7 @@ async fn count(call: Call) -> CallResult {
 /// listed.
 async fn count_keys(group: &Arc<Group>) -> Result<u64, CallError> {
     let estimate = group.count_entries().await;
-    if estimate > MAX_COUNTED || !group.has_no_loader() {
+    if estimate > MAX_COUNTED || !group.is_key_value() {
         return Ok(estimate);
     }
     let keys = group.keys(0, MAX_KEYS, vec![Bytes::new()], |_| true).await.ok_or(GetError::NotReady)?;

@@ -126,7 +126,7 @@ async fn execute_watched(call: Call, watched: Watched, steps: Vec<Step>) -> Call
 /// Runs the commands, and gathers their replies. None of them waits, because a draft needs no other node.
 fn run_on_draft(call: &Call, steps: &[Step], draft: &Arc<Draft>) -> CallResult {
     let (mut replies, mut copies, mut bytes) = (Vec::new(), Vec::new(), 0);
-    let mut room = call.connection.unsent.buffer_room(usize::MAX);
+    let mut room = call.connection.unsent.buffer_reservation(usize::MAX);
     for Step { run, words, .. } in steps {
         let result =
             match run(&Call { words: Arc::clone(words), draft: Some(Arc::clone(draft)), ..call.clone() }) {

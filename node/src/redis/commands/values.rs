@@ -83,7 +83,7 @@ fn value_result(call: &Call, answer: Answer, permit: Option<SendPermit>) -> Call
     let bytes = if permit.is_some() { 0 } else { answer.entry.value_bytes() };
     let mut buffers = Vec::new();
     if bytes >= SMALL_BYTES {
-        buffers.push(call.connection.unsent.buffer_room(bytes));
+        buffers.push(call.connection.unsent.buffer_reservation(bytes));
         if !buffers[0].grow(bytes) {
             return Err(NoRoom.into());
         }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use groupcache_group::grants::Grants;
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::Leases;
 use groupcache_group::peer::NoPeers;
 use groupcache_group::value::Key;
 use tokio::sync::broadcast::Sender;
@@ -15,7 +15,7 @@ const WINDOW: Duration = Duration::from_secs(1);
 
 /// A running tracker for the group `g`, and the sender of its purges.
 fn tracker(max_bytes: usize) -> (Sender<Arc<Purge>>, Arc<Tracker>) {
-    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Grants::standalone()));
+    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()));
     let database = Database::new(groups, ChosenGroup::default());
     let (purges, tracker) = (Sender::new(4), Arc::new(Tracker::new(database, max_bytes)));
     let (receiver, running) = (purges.subscribe(), Arc::clone(&tracker));

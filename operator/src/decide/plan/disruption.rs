@@ -1,7 +1,7 @@
 //! The PodDisruptionBudget: how many nodes may be evicted at once.
 
 use groupcache_crds::CacheCluster;
-use groupcache_crds::upkeep::Keep;
+use groupcache_crds::management::Keep;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;

@@ -1,8 +1,8 @@
 //! The PodMonitor, which makes the Prometheus operator read the nodes' metrics.
 
 use groupcache_crds::CacheCluster;
+use groupcache_crds::management::Keep;
 use groupcache_crds::metadata::OwnMetadata;
-use groupcache_crds::upkeep::Keep;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::{CustomResource, ResourceExt};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! The NetworkPolicy: the pods that may connect to the nodes, if the network enforces it.
 
 use groupcache_crds::CacheCluster;
-use groupcache_crds::upkeep::Keep;
+use groupcache_crds::management::Keep;
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort, NetworkPolicySpec,
 };

@@ -13,7 +13,7 @@ mod withheld;
 use groupcache_control::ledger::settle::Wait;
 use groupcache_control::report::{Applied, Refusal};
 use groupcache_proto::cluster::Configuration;
-use groupcache_ring::{Prior, Ring, Snapshot, Version};
+use groupcache_ring::{PreviousMembership, Ring, Snapshot, Version};
 use serde_json::json;
 
 use super::*;
@@ -39,7 +39,7 @@ struct World {
     faults: Vec<String>,
     withheld: Option<Withheld>,
     settled: Version,
-    priors: usize,
+    previous_memberships: usize,
     waits: Option<Wait>,
     now: Timestamp,
 }
@@ -76,7 +76,7 @@ impl World {
             faults: Vec::new(),
             withheld: None,
             settled: V,
-            priors: 0,
+            previous_memberships: 0,
             waits: None,
             now: "2026-01-01T00:00:00Z".parse().expect("a time"),
         }
@@ -88,13 +88,15 @@ impl World {
     }
 
     fn status(&self) -> CacheClusterStatus {
-        let prior = |n: usize| Prior {
+        let previous = |n: usize| PreviousMembership {
             version: Version::new(self.settled.epoch, n as u64),
             grantors: Vec::new(),
             members: self.members.clone(),
         };
         let snapshot = Snapshot::new("uid", V, self.settled, Vec::new(), self.members.clone())
-            .and_then(|snapshot| snapshot.with_priors((1..=self.priors).map(prior).collect()))
+            .and_then(|snapshot| {
+                snapshot.with_previous((1..=self.previous_memberships).map(previous).collect())
+            })
             .expect("sound");
         let ledger = Ledger {
             configuration_since: Version::new(2, 3),

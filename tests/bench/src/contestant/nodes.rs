@@ -15,7 +15,7 @@ use groupcache_control::configuration::to_wire;
 use groupcache_group::group::{Group, Origin, Settings, Source};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::config as member;
-use groupcache_member::peers::Patience;
+use groupcache_member::peers::IdleTimeout;
 use groupcache_member::program::OwnGroups;
 use groupcache_node::node::Node;
 use groupcache_node::runtime;
@@ -42,7 +42,8 @@ const REMOTE_KEYS: usize = 10_000;
 
 /// How long a node waits for another silent node. It is long, because many nodes share this machine, and none may be
 /// skipped.
-const PEER_PATIENCE: Patience = Patience { first: Duration::from_secs(5), next: Duration::from_secs(5) };
+const PEER_IDLE_TIMEOUT: IdleTimeout =
+    IdleTimeout { first: Duration::from_secs(5), next: Duration::from_secs(5) };
 
 /// How long the nodes may take to start.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -177,7 +178,7 @@ async fn start_with(
     let member = member::Config {
         cluster_address: members[at],
         fixed: Some(snapshot(&name(at), &listed.join(","), configuration)?),
-        patience: PEER_PATIENCE,
+        idle_timeout: PEER_IDLE_TIMEOUT,
         ..local.member
     };
     let config = Config {

@@ -18,7 +18,7 @@ impl Exemption {
     /// The present state of a node.
     #[must_use]
     pub fn at_call(node: &Node) -> Self {
-        let covered = node.groups.grants().covered_until();
+        let covered = node.groups.leases().covered_until();
         let lapsing = covered.is_some_and(|until| until <= node.clock.now());
         Exemption { stale: serves_stale(node), lapsing, lapses: lapses(node), called: node.shared.now() }
     }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::clock::Clock;
-use groupcache_group::grants::{Grants, beats};
 use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::view::View;
 use groupcache_ring::{Snapshot, Version};
@@ -61,12 +61,12 @@ impl Node {
         let me = pod.slot;
         shared.judge.lock().reasons().process_starts(me);
         let (announcements, receiver) = mpsc::channel(ANNOUNCEMENTS);
-        let grants = Grants::new(clock.clone());
-        grants.set_bounds(shared.plan.staleness(), shared.plan.staleness());
+        let leases = Leases::new(clock.clone());
+        leases.set_bounds(shared.plan.staleness(), shared.plan.staleness());
         let peers =
             MessagePeers::new(shared.clone(), delivery.clone(), me, clock.clone(), announcements.clone());
-        let groups = Arc::new(Groups::new(Arc::new(peers), grants));
-        let loader: Arc<dyn Loader> = if shared.plan.has_no_loader {
+        let groups = Arc::new(Groups::new(Arc::new(peers), leases));
+        let loader: Arc<dyn Loader> = if shared.plan.is_key_value {
             Arc::new(NoLoader)
         } else {
             Arc::new(SourceLoader::new(shared.clone(), me))
@@ -80,7 +80,7 @@ impl Node {
         if let Some(snapshot) = last {
             node.put_in_force(&snapshot);
         }
-        tokio::spawn(beats::keep_up(node.groups.clone()));
+        tokio::spawn(heartbeats::renew_forever(node.groups.clone()));
         tokio::spawn(node.clone().catch_up_with(receiver));
         node
     }

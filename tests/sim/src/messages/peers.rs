@@ -109,7 +109,7 @@ impl MessagePeers {
 
     /// P4: checks that this peer is the owner, or that the owner could not be reached.
     fn check_fetch(&self, peer: &Member, key: &Key, version: Version) {
-        if self.shared.plan.has_no_loader {
+        if self.shared.plan.is_key_value {
             // Every node may answer for every key.
             return;
         }

@@ -84,7 +84,7 @@ async fn fetch(
 ) -> Result<peer::Reply, PeerError> {
     let _get = PeerGet::begin(node, key);
     // Without a loader a node searches other nodes instead, which answer at once.
-    let has_loader = !node.shared.plan.has_no_loader;
+    let has_loader = !node.shared.plan.is_key_value;
     let mut next_sign = Instant::now() + FIRST_SIGN;
     let mut idle = 0;
     let owner_before = foreign_owner(node, key);

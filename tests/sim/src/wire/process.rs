@@ -4,8 +4,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use groupcache_group::clock::Clock;
-use groupcache_group::grants::{Grants, beats};
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::loader::Loader;
 use groupcache_group::peer::Peers;
 use groupcache_member::cluster;
@@ -13,7 +13,7 @@ use groupcache_member::cluster::control::Control;
 use groupcache_member::control::NodeControl;
 use groupcache_member::membership::{Install, Membership, ThisProcess};
 use groupcache_member::metrics::MemberMetrics;
-use groupcache_member::peers::{Patience, TonicPeers};
+use groupcache_member::peers::{IdleTimeout, TonicPeers};
 use groupcache_member::ports::listener::{self, Limits, PortShutdown};
 use groupcache_member::ports::outgoing::Outgoing;
 use groupcache_member::program::OwnGroups;
@@ -82,13 +82,13 @@ pub async fn run(shared: Arc<Shared>, machine: Arc<Mutex<Machine>>) -> turmoil::
         Arc::clone(&me.name),
         boot,
         dialer(),
-        Patience::default(),
+        IdleTimeout::default(),
         announcements.clone(),
         metrics.peers.clone(),
         clock.clone(),
     ));
-    let grants = Grants::new(clock);
-    let groups = Arc::new(Groups::new(Arc::clone(&peers) as Arc<dyn Peers>, grants));
+    let leases = Leases::new(clock);
+    let groups = Arc::new(Groups::new(Arc::clone(&peers) as Arc<dyn Peers>, leases));
     let install = install(&groups, &peers, &shared, pod.slot);
     let address = format!("{}:{CLUSTER_PORT}", me.name);
     let membership = Arc::new(Membership::new(me, BYTES, metrics.snapshots.clone(), install));
@@ -122,7 +122,7 @@ pub async fn run(shared: Arc<Shared>, machine: Arc<Mutex<Machine>>) -> turmoil::
     let catching_up = Arc::clone(&control);
     tokio::spawn(async move { catching_up.catch_up_with(receiver).await });
     tokio::spawn(async move { control.introduce().await });
-    tokio::spawn(beats::keep_up(Arc::clone(&groups)));
+    tokio::spawn(heartbeats::renew_forever(Arc::clone(&groups)));
     tokio::spawn(save_memberships(shared, pod, membership));
     loop {
         machine.lock().state = ProcessState::of(&groups);
@@ -146,7 +146,7 @@ fn install(groups: &Arc<Groups>, peers: &Arc<TonicPeers>, shared: &Arc<Shared>, 
     let shared = Arc::clone(shared);
     let loader: OnceLock<Arc<dyn Loader>> = OnceLock::new();
     Box::new(move |checked, view| {
-        groups.grants().set_bounds(checked.staleness_bound, checked.longest_bound);
+        groups.leases().set_bounds(checked.staleness_bound, checked.longest_bound);
         let configured = checked.groups.into_iter().filter_map(|(group, settings)| {
             let settings = settings?;
             let make = || {

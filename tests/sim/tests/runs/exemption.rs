@@ -12,10 +12,10 @@ use groupcache_sim::shared::Shared;
 use parking_lot::Mutex;
 
 /// A membership of two nodes with one grantor.
-fn membership(grantor: &str, sequence: u64) -> Arc<Snapshot> {
+fn membership(voter: &str, sequence: u64) -> Arc<Snapshot> {
     let version = Version::new(1, sequence);
     let members = ["n0", "n1"].map(|name| Member::active(name, format!("{name}:1"))).to_vec();
-    Arc::new(Snapshot::new("uid", version, version, vec![grantor.into()], members).expect("a membership"))
+    Arc::new(Snapshot::new("uid", version, version, vec![voter.into()], members).expect("a membership"))
 }
 
 /// Catches: every node without grants.
@@ -25,7 +25,7 @@ fn only_a_node_whose_grants_have_run_out_may_serve_stale_copies() {
     let (shared, mut host, pod) = (Shared::new(plan, false), Host::new(0, 0, 0), Pod::new(0, 0));
     *pod.disk.lock() = Some(membership("n0", 1));
     host.start(&shared, &Arc::new(Mutex::new(Delivery::new(&shared))), &pod);
-    let serves = |host: &Host| host.with_node(|node| node.groups.grants().serves(node.clock.now())).unwrap();
+    let serves = |host: &Host| host.with_node(|node| node.groups.leases().serves(node.clock.now())).unwrap();
     let may_be_stale = |host: &Host| host.with_node(|node| Exemption::at_call(node).applies(node)).unwrap();
     // As a grantor it grants nothing at first, not even to itself.
     while !serves(&host) {

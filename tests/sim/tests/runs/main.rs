@@ -52,7 +52,7 @@ fn every_promise_is_kept_with_and_without_faults() {
 #[test]
 fn a_rule_that_is_switched_off_breaks_its_promise() {
     for (rule, promise) in [
-        (Rule::Fence, "P1"),
+        (Rule::GenerationCheck, "P1"),
         (Rule::HotIsALeaf, "K6"),
         (Rule::OwnDeadline, "flight"),
         (Rule::OneLoad, "P4"),

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use groupcache_proto::cluster::Configuration;
-use groupcache_ring::{Member, Prior, Snapshot, Version};
+use groupcache_ring::{Member, PreviousMembership, Snapshot, Version};
 
 use super::*;
 use crate::ledger::settle::{SettleInput, SettlementTracker};
@@ -23,10 +23,15 @@ fn members(names: &str) -> Vec<Member> {
 }
 
 /// A ledger that has settled at 3.5. All members are grantors.
-fn in_force(cluster_uid: &str, version: Version, names: &str, priors: Vec<Prior>) -> Ledger {
-    let grantors = members(names).into_iter().map(|member| member.name).collect();
-    let snapshot = Snapshot::new(cluster_uid, version, v(3, 5), grantors, members(names))
-        .and_then(|snapshot| snapshot.with_priors(priors))
+fn in_force(
+    cluster_uid: &str,
+    version: Version,
+    names: &str,
+    previous_memberships: Vec<PreviousMembership>,
+) -> Ledger {
+    let voters = members(names).into_iter().map(|member| member.name).collect();
+    let snapshot = Snapshot::new(cluster_uid, version, v(3, 5), voters, members(names))
+        .and_then(|snapshot| snapshot.with_previous(previous_memberships))
         .expect("a sound snapshot");
     Ledger::new(snapshot, Configuration { purge_timeout_ms: 7, ..empty_configuration() })
 }
@@ -43,10 +48,12 @@ fn wanted(names: &str) -> WantedLedger {
 
 /// Catches: an operator that uses only the ledger. A membership could then settle that three of five nodes do not know.
 #[tokio::test(start_paused = true)]
-async fn a_lost_membership_binds_until_a_majority_of_its_grantors_has_adopted_a_newer_one() {
+async fn a_lost_membership_binds_until_a_majority_of_its_voters_has_adopted_a_newer_one() {
     let ledger = in_force("uid", v(3, 7), "abc", Vec::new());
-    let before =
-        Prior { version: v(3, 12), ..in_force("uid", v(3, 12), "abcd", Vec::new()).snapshot.as_prior() };
+    let before = PreviousMembership {
+        version: v(3, 12),
+        ..in_force("uid", v(3, 12), "abcd", Vec::new()).snapshot.as_previous()
+    };
     let node = in_force("uid", v(3, 20), "abcde", vec![before]);
     let found = recovered(Some(&ledger), "uid", [&ledger.to_wire(), &node.to_wire()]).expect("newer");
     assert_eq!(found.snapshot, node.snapshot);
@@ -54,7 +61,8 @@ async fn a_lost_membership_binds_until_a_majority_of_its_grantors_has_adopted_a_
     let known = ObservedVersions { reported: v(3, 20), recovered: true, ..ObservedVersions::default() };
     let next = next(Some(&found), wanted("ab"), known).unwrap().expect("a version");
     assert_eq!(next.version(), v(4, 1));
-    let named: Vec<Version> = next.snapshot.priors().iter().map(|prior| prior.version).collect();
+    let named: Vec<Version> =
+        next.snapshot.previous_memberships().iter().map(|previous| previous.version).collect();
     assert_eq!(named, [v(3, 12), v(3, 20)]);
     assert_eq!(next.configuration, node.configuration, "an invalid spec does not change the configuration");
 
@@ -81,7 +89,7 @@ fn a_recovered_membership_is_written_even_if_nothing_else_changes() {
     let next =
         next(Some(&found), wanted("abc"), ObservedVersions { recovered: true, ..known }).unwrap().unwrap();
     assert_eq!(
-        (next.version(), next.snapshot.priors().len()),
+        (next.version(), next.snapshot.previous_memberships().len()),
         (v(4, 1), 0),
         "it binds like the recovered one"
     );

@@ -42,15 +42,15 @@ impl World {
     /// A ring with these memberships: version, members, grantors. The last one is in force. `settled`: the settled
     /// version; 0 if it was lost.
     fn new(settled: u64, chain: &[(u64, &str, &str)]) -> Self {
-        let (&(version, of, grantors), earlier) = chain.split_last().expect("a membership");
+        let (&(version, of, voters), earlier) = chain.split_last().expect("a membership");
         let settled = if settled == 0 { Version::PROVISIONAL } else { v(settled) };
-        let priors = earlier.iter().map(|(version, of, grantors)| Prior {
+        let previous_memberships = earlier.iter().map(|(version, of, voters)| PreviousMembership {
             version: v(*version),
-            grantors: names(grantors),
+            grantors: names(voters),
             members: members(of),
         });
-        let snapshot = Snapshot::new("uid", v(version), settled, names(grantors), members(of))
-            .and_then(|snapshot| snapshot.with_priors(priors.collect()))
+        let snapshot = Snapshot::new("uid", v(version), settled, names(voters), members(of))
+            .and_then(|snapshot| snapshot.with_previous(previous_memberships.collect()))
             .expect("a sound snapshot");
         World {
             now: Instant::now(),
@@ -117,7 +117,7 @@ async fn a_membership_settles_one_bound_after_all_former_members_have_adopted_it
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_majority_of_the_former_grantors_is_enough() {
+async fn a_majority_of_the_former_voters_is_enough() {
     let mut world = World::new(1, &[(1, "abcde", "abc"), (2, "abcd", "abc")]);
     world.adopt("cde", 2);
     assert_eq!(

@@ -8,12 +8,16 @@ fn a_shorter_bound_counts_only_after_every_node_has_adopted_it() {
     let mut writer = Writer::settled(&["a"]);
     let with = |seconds| WantedLedger { configuration: Some(with_bound(seconds)), ..wanted(&["a"]) };
     writer.write(with(60));
-    assert_eq!((seconds(&writer), writer.priors().len()), (60, 0));
+    assert_eq!((seconds(&writer), writer.previous_memberships().len()), (60, 0));
     writer.write(with(2));
-    assert_eq!((seconds(&writer), writer.priors().len()), (60, 1), "a node may still have a grant of 60 s");
+    assert_eq!(
+        (seconds(&writer), writer.previous_memberships().len()),
+        (60, 1),
+        "a node may still have a grant of 60 s"
+    );
     let since = writer.0.membership_since;
     writer.write(WantedLedger { settled: since, ..with(2) });
-    assert_eq!((seconds(&writer), writer.priors().len()), (2, 0));
+    assert_eq!((seconds(&writer), writer.previous_memberships().len()), (2, 0));
 }
 
 #[test]

@@ -32,8 +32,8 @@ impl Round {
     }
 
     /// True if the grantor has confirmed that it bars all these nodes.
-    pub(super) fn confirms(&self, grantor: &str, unreachable: &BTreeSet<String>) -> bool {
-        self.confirmed.get(grantor).is_some_and(|barred| unreachable.iter().all(|node| barred.contains(node)))
+    pub(super) fn confirms(&self, voter: &str, unreachable: &BTreeSet<String>) -> bool {
+        self.confirmed.get(voter).is_some_and(|fenced| unreachable.iter().all(|node| fenced.contains(node)))
     }
 
     /// The nodes that did not acknowledge, with the reasons of this round and of those `before`.

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_ring::{Member, Prior, State, Version};
+use groupcache_ring::{Member, PreviousMembership, State, Version};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -19,7 +19,7 @@ use crate::simulation::random_state;
 use crate::view::{Binding, View};
 
 /// The timeout for lifting bars. It may fail, because a bar ends by itself soon after.
-const LIFT_TIMEOUT: Duration = Duration::from_secs(1);
+const UNFENCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why an attempt failed.
 pub(super) enum AttemptError {
@@ -53,8 +53,8 @@ pub(in crate::group) struct Removal {
     /// The newest version of a membership in an answer, and the node that sent it.
     pub(super) newest: Option<(Version, String)>,
     /// The grantors that were asked to bar nodes.
-    pub(super) barring_grantors: BTreeSet<String>,
-    pub(super) barred_nodes: BTreeSet<String>,
+    pub(super) fencing_voters: BTreeSet<String>,
+    pub(super) fenced_nodes: BTreeSet<String>,
     /// The nodes that enough grantors have barred in this attempt, and the memberships that bound then.
     pub(super) blocked: Option<(BTreeSet<String>, Vec<Version>)>,
     /// The generations that the purges of the last round returned, by node.
@@ -87,8 +87,8 @@ impl Removal {
             binding: Arc::clone(view.binding()),
             view,
             newest: None,
-            barring_grantors: BTreeSet::new(),
-            barred_nodes: BTreeSet::new(),
+            fencing_voters: BTreeSet::new(),
+            fenced_nodes: BTreeSet::new(),
             blocked: None,
             generations: HashMap::new(),
             proposal: None,
@@ -139,8 +139,8 @@ impl Removal {
     }
 
     /// True if it had to bar nodes.
-    pub(in crate::group) fn has_barred(&self) -> bool {
-        !self.barring_grantors.is_empty()
+    pub(in crate::group) fn has_fenced(&self) -> bool {
+        !self.fencing_voters.is_empty()
     }
 
     /// Gives the change a higher number if a member knows a higher one. Then the members must learn the new number, and
@@ -223,48 +223,52 @@ impl Removal {
     /// (R2). `holds`: whether a grantor has a bar.
     pub(super) fn are_blocked(&self, unreachable: &BTreeSet<String>, holds: impl Fn(&str) -> bool) -> bool {
         unreachable.is_empty()
-            || self.binding.priors.iter().filter(|prior| self.binds(prior)).all(|prior| {
-                let bars =
-                    prior.grantors.iter().filter(|grantor| holds(grantor) && !unreachable.contains(*grantor));
-                !prior.grantors.is_empty() && bars.count() >= prior.blocking()
-            })
+            || self.binding.previous_memberships.iter().filter(|previous| self.binds(previous)).all(
+                |previous| {
+                    let fences = previous
+                        .grantors
+                        .iter()
+                        .filter(|voter| holds(voter) && !unreachable.contains(*voter));
+                    !previous.grantors.is_empty() && fences.count() >= previous.blocking()
+                },
+            )
     }
 
     /// A membership in which no member may keep entries does not bind, because no node can serve by it. The newest one
     /// always counts: unknown later memberships may follow it.
-    fn binds(&self, prior: &Prior) -> bool {
-        prior.version == self.view.version()
-            || prior.members.iter().any(|member| matches!(member.state, State::Active | State::Draining))
+    fn binds(&self, previous: &PreviousMembership) -> bool {
+        previous.version == self.view.version()
+            || previous.members.iter().any(|member| matches!(member.state, State::Active | State::Draining))
     }
 
     /// Lifts this Remove's bars on nodes that have acknowledged (R4), without waiting for the grantors.
-    pub(super) fn lift(&mut self, nodes: &[String]) {
-        if nodes.is_empty() || self.barring_grantors.is_empty() {
+    pub(super) fn unfence(&mut self, nodes: &[String]) {
+        if nodes.is_empty() || self.fencing_voters.is_empty() {
             return;
         }
         for node in nodes {
-            self.barred_nodes.remove(node);
+            self.fenced_nodes.remove(node);
         }
         let group = self.group.clone();
         let me = self.me().to_owned();
         let request = BarRequest { id: self.id, nodes: nodes.into(), lift: true };
-        let call = group.call_to_peer(self.view.version(), Instant::now() + LIFT_TIMEOUT, request);
-        let grantors: Vec<Arc<Member>> =
-            self.barring_grantors.iter().filter_map(|name| self.binding.members.get(name)).cloned().collect();
-        for grantor in grantors {
-            if grantor.name == me {
-                group.grants.bar(self.id, nodes, true);
+        let call = group.call_to_peer(self.view.version(), Instant::now() + UNFENCE_TIMEOUT, request);
+        let voters: Vec<Arc<Member>> =
+            self.fencing_voters.iter().filter_map(|name| self.binding.members.get(name)).cloned().collect();
+        for voter in voters {
+            if voter.name == me {
+                group.leases.fence(self.id, nodes, true);
                 continue;
             }
             let (group, call) = (group.clone(), call.clone());
             // A bar that is not lifted ends by itself.
-            tokio::spawn(async move { group.peers.ask(&grantor, call).await.ok() });
+            tokio::spawn(async move { group.peers.ask(&voter, call).await.ok() });
         }
     }
 
     /// Lifts all bars, because the Remove has ended.
-    pub(super) fn lift_all(&mut self) {
-        let nodes: Vec<String> = std::mem::take(&mut self.barred_nodes).into_iter().collect();
-        self.lift(&nodes);
+    pub(super) fn unfence_all(&mut self) {
+        let nodes: Vec<String> = std::mem::take(&mut self.fenced_nodes).into_iter().collect();
+        self.unfence(&nodes);
     }
 }

@@ -31,7 +31,7 @@ type PendingPurge = BoxFuture<'static, (String, Result<Reply<PurgeAck>, PeerErro
 impl Removal {
     /// Purges this node, and then all members at once. Members in `optional` are purged, too, but not waited for.
     pub(super) async fn round(&mut self, number: u32, optional: &BTreeSet<String>) -> Round {
-        let clock = self.group.grants.clock().clone();
+        let clock = self.group.leases.clock().clone();
         // Measured by the clock that counts while the machine sleeps: an answer after the window has closed is no
         // acknowledgement.
         let window_end = after(clock.now(), self.window);
@@ -92,10 +92,10 @@ impl Removal {
 
     /// How long after its start the round waits for answers; `None` if none is missing that may still come.
     fn patience(&self, round: &Round) -> Option<Duration> {
-        let grants = &self.group.grants;
+        let leases = &self.group.leases;
         let mut missing =
             round.required.difference(&round.acknowledged).filter(|node| !round.refusing.contains(*node));
-        if !missing.clone().all(|node| grants.is_silent(node)) || self.newer_membership().is_some() {
+        if !missing.clone().all(|node| leases.is_silent(node)) || self.newer_membership().is_some() {
             return Some(self.window);
         }
         // A silent member is tried only once.
@@ -155,7 +155,7 @@ impl Removal {
         }
         let mut confirmed = BTreeMap::new();
         if number > 1 {
-            confirmed.insert(me.clone(), self.group.grants.confirm_bars(self.id));
+            confirmed.insert(me.clone(), self.group.leases.confirm_fences(self.id));
         }
         Round {
             acknowledged,
@@ -192,11 +192,11 @@ impl Removal {
                 let purge = group.peers.ask(&member, call.clone());
                 let ack = timeout_at(deadline, purge).await.unwrap_or(Err(PeerError::DeadlineExceeded));
                 if ack.is_ok() {
-                    group.grants.note_sign_of_life(&member.name);
+                    group.leases.note_alive(&member.name);
                 }
                 let is_refused = ack.as_ref().is_ok_and(|ack| ack.answer.refused);
                 let ack = if is_refused { Err(unknown_group_error()) } else { ack };
-                let late = Instant::now() + PAUSE >= deadline || group.grants.is_silent(&member.name);
+                let late = Instant::now() + PAUSE >= deadline || group.leases.is_silent(&member.name);
                 match ack {
                     Err(PeerError::Unreachable(_) | PeerError::Refused(_)) if !late => sleep(PAUSE).await,
                     ack => return (member.name.clone(), ack),

@@ -44,7 +44,7 @@ pub(super) fn no_such_key(now: Instant) -> Entry {
 impl Group {
     /// Answers a key from this node's entries; `None` if it does not hold the whole group, or may not serve it.
     pub(super) fn answer_from_whole(&self, key: &Key, origin: Origin) -> Option<Answer> {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let state = self.state.load_full();
         let found = state.lookup_time(origin).and_then(|time| state.look_up(key.as_bytes(), origin, time));
         // This is checked after the lookup: the entries may have been dropped just before it, and the key would wrongly
@@ -60,7 +60,7 @@ impl Group {
 
     /// What this node has of a key; `None` if it may have missed changes.
     pub(super) fn read_here(&self, whole: &WholeGroup, key: &Key) -> Option<Reading> {
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let changes = whole.changes.lock();
         let state = self.state.load();
         let entry = state.caches.peek(key.as_bytes(), now);

@@ -45,7 +45,7 @@ impl Group {
     /// Makes a change at this node, for this or another coordinator.
     pub(in crate::group) fn apply_change(&self, what: &PurgeTarget, change: &Change) -> PurgeAck {
         let Some(whole) = &self.whole else { return PurgeAck::default() };
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         if change.step == Step::Announce {
             return PurgeAck { highest: self.announce_here(whole, what, change, now), ..PurgeAck::default() };
         }
@@ -71,7 +71,7 @@ impl Group {
             self.notify_listeners(what, if whole.has_shares() { self.window() } else { Duration::ZERO });
         }
         // Without other nodes, there is no coordinator that could die and leave a change unfinished.
-        if !self.grants.is_standalone() {
+        if !self.leases.is_standalone() {
             whole.unfinished.note(change.number, what, &change.step, now);
         }
         PurgeAck {
@@ -130,7 +130,7 @@ impl Group {
     /// True if this node may announce and make changes: it is whole, and has grants. A node that may have missed
     /// changes would choose too low a number, and would undo later changes.
     pub(in crate::group) fn may_change(&self) -> bool {
-        self.whole.as_ref().is_some_and(WholeGroup::may_answer) && self.grants.serves_now()
+        self.whole.as_ref().is_some_and(WholeGroup::may_answer) && self.leases.serves_now()
     }
 
     /// The entry that a change stores at this node, if any.
@@ -204,7 +204,7 @@ impl Group {
         now: Instant,
         change: impl FnOnce(&mut ChangeLog, &State, Option<PreparedEntry>) -> T,
     ) -> Option<T> {
-        let second = self.grants.second(now);
+        let second = self.leases.second(now);
         let mut state = self.state.load_full();
         loop {
             // Prepared before the lock is taken, because this copies the value.

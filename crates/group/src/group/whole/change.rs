@@ -44,7 +44,7 @@ impl AnnouncedChange {
         let task = trace::spawn(async move {
             let result = removal.coordinate().await;
             if result.is_ok()
-                && !coordinator.grants.is_standalone()
+                && !coordinator.leases.is_standalone()
                 && let Some(whole) = &coordinator.whole
             {
                 whole.unfinished.mark_finished(removal.number());
@@ -90,7 +90,7 @@ impl Group {
         deadline: Instant,
     ) -> Result<AnnouncedChange, ChangeError> {
         let Some(whole) = &self.whole else { return Err(RemoveError::NotReady.into()) };
-        self.grants.wait_after_change(deadline).await;
+        self.leases.wait_after_change(deadline).await;
         if !self.may_change() {
             return Err(RemoveError::NotReady.into());
         }

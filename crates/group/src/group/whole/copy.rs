@@ -165,7 +165,7 @@ impl Group {
         let whole = self.whole.as_ref()?;
         let has_ring = |view: &View| share.is_none_or(|share| share.ring == view.holders_hash());
         let view = self.view().filter(|view| has_ring(view) && whole.may_answer())?;
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let (parts, begin) = whole.outgoing_copies.find_or_begin(id, part, now)?;
         if begin {
             let (group, copies) = (self.clone(), self.settings().copies);
@@ -184,7 +184,7 @@ impl Group {
             parts.as_ref().map_or(Some(Vec::new()), |parts| parts.read(part, &state.caches.main, now))?;
         let highest = whole.changes.lock().note_highest(0);
         // This is checked after the entries were read, to be sure that none was missing.
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let is_complete = whole.may_answer()
             && self.view().is_some_and(|view| has_ring(&view))
             && state.may_serve_to(Origin::Peer, now)
@@ -265,7 +265,7 @@ impl Group {
     /// about to drop its entries.
     pub(super) fn copy_fence(&self, whole: &WholeGroup) -> Option<CopyFence> {
         let fence =
-            CopyFence { lapses: whole.lapses.load(Ordering::Acquire), asked: self.grants.clock().now() };
+            CopyFence { lapses: whole.lapses.load(Ordering::Acquire), asked: self.leases.clock().now() };
         (!whole.has_shares() || whole.may_answer()).then_some(fence)
     }
 
@@ -279,7 +279,7 @@ impl Group {
         entry: &Entry,
         fence: CopyFence,
     ) -> Option<bool> {
-        let (hash, now) = (self.change_hash(key.as_bytes()), self.grants.clock().now());
+        let (hash, now) = (self.change_hash(key.as_bytes()), self.leases.clock().now());
         let number = entry.source_version.unwrap_or_default();
         self.update_in_order(whole, kind, key, Some(entry), now, |changes, state, prepared| {
             let is_fenced = whole.lapses.load(Ordering::Acquire) != fence.lapses

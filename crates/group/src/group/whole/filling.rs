@@ -58,15 +58,15 @@ pub enum FillError {
 
 /// The result of a Get that may fill a missing key in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum GetOrTurn {
+pub enum GetOrLock {
     /// An answer: a value, or "no such key".
     Answer(Answer),
     /// The key is missing, and this caller has the turn to fill it in.
-    Turn(FillTurn),
+    Turn(FillLock),
 }
 
-/// See [`GetOrTurn::Turn`].
-pub type FillTurn = Turn;
+/// See [`GetOrLock::Turn`].
+pub type FillLock = Turn;
 
 /// The answer of a key's owners, for all callers at this node that wait for it.
 #[derive(Clone)]
@@ -126,20 +126,20 @@ impl Group {
     ///
     /// # Errors
     /// See [`GetError`].
-    pub async fn get_or_turn(self: &Arc<Self>, key: Key, deadline: Instant) -> Result<GetOrTurn, GetError> {
+    pub async fn get_or_lock(self: &Arc<Self>, key: Key, deadline: Instant) -> Result<GetOrLock, GetError> {
         let Some(whole) = &self.whole else {
-            return self.get(key, Origin::Client, deadline).await.map(GetOrTurn::Answer);
+            return self.get(key, Origin::Client, deadline).await.map(GetOrLock::Answer);
         };
         if let Some(answer) = self.cached(key.as_bytes(), Origin::Client) {
-            return Ok(GetOrTurn::Answer(answer));
+            return Ok(GetOrLock::Answer(answer));
         }
         let get = self.begin_fill(&key);
         match self.answer_or_turn(whole, &key, deadline).await {
             Ok(mut held_turn) => {
                 get.end_with(Count::Loaded);
-                held_turn.turn.take().map(GetOrTurn::Turn).ok_or(GetError::NotReady)
+                held_turn.turn.take().map(GetOrLock::Turn).ok_or(GetError::NotReady)
             }
-            Err((result, count)) => self.count_result(get, result, count).map(GetOrTurn::Answer),
+            Err((result, count)) => self.count_result(get, result, count).map(GetOrLock::Answer),
         }
     }
 
@@ -182,7 +182,7 @@ impl Group {
         load: impl Future<Output = Result<Loaded, LoadError>>,
         deadline: Instant,
     ) -> FlightResult {
-        let began = self.grants.clock().now();
+        let began = self.leases.clock().now();
         let loaded = tokio::select! {
             loaded = timeout_at(deadline, load) => loaded.map_err(|_| GetError::DeadlineExceeded)??,
             never = self.keep_turn(&held_turn) => match never {},
@@ -203,7 +203,7 @@ impl Group {
             sleep(lapses / EXTENSIONS).await;
             let Filling { key, token, .. } = held_turn.filling(None, None);
             // The value is still accepted if this fails.
-            self.extend_turn(key, token, after(Instant::now(), lapses)).await.ok();
+            self.extend_fill_lock(key, token, after(Instant::now(), lapses)).await.ok();
         }
     }
 
@@ -327,7 +327,7 @@ impl Group {
     ///
     /// # Errors
     /// See [`FillError`].
-    pub async fn extend_turn(
+    pub async fn extend_fill_lock(
         self: &Arc<Self>,
         key: Key,
         token: Bytes,

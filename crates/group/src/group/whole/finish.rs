@@ -139,7 +139,7 @@ impl Group {
 
     /// Completes changes that their coordinators seem to have left unfinished, in a task of its own.
     pub(super) fn finish_for_others(self: &Arc<Self>) {
-        let (Some(whole), now) = (&self.whole, self.grants.clock().now()) else { return };
+        let (Some(whole), now) = (&self.whole, self.leases.clock().now()) else { return };
         // The nodes wait for different times, so that the first one saves the others the work.
         let place = self.view().map_or(0, |view| {
             view.snapshot().members().iter().take_while(|member| member.name != view.me()).count()
@@ -164,7 +164,7 @@ impl Group {
             _ if applied.effect == Effect::Removed => Step::Remove,
             _ if applied.effect == Effect::StoredElsewhere => Step::Stored,
             PurgeTarget::Keys(keys) => {
-                let now = self.grants.clock().now();
+                let now = self.leases.clock().now();
                 let present =
                     keys.first().and_then(|key| self.state.load().caches.main.peek(key.as_bytes(), now));
                 match present.filter(|entry| entry.source_version == Some(number)) {

@@ -70,7 +70,7 @@ pub(super) async fn keep(group: Weak<Group>) {
         let Some(group) = group.upgrade() else { return };
         let Some(whole) = &group.whole else { return };
         let version = group.view().map(|view| view.version()).unwrap_or_default();
-        let now = group.grants.clock().now();
+        let now = group.leases.clock().now();
         let serves = group.state.load().may_serve_to(Origin::Peer, now);
         if whole.is_whole.load(Ordering::Acquire) {
             alone_since = None;
@@ -127,7 +127,7 @@ impl Group {
         let members: BTreeMap<&str, &Member> = view
             .unsettled()
             .iter()
-            .flat_map(|prior| &prior.members)
+            .flat_map(|previous| &previous.members)
             .chain(view.others())
             .filter(|member| member.name != view.me())
             .map(|member| (&*member.name, member))
@@ -154,7 +154,7 @@ impl Group {
         }
         let next = {
             let memory = whole.memory.lock();
-            let now = self.grants.clock().now();
+            let now = self.leases.clock().now();
             let gap = memory.complete_at.map(|complete_at| now.saturating_duration_since(complete_at));
             decide_next_step(&view, &standings, gap, memory.remembers, waited)
         };
@@ -210,19 +210,19 @@ impl Group {
         let mut memory = whole.memory.lock();
         if whole.lapses.load(Ordering::Acquire) == lapses {
             memory.remembers = true;
-            memory.complete_at = Some(self.grants.clock().now());
+            memory.complete_at = Some(self.leases.clock().now());
             whole.is_whole.store(true, Ordering::Release);
         }
     }
 
     /// Tells another node whether this one holds the whole group, and when it last barred that node.
     pub(super) fn standing(&self, whole: &WholeGroup, asker: &str) -> Standing {
-        let (now, highest) = (self.grants.clock().now(), whole.changes.lock().note_highest(0));
+        let (now, highest) = (self.leases.clock().now(), whole.changes.lock().note_highest(0));
         Standing {
             whole: whole.may_answer() && self.state.load().may_serve_to(Origin::Peer, now),
             remembers: whole.memory.lock().remembers,
-            uptime: self.grants.uptime(),
-            barred: self.grants.last_barred(asker),
+            uptime: self.leases.uptime(),
+            barred: self.leases.last_fenced(asker),
             highest,
             entries: self.sizes().main_entries,
             complete_for: whole.share.as_ref().and_then(Share::complete_for),
@@ -232,17 +232,19 @@ impl Group {
 
 /// True if a majority of the grantors of every binding membership fulfils the condition.
 pub(super) fn is_majority(view: &View, holds: impl Fn(&str) -> bool) -> bool {
-    let mut priors = view.unsettled().iter();
-    priors.all(|prior| prior.grantors.iter().filter(|name| holds(name)).count() > prior.grantors.len() / 2)
+    let mut previous_memberships = view.unsettled().iter();
+    previous_memberships.all(|previous| {
+        previous.grantors.iter().filter(|name| holds(name)).count() > previous.grantors.len() / 2
+    })
 }
 
 /// True if a change may have succeeded without this node during the `gap` in its grants (W5).
 pub(super) fn may_have_missed(view: &View, standings: &BTreeMap<String, Standing>, gap: Duration) -> bool {
     let gap = gap + GAP_MARGIN;
-    let barred = standings.values().any(|standing| standing.barred.is_some_and(|ago| ago <= gap));
+    let fenced = standings.values().any(|standing| standing.barred.is_some_and(|ago| ago <= gap));
     let knows =
         |name: &str| name == view.me() || standings.get(name).is_some_and(|standing| standing.uptime > gap);
-    rules::must_copy_anew(barred || !is_majority(view, knows))
+    rules::must_copy_anew(fenced || !is_majority(view, knows))
 }
 
 /// Decides what this node does next. `gap`: for how long it may have missed changes; `None`: forever. `waited`: how
@@ -310,9 +312,9 @@ mod tests {
     ) -> NextStep {
         let names = ["a", "b", "c"];
         let members = names.iter().map(|name| Member::active(*name, format!("{name}:1"))).collect();
-        let grantors = names.map(ToOwned::to_owned).to_vec();
+        let voters = names.map(ToOwned::to_owned).to_vec();
         let version = Version::new(1, 1);
-        let view = View::new("a", Arc::new(Snapshot::new("u", version, version, grantors, members).unwrap()));
+        let view = View::new("a", Arc::new(Snapshot::new("u", version, version, voters, members).unwrap()));
         let standings = names[1..].iter().zip(others);
         let standings =
             standings.filter_map(|(name, standing)| Some(((*name).to_owned(), standing?))).collect();
@@ -325,10 +327,10 @@ mod tests {
 
     #[test]
     fn a_node_that_no_majority_has_barred_has_missed_nothing() {
-        let barred = |ago| Standing { barred: Some(ago), ..LAPSED };
+        let fenced = |ago| Standing { barred: Some(ago), ..LAPSED };
         assert_eq!(decide([Some(LAPSED), None], Some(SECOND), true), NextStep::IsWhole);
-        assert_eq!(decide([Some(barred(SECOND * 9)), None], Some(SECOND), true), NextStep::IsWhole);
-        assert!(waits(&decide([Some(barred(SECOND)), None], Some(SECOND), true)));
+        assert_eq!(decide([Some(fenced(SECOND * 9)), None], Some(SECOND), true), NextStep::IsWhole);
+        assert!(waits(&decide([Some(fenced(SECOND)), None], Some(SECOND), true)));
         assert!(waits(&decide([None, None], Some(SECOND), true)));
         assert!(
             waits(&decide([Some(NEW), None], Some(SECOND), true)),

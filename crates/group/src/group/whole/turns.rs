@@ -235,7 +235,7 @@ impl Group {
             whole.turns.end(&key, id, TurnEnd::NotFound);
             return ReplicaAnswer::Done;
         };
-        let now = self.grants.clock().now();
+        let now = self.leases.clock().now();
         let expires = expiry_time(now, [self.settings().ttl, ttl, None], self.hasher.hash_one(&key));
         let entry = Entry { outcome: Outcome::Value(value), loaded: now, expires, source_version: None };
         let what = PurgeTarget::Keys(Arc::from([key.clone()]));

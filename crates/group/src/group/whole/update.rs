@@ -84,7 +84,7 @@ impl Group {
         let (mut was_refused, mut pause) = (false, MIN_PAUSE);
         loop {
             if !self.may_change() {
-                self.grants.wait_after_change(deadline).await;
+                self.leases.wait_after_change(deadline).await;
             }
             let reading = match &whole.share {
                 None => self.read_here(whole, &key),
@@ -129,7 +129,7 @@ impl Group {
 
     /// Waits until no other caller in the cluster updates the key. Without an answer of the key's owners it goes on.
     async fn wait_for_update_turn(self: &Arc<Self>, key: &Key) -> Option<HeldTurn> {
-        if self.grants.is_standalone() {
+        if self.leases.is_standalone() {
             return None;
         }
         loop {

@@ -77,9 +77,9 @@ pub(super) fn endpoints(
         // Removes reach one process of each name. So a process with this name joins only when the silent one, which may
         // be cut off, has no grants to serve copies any more.
         let has_successor = endpoints.iter().any(|endpoint| endpoint.name == member.name);
-        let patience =
+        let idle_timeout =
             if has_successor { ledger.map_or(LOST_AFTER, |l| l.longest_bound) } else { LOST_AFTER };
-        if now < since + patience {
+        if now < since + idle_timeout {
             endpoints.retain(|endpoint| endpoint.name != member.name);
             endpoints.push(Endpoint {
                 name: member.name.clone(),
@@ -116,7 +116,10 @@ pub(super) fn acting(ledger: Option<&Ledger>, alive: &[Process]) -> HashSet<Stri
     let living = alive.iter().map(Process::uid);
     let Some(ledger) = ledger else { return living.collect() };
     let snapshot = &ledger.snapshot;
-    let members = snapshot.members().iter().chain(snapshot.priors().iter().flat_map(|prior| &prior.members));
+    let members = snapshot
+        .members()
+        .iter()
+        .chain(snapshot.previous_memberships().iter().flat_map(|previous| &previous.members));
     let acting = members.filter(|member| !has_ended(member, alive)).map(|member| member.pod_uid.clone());
     acting.chain(living).collect()
 }

@@ -5,7 +5,7 @@ mod second_loss;
 
 use std::time::Duration;
 
-use groupcache_group::grants::DEFAULT_BOUND;
+use groupcache_group::leases::DEFAULT_BOUND;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};

@@ -1,7 +1,7 @@
 //! The memory of values that wait for the other values of their call, or for the permit to send them.
 
 use futures::FutureExt;
-use groupcache_group::group::{Answer, ValueRoom};
+use groupcache_group::group::{Answer, ValueBudget};
 use groupcache_group::peer::{self, FetchOutcome, PeerError, Reply};
 use tokio::time::Instant;
 
@@ -10,7 +10,7 @@ use crate::ports::outgoing::{PermitTimeout, SMALL_BYTES, SendPermit, UnsentRespo
 
 /// Memory for the values that one call buffers; released when dropped.
 #[derive(Debug)]
-pub struct BufferRoom {
+pub struct BufferReservation {
     budget: ByteBudget,
     reserved: Reserved,
     /// The limit for one response.
@@ -18,7 +18,7 @@ pub struct BufferRoom {
     is_full: bool,
 }
 
-impl BufferRoom {
+impl BufferReservation {
     /// Grows to this many bytes; false if there is not enough memory now.
     pub fn grow(&mut self, bytes: usize) -> bool {
         let fits = bytes < SMALL_BYTES || self.budget.grow(&mut self.reserved, bytes as u64);
@@ -32,7 +32,7 @@ impl BufferRoom {
     }
 }
 
-impl ValueRoom for &mut BufferRoom {
+impl ValueBudget for &mut BufferReservation {
     fn holds(&mut self, bytes: usize) -> bool {
         bytes <= self.max_bytes && self.grow(bytes)
     }
@@ -63,9 +63,9 @@ impl Sendable for Reply {
 
 impl UnsentResponses {
     /// Memory for the values of one call, up to `max_bytes`.
-    pub fn buffer_room(&self, max_bytes: usize) -> BufferRoom {
+    pub fn buffer_reservation(&self, max_bytes: usize) -> BufferReservation {
         let budget = self.shared.outgoing.buffered.clone();
-        BufferRoom { budget, reserved: Reserved::default(), max_bytes, is_full: false }
+        BufferReservation { budget, reserved: Reserved::default(), max_bytes, is_full: false }
     }
 
     /// Waits for the permit to send an answer. If there is no memory to keep the answer meanwhile, it is dropped and
@@ -86,7 +86,7 @@ impl UnsentResponses {
             if let Some(permit) = self.reserve(bytes, deadline).now_or_never() {
                 return Ok((answer, permit?));
             }
-            let mut buffer = self.buffer_room(bytes);
+            let mut buffer = self.buffer_reservation(bytes);
             if buffer.grow(bytes) {
                 return Ok((answer, self.reserve(bytes, deadline).await?));
             }

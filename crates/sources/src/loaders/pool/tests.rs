@@ -12,11 +12,11 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::loaders::CacheLimits;
+use crate::loaders::budget::MemoryBudget;
 use crate::loaders::credentials::Credentials;
 use crate::loaders::failure::Failure;
 use crate::loaders::guard::tests::settings;
 use crate::loaders::http::HttpLoader;
-use crate::loaders::room::Room;
 use crate::loaders::source::Source;
 use crate::secrets::Secrets;
 use groupcache_settings::url::UrlTemplate;
@@ -66,7 +66,14 @@ fn loader(resolver: Resolver) -> HttpLoader {
     let cache_limits = CacheLimits { max_value_bytes: 1 << 20, ttl: None, negative_ttl: None };
     let settings = LoaderSettings { timeout: Duration::from_secs(1), ..settings(1, 1, 1) };
     let credentials = Credentials::new(settings.credentials.clone(), Secrets::new(PathBuf::new()));
-    HttpLoader::new(&settings, template, resolver, cache_limits, credentials, Room::new(8 << 20).group())
+    HttpLoader::new(
+        &settings,
+        template,
+        resolver,
+        cache_limits,
+        credentials,
+        MemoryBudget::new(8 << 20).group(),
+    )
 }
 
 fn pool(loader: &HttpLoader) -> &Arc<Pool> {

@@ -36,7 +36,7 @@ fn tools_see_when_a_cluster_matches_its_spec() {
         (w.pods, w.endpoints, w.members) = Default::default();
     };
     let paused = |w: &mut World| {
-        w.cluster.spec.management_state = groupcache_crds::upkeep::ManagementState::Paused;
+        w.cluster.spec.management_state = groupcache_crds::management::ManagementState::Paused;
     };
     let table = [
         ("nothing is missing", World::healthy(), "Current"),

@@ -6,7 +6,7 @@ use super::*;
 fn the_ring_has_not_converged_while_an_earlier_membership_binds() {
     let waits = |w: &mut World| {
         w.settled = Version::new(1, 1);
-        w.priors = 2;
+        w.previous_memberships = 2;
         w.waits = Some(Wait::Adoption { version: Version::new(1, 2), by: vec!["c-9".into()] });
     };
     let world = World::healthy().with(waits);
@@ -25,7 +25,7 @@ fn the_ring_has_not_converged_while_an_earlier_membership_binds() {
     });
     assert_eq!(joins.message(RING_CONVERGED), "c-2 will own keys soon: waiting for c-9 to adopt 1.2");
 
-    let blocked = World::healthy().with(waits).with(|w| w.priors = 16);
+    let blocked = World::healthy().with(waits).with(|w| w.previous_memberships = 16);
     assert!(
         blocked
             .message(RING_CONVERGED)

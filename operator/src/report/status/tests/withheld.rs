@@ -1,6 +1,6 @@
 //! The status during a pause, or while a configuration waits for pods with more memory or for Secrets.
 
-use groupcache_crds::upkeep::ManagementState;
+use groupcache_crds::management::ManagementState;
 
 use super::*;
 

@@ -43,7 +43,7 @@ impl Group {
             let memory = whole.memory.lock();
             (memory.complete_at.filter(|_| memory.remembers), memory.version)
         };
-        let gap = complete_at.map(|at| self.grants.clock().now().saturating_duration_since(at));
+        let gap = complete_at.map(|at| self.leases.clock().now().saturating_duration_since(at));
         let missed = match gap {
             Some(gap) if !may_have_missed(view, standings, gap) => return true,
             Some(gap) => self.ask_for_changes(view, standings, gap, version == view.version()).await,
@@ -62,7 +62,7 @@ impl Group {
                     tracing::warn!(group = %self.name, entries, "dropping all entries: this node has missed changes that the others do not remember");
                 }
                 self.drop_all_entries(whole, standings).await;
-                whole.changes.lock().begin(self.grants.clock().now());
+                whole.changes.lock().begin(self.leases.clock().now());
             }
         }
         whole.share.iter().for_each(Share::begin_anew);
@@ -120,7 +120,7 @@ impl Group {
         }
         let mut in_order: Vec<(u64, u64)> = latest.iter().map(|(hash, number)| (*number, *hash)).collect();
         in_order.sort_unstable();
-        let (now, window) = (self.grants.clock().now(), self.window());
+        let (now, window) = (self.leases.clock().now(), self.window());
         for (number, hash) in in_order {
             whole.changes.lock().note(hash, number, now, window);
         }
@@ -153,7 +153,7 @@ impl Group {
         whole: &WholeGroup,
         time: Duration,
     ) -> Option<RecentChanges> {
-        let since = self.grants.clock().now().checked_sub(time)?;
+        let since = self.leases.clock().now().checked_sub(time)?;
         let changes = whole.changes.lock();
         Some(RecentChanges { is_whole: self.may_change(), ..changes.made_since(since)? })
     }

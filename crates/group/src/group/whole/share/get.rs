@@ -28,7 +28,7 @@ impl Group {
         deadline: Instant,
     ) -> (FlightResult, Count) {
         let answer = |entry: Option<Entry>, source| {
-            let entry = entry.unwrap_or_else(|| no_such_key(self.grants.clock().now()));
+            let entry = entry.unwrap_or_else(|| no_such_key(self.leases.clock().now()));
             Ok(Answer { entry: Entry { source_version: None, ..entry }, source, keep: false })
         };
         if let Some(reading) = self.read_here(whole, key).filter(Reading::is_final) {
@@ -53,7 +53,7 @@ impl Group {
     /// Asks the holders that rank before this node, one by one. Keeps a copy of a value that is asked for often.
     async fn fetch_from_holders(&self, whole: &WholeGroup, key: &Key, deadline: Instant) -> Option<Entry> {
         let (view, hash) = (self.view()?, self.hasher.hash_one(key));
-        self.recent_requests.note(hash, self.grants.clock().now());
+        self.recent_requests.note(hash, self.leases.clock().now());
         let holders =
             view.holders(key.as_bytes(), self.copies()?).take_while(|holder| holder.name != view.me());
         for (rank, holder) in holders.collect::<Vec<&Member>>().into_iter().enumerate() {
@@ -65,7 +65,7 @@ impl Group {
                 continue;
             };
             self.counters.add_many(Count::SecondOwnerFetches, u64::from(rank > 0));
-            let is_hot = self.recent_requests.is_hot(hash, self.grants.clock().now());
+            let is_hot = self.recent_requests.is_hot(hash, self.leases.clock().now());
             if let (Some(fence), Outcome::Value(_)) = (fence.filter(|_| keep && is_hot), &entry.outcome) {
                 self.store_copied(whole, CacheKind::Hot, key, &entry, fence);
             }
@@ -88,7 +88,7 @@ impl Group {
                 return Some(own);
             }
             let owner = view.holders(key.as_bytes(), 1).next().filter(|owner| owner.name != view.me());
-            if let Some(owner) = owner.filter(|owner| !self.grants.is_silent(&owner.name))
+            if let Some(owner) = owner.filter(|owner| !self.leases.is_silent(&owner.name))
                 && let Ok(ReplicaAnswer::Reading(reading)) =
                     self.ask_member(owner, ReplicaQuestion::Read(key.clone())).await
                 && reading.is_final()

@@ -73,7 +73,7 @@ impl Group {
         timeout: Duration,
     ) -> Answers<'a> {
         let answers = members.into_iter().map(async |member| {
-            let timeout = if self.grants.is_silent(&member.name) { SILENT_TIMEOUT } else { timeout };
+            let timeout = if self.leases.is_silent(&member.name) { SILENT_TIMEOUT } else { timeout };
             let answer = self.ask_member_within(member, question.clone(), timeout).await.ok()?;
             Some((member, answer))
         });
@@ -93,7 +93,7 @@ impl Group {
             answers.is_any_withheld |= was_withheld;
             was_withheld = answers.is_any_withheld;
             members = answers.of_others.iter().map(|(member, _)| *member).collect();
-            self.grants.wait_after_change(Instant::now() + ANSWER_TIMEOUT).await;
+            self.leases.wait_after_change(Instant::now() + ANSWER_TIMEOUT).await;
             let own = self.read_here(whole, key);
             let are_enough = answers.are_enough(&view, self.copies()?, own.is_some());
             let others = answers.of_others.into_iter().filter_map(|(_, answer)| match answer {

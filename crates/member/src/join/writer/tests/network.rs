@@ -16,7 +16,7 @@ use futures::future::{BoxFuture, join_all};
 use groupcache_process::readiness::Readiness;
 use groupcache_proto::cluster::{Caller, FollowRequest, FollowResponse, SignedSnapshot};
 use groupcache_proto::convert;
-use groupcache_ring::{Prior, Snapshot, State, Version};
+use groupcache_ring::{PreviousMembership, Snapshot, State, Version};
 use groupcache_tls::authority::Authority;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -218,16 +218,22 @@ impl Network {
     fn describe(&self) -> String {
         let describe = |(port, node): (&u16, &Node)| {
             let epoch = self.shared.lock().writers[&at(*port)].1.following.lock().epoch;
-            let prior = |prior: &Prior| {
-                let members = prior.members.iter().map(|member| {
+            let previous = |previous: &PreviousMembership| {
+                let members = previous.members.iter().map(|member| {
                     format!("{}{}{}", member.name, &member.state.as_str()[..1], &member.pod_uid[..3])
                 });
                 let members = members.collect::<Vec<_>>().join(" ");
-                format!("{} of {members}, granted by {}", prior.version, prior.grantors.join(" "))
+                format!("{} of {members}, granted by {}", previous.version, previous.grantors.join(" "))
             };
             let ring = self.ring(*port).map(|ring| {
-                let priors: Vec<String> = ring.priors().iter().map(prior).collect();
-                format!("{} {}; before: {}", ring.cluster_uid(), prior(&ring.as_prior()), priors.join("; "))
+                let previous_memberships: Vec<String> =
+                    ring.previous_memberships().iter().map(previous).collect();
+                format!(
+                    "{} {}; before: {}",
+                    ring.cluster_uid(),
+                    previous(&ring.as_previous()),
+                    previous_memberships.join("; ")
+                )
             });
             let left = if node.membership.ring().is_none() { "left " } else { "" };
             let alive = self.shared.lock().writers[&at(*port)].1.alive.borrow().len();
@@ -238,7 +244,7 @@ impl Network {
 
     /// Waits until no earlier membership binds any more, so that the next process may end.
     pub(super) async fn settles(&self, port: u16) {
-        while self.ring(port).is_none_or(|ring| !ring.priors().is_empty()) {
+        while self.ring(port).is_none_or(|ring| !ring.previous_memberships().is_empty()) {
             sleep(Duration::from_millis(50)).await;
         }
     }
@@ -272,12 +278,12 @@ impl SharedNetwork {
         let Some(mine) = self.writers.get(&address).and_then(|(_, writer)| ring(writer)) else {
             return false;
         };
-        let grants = self.writers.iter().filter(|(grantor, (name, writer))| {
-            mine.grantors().contains(name)
-                && self.reaches(**grantor, address)
+        let leases = self.writers.iter().filter(|(voter, (name, writer))| {
+            mine.voters().contains(name)
+                && self.reaches(**voter, address)
                 && ring(writer).is_some_and(|ring| ring.cluster_uid() == mine.cluster_uid())
         });
-        grants.count() * 2 > mine.grantors().len()
+        leases.count() * 2 > mine.voters().len()
     }
 }
 

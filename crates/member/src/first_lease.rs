@@ -25,9 +25,9 @@ pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
             return;
         }
     }
-    let (grants, start) = (groups.grants(), Instant::now());
-    while !grants.serves(grants.clock().now()) {
-        if start.elapsed() >= grants.bound() * MAX_BOUNDS {
+    let (leases, start) = (groups.leases(), Instant::now());
+    while !leases.serves(leases.clock().now()) {
+        if start.elapsed() >= leases.bound() * MAX_BOUNDS {
             tracing::warn!(
                 "ready, but still without grants to serve copies: every Get causes a load, and nothing is cached"
             );
@@ -44,7 +44,7 @@ pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
 #[cfg(test)]
 mod tests {
     use groupcache_group::clock::Clock;
-    use groupcache_group::grants::Grants;
+    use groupcache_group::leases::Leases;
     use groupcache_group::peer::NoPeers;
     use groupcache_group::view::View;
     use groupcache_process::readiness::Readiness;
@@ -56,10 +56,10 @@ mod tests {
     /// arrive.
     #[tokio::test(start_paused = true)]
     async fn the_time_for_first_grants_starts_with_the_membership() {
-        let groups = Arc::new(Groups::new(Arc::new(NoPeers), Grants::new(Clock::runtime())));
+        let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime())));
         let readiness = Readiness::new();
         let waiting = tokio::spawn(wait(readiness.condition("grants", "none yet"), Arc::clone(&groups)));
-        let longest = groups.grants().bound() * MAX_BOUNDS;
+        let longest = groups.leases().bound() * MAX_BOUNDS;
         sleep(2 * longest).await;
         groups.adopt(Arc::new(View::alone("a").unwrap()));
         timeout(longest - CHECK_INTERVAL, readiness.ready()).await.expect_err("no grant has come");

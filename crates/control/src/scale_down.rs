@@ -7,9 +7,9 @@ use groupcache_ring::State;
 use tokio::time::Instant;
 
 use crate::ledger::Ledger;
+use crate::quiescence;
 use crate::report::Report;
-use crate::rest;
-use crate::roster::is_surplus;
+use crate::roster::is_excess;
 
 /// The time limit for the handover: a membership must settle, and nodes take over for a minute at most. It is reached
 /// only if a node cannot be reached.
@@ -53,9 +53,9 @@ impl ScaleDown {
     ) -> Option<Duration> {
         let handover = self.0.as_mut().filter(|handover| !handover.is_done)?;
         let staying = usize::try_from(handover.wanted).unwrap_or(0);
-        let mut surplus = ledger.snapshot.members().iter().filter(|member| is_surplus(&member.name, staying));
-        handover.is_done =
-            surplus.all(|member| member.state == State::Draining) && rest::has_taken_over(ledger, reports);
+        let mut surplus = ledger.snapshot.members().iter().filter(|member| is_excess(&member.name, staying));
+        handover.is_done = surplus.all(|member| member.state == State::Draining)
+            && quiescence::has_taken_over(ledger, reports);
         let left = (handover.since + PATIENCE).duration_since(now);
         if handover.is_done { Some(Duration::ZERO) } else { Some(left).filter(|left| !left.is_zero()) }
     }

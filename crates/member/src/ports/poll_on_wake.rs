@@ -20,7 +20,7 @@ impl Wake for Signal {
 
 /// Polls a future only when it is woken itself. In a plain `select!` with a connection it would be polled for every
 /// request. `FuturesUnordered` does the same, but writes to shared memory each time.
-pub async fn when_woken(future: impl Future<Output = ()>) {
+pub async fn poll_on_wake(future: impl Future<Output = ()>) {
     let (mut future, mut signal) = (Box::pin(future), None::<Arc<Signal>>);
     poll_fn(|cx| {
         let signal = match &signal {
@@ -53,7 +53,7 @@ mod tests {
         let task = || Arc::new(Signal { task: Waker::noop().clone(), is_woken: AtomicBool::new(false) });
         let (tasks, polls) = ([task(), task()], RefCell::new(Vec::<Waker>::new()));
         let wakers = tasks.clone().map(Waker::from);
-        let mut future = pin!(when_woken(poll_fn(|cx| {
+        let mut future = pin!(poll_on_wake(poll_fn(|cx| {
             polls.borrow_mut().push(cx.waker().clone());
             Poll::Pending
         })));

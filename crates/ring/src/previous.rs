@@ -5,7 +5,7 @@ use crate::version::Version;
 
 /// The most earlier memberships in a snapshot. With more, no membership has settled for a long time, and the ring must
 /// not change again before one has.
-pub const MAX_PRIORS: usize = 16;
+pub const MAX_PREVIOUS_MEMBERSHIPS: usize = 16;
 
 /// The parts of an earlier membership that still bind.
 ///
@@ -13,7 +13,7 @@ pub const MAX_PRIORS: usize = 16;
 /// majority of the grantors of *every* membership from the settled one on, and a Remove purges the members of all of
 /// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Prior {
+pub struct PreviousMembership {
     /// Its version. Of several successive versions with the same members and grantors it is the first one.
     pub version: Version,
     /// The names of its grantors.
@@ -22,7 +22,7 @@ pub struct Prior {
     pub members: Vec<Member>,
 }
 
-impl Prior {
+impl PreviousMembership {
     /// The number of grantors that make a majority; 0 without grantors, because then it gives no grants.
     #[must_use]
     pub fn majority(&self) -> usize {
@@ -38,7 +38,7 @@ impl Prior {
 
     /// True if `other` has the same grantors, and members with the same names and states.
     #[must_use]
-    pub fn binds_like(&self, other: &Prior) -> bool {
+    pub fn has_same_quorum(&self, other: &PreviousMembership) -> bool {
         self.grantors == other.grantors && same_members(&self.members, &other.members)
     }
 }
@@ -53,27 +53,26 @@ fn same_members(one: &[Member], other: &[Member]) -> bool {
 mod tests {
     use super::*;
 
-    fn with_grantors(grantors: usize) -> Prior {
-        let grantors = (0..grantors).map(|n| format!("n{n}")).collect();
-        Prior { version: Version::new(1, 1), grantors, members: Vec::new() }
+    fn with_voters(voters: usize) -> PreviousMembership {
+        let voters = (0..voters).map(|n| format!("n{n}")).collect();
+        PreviousMembership { version: Version::new(1, 1), grantors: voters, members: Vec::new() }
     }
 
     #[test]
     fn a_majority_and_a_blocking_set_always_overlap() {
-        let sizes: Vec<_> =
-            (0..=7).map(|n| (with_grantors(n).majority(), with_grantors(n).blocking())).collect();
+        let sizes: Vec<_> = (0..=7).map(|n| (with_voters(n).majority(), with_voters(n).blocking())).collect();
         assert_eq!(sizes, [(0, 0), (1, 1), (2, 1), (2, 2), (3, 2), (3, 3), (4, 3), (4, 4)]);
-        assert!((1..=7).all(|n| with_grantors(n).majority() + with_grantors(n).blocking() == n + 1));
+        assert!((1..=7).all(|n| with_voters(n).majority() + with_voters(n).blocking() == n + 1));
     }
 
     #[test]
     fn a_new_process_or_address_of_a_member_changes_nothing_that_binds() {
         let member = Member::active("a", "a:1");
         let moved = Member { boot: 7, address: "a:2".into(), ..member.clone() };
-        let with = |member: Member| Prior { members: vec![member], ..with_grantors(1) };
-        assert!(with(member.clone()).binds_like(&with(moved)));
+        let with = |member: Member| PreviousMembership { members: vec![member], ..with_voters(1) };
+        assert!(with(member.clone()).has_same_quorum(&with(moved)));
         let draining = Member { state: crate::member::State::Draining, ..member.clone() };
-        assert!(!with(member.clone()).binds_like(&with(draining)));
-        assert!(!with(member).binds_like(&with_grantors(1)));
+        assert!(!with(member.clone()).has_same_quorum(&with(draining)));
+        assert!(!with(member).has_same_quorum(&with_voters(1)));
     }
 }

@@ -23,19 +23,19 @@ const EAGER_INTERVAL: Duration = Duration::from_millis(100);
 const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Sends heartbeats until it is dropped.
-pub async fn keep_up(groups: Arc<Groups>) {
+pub async fn renew_forever(groups: Arc<Groups>) {
     let mut adopted = groups.subscribe();
     let mut pending = PendingHeartbeats::default();
     loop {
         adopted.borrow_and_update();
         send_heartbeats(&groups, &mut pending);
-        let grants = groups.grants();
-        let serves = grants.serves(grants.clock().now());
-        let regular = (grants.bound() / HEARTBEATS_PER_BOUND).max(MIN_INTERVAL);
+        let leases = groups.leases();
+        let serves = leases.serves(leases.clock().now());
+        let regular = (leases.bound() / HEARTBEATS_PER_BOUND).max(MIN_INTERVAL);
         let wait = if serves { regular } else { regular.min(EAGER_INTERVAL) };
         // Wakes up as soon as the grants run out: a group that serves stale copies begins to do so then.
         let time_left =
-            grants.covered_until().map(|until| until.saturating_duration_since(grants.clock().now()));
+            leases.covered_until().map(|until| until.saturating_duration_since(leases.clock().now()));
         let wait = time_left.map_or(wait, |time_left| wait.min(time_left));
         tokio::select! {
             biased;
@@ -44,7 +44,7 @@ pub async fn keep_up(groups: Arc<Groups>) {
                     return;
                 }
             }
-            () = tokio::time::sleep(wait) => groups.lapse_if_due(),
+            () = tokio::time::sleep(wait) => groups.expire_if_due(),
         }
     }
 }
@@ -53,48 +53,48 @@ pub async fn keep_up(groups: Arc<Groups>) {
 type PendingHeartbeats = BTreeMap<String, (u64, AbortOnDropHandle<()>)>;
 
 fn send_heartbeats(groups: &Arc<Groups>, pending: &mut PendingHeartbeats) {
-    let (Some(plan), Some(view)) = (groups.grants().heartbeat_plan(), groups.view()) else {
+    let (Some(plan), Some(view)) = (groups.leases().heartbeat_plan(), groups.view()) else {
         pending.clear();
         return;
     };
-    pending.retain(|name, _| plan.grantors.iter().any(|grantor| grantor.name == *name));
+    pending.retain(|name, _| plan.grantors.iter().any(|voter| voter.name == *name));
     let term = plan.term;
-    for grantor in plan.grantors {
-        if grantor.name == view.me() {
+    for voter in plan.grantors {
+        if voter.name == view.me() {
             groups.grant_itself(term);
             continue;
         }
-        let previous = pending.get(&grantor.name);
+        let previous = pending.get(&voter.name);
         if !previous.is_some_and(|(previous_term, beat)| *previous_term == term && !beat.is_finished()) {
-            let name = grantor.name.clone();
-            let beat = tokio::spawn(send_heartbeat(groups.clone(), grantor, term, plan.version));
+            let name = voter.name.clone();
+            let beat = tokio::spawn(send_heartbeat(groups.clone(), voter, term, plan.version));
             pending.insert(name, (term, AbortOnDropHandle::new(beat)));
         }
     }
 }
 
 /// Sends one heartbeat. The grant runs from the moment of sending (G3), so the clock is read first.
-async fn send_heartbeat(groups: Arc<Groups>, grantor: Member, term: u64, version: Version) {
-    let grants = groups.grants();
-    let bound = grants.bound();
-    let sent = grants.clock().now();
+async fn send_heartbeat(groups: Arc<Groups>, voter: Member, term: u64, version: Version) {
+    let leases = groups.leases();
+    let bound = leases.bound();
+    let sent = leases.clock().now();
     let deadline = Instant::now() + bound / 2;
     let beat = Call { group: "".into(), version, deadline, request: HeartbeatRequest };
-    match groups.peers().ask(&grantor, beat).await {
+    match groups.peers().ask(&voter, beat).await {
         Ok(Reply { answer: reply, .. }) => {
             if let Some(uptime) = reply.uptime {
-                groups.check_clock(&grantor.name, uptime, sent);
+                groups.check_clock(&voter.name, uptime, sent);
             }
             match reply.outcome {
                 // The shorter of both nodes' bounds, because the bound may just be changing at one of them.
                 HeartbeatOutcome::Granted(length) => {
-                    let sent = rules::grant_runs_from(sent, || grants.clock().now());
-                    groups.granted(&grantor.name, term, sent, length.min(bound));
+                    let sent = rules::lease_runs_from(sent, || leases.clock().now());
+                    groups.granted(&voter.name, term, sent, length.min(bound));
                 }
-                HeartbeatOutcome::Barred => grants.revoke_grant(&grantor.name),
-                outcome => tracing::debug!(grantor = grantor.name, ?outcome, "got no grant"),
+                HeartbeatOutcome::Barred => leases.revoke_lease(&voter.name),
+                outcome => tracing::debug!(voter = voter.name, ?outcome, "got no grant"),
             }
         }
-        Err(error) => tracing::debug!(grantor = grantor.name, %error, "a heartbeat was not answered"),
+        Err(error) => tracing::debug!(voter = voter.name, %error, "a heartbeat was not answered"),
     }
 }

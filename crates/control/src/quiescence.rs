@@ -10,7 +10,7 @@ use crate::report::Report;
 /// True if no member joins or leaves, and no entries are being handed over. Otherwise the next pod to be replaced could
 /// be lost with entries that were just handed to it.
 #[must_use]
-pub fn is_at_rest(ledger: &Ledger, reports: &HashMap<String, Report>) -> bool {
+pub fn is_quiescent(ledger: &Ledger, reports: &HashMap<String, Report>) -> bool {
     let mut members = ledger.snapshot.members().iter();
     members.all(|member| member.state == State::Active) && has_taken_over(ledger, reports)
 }
@@ -45,7 +45,7 @@ mod tests {
         let rests = |ledger: &Ledger, a: &Report, b: Option<&Report>| {
             let reports = [("a", Some(a)), ("b", b)].into_iter();
             let reports = reports.filter_map(|(uid, report)| Some((uid.to_owned(), report?.clone())));
-            is_at_rest(ledger, &reports.collect())
+            is_quiescent(ledger, &reports.collect())
         };
         let settled = ledger(active, V);
         assert!(rests(&settled, &done, Some(&done)));

@@ -13,7 +13,7 @@ const DRIFT_SHARE: u32 = 32;
 /// How long a grantor and this node had been running at the grantor's last answer.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
-    grantor_uptime: Duration,
+    voter_uptime: Duration,
     /// When the heartbeat was sent, which is before the grantor read its clock.
     own_uptime: Duration,
 }
@@ -24,25 +24,25 @@ pub(super) struct ClockReadings(HashMap<String, Reading>);
 
 impl ClockReadings {
     /// True if this node's clock has stood still for longer than `least` since the grantor's last answer. The grantor
-    /// had been running for `grantor_uptime` when it answered a heartbeat. This node had been running for `sent` and
+    /// had been running for `voter_uptime` when it answered a heartbeat. This node had been running for `sent` and
     /// `answered` when it sent that heartbeat and got the answer.
     pub(super) fn detect_standstill(
         &mut self,
-        grantor: &str,
-        grantor_uptime: Duration,
+        voter: &str,
+        voter_uptime: Duration,
         (sent, answered): (Duration, Duration),
         least: Duration,
     ) -> bool {
-        let reading = Reading { grantor_uptime, own_uptime: sent };
-        let Some(last) = self.0.insert(grantor.to_owned(), reading) else { return false };
+        let reading = Reading { voter_uptime, own_uptime: sent };
+        let Some(last) = self.0.insert(voter.to_owned(), reading) else { return false };
         // The time that passed at the grantor is at least this, and the time here at most this. A grantor that has
         // restarted has a lower uptime than before, which gives zero.
-        let grantor_elapsed = grantor_uptime.saturating_sub(last.grantor_uptime);
+        let voter_elapsed = voter_uptime.saturating_sub(last.voter_uptime);
         let own_elapsed = answered.saturating_sub(last.own_uptime);
-        let stood_still = grantor_elapsed.saturating_sub(own_elapsed) > least.max(own_elapsed / DRIFT_SHARE);
+        let stood_still = voter_elapsed.saturating_sub(own_elapsed) > least.max(own_elapsed / DRIFT_SHARE);
         if stood_still {
             // The other grantors' readings would report the same standstill again.
-            self.0 = HashMap::from([(grantor.to_owned(), reading)]);
+            self.0 = HashMap::from([(voter.to_owned(), reading)]);
         }
         stood_still
     }
@@ -55,10 +55,9 @@ mod tests {
     #[test]
     fn slow_answers_drift_and_restarts_are_no_standstill() {
         let mut clocks = ClockReadings::default();
-        let mut stood_still = |grantor_uptime, sent, answered| {
-            let [grantor_uptime, sent, answered] =
-                [grantor_uptime, sent, answered].map(Duration::from_millis);
-            clocks.detect_standstill("a", grantor_uptime, (sent, answered), Duration::from_millis(80))
+        let mut stood_still = |voter_uptime, sent, answered| {
+            let [voter_uptime, sent, answered] = [voter_uptime, sent, answered].map(Duration::from_millis);
+            clocks.detect_standstill("a", voter_uptime, (sent, answered), Duration::from_millis(80))
         };
         assert!(!stood_still(50_000, 1_000, 1_001), "there is nothing to compare the first answer with");
         assert!(!stood_still(51_000, 2_000, 2_001));

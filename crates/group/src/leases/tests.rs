@@ -12,7 +12,7 @@ use super::*;
 use crate::peer::HeartbeatOutcome;
 
 /// The node that asks for grants. It gives none itself.
-const GRANTEE: &str = "x";
+const LEASE_HOLDER: &str = "x";
 
 /// Clocks run at this speed, or faster by one or two of these parts.
 const TRUE_SPEED: u64 = 128;
@@ -34,9 +34,9 @@ enum Step {
     /// A Remove bars the node at the grantors whose bits are set.
     Bar(u8),
     /// A Remove lifts its bars.
-    LiftBars(usize),
+    Unfence(usize),
     /// A grantor restarts.
-    RestartGrantor(usize),
+    RestartVoter(usize),
     /// A grantor, or the node itself if the index is the last one, gets another bound.
     ChangeBound(usize, u64),
     WaitMillis(u64),
@@ -44,7 +44,7 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     let change = prop_oneof![
-        (0..5usize).prop_map(Step::RestartGrantor),
+        (0..5usize).prop_map(Step::RestartVoter),
         (0..6usize, prop::sample::select(vec![300, 1_000, 4_000]))
             .prop_map(|(node, millis)| Step::ChangeBound(node, millis)),
     ];
@@ -52,7 +52,7 @@ fn step() -> impl Strategy<Value = Step> {
         6 => (0..5usize).prop_map(Step::SendHeartbeat),
         10 => (0..3usize).prop_map(Step::DeliverMessage),
         2 => any::<u8>().prop_map(Step::Bar),
-        1 => (0..4usize).prop_map(Step::LiftBars),
+        1 => (0..4usize).prop_map(Step::Unfence),
         1 => change,
         4 => (0..400u64).prop_map(Step::WaitMillis),
     ]
@@ -79,12 +79,12 @@ impl TestClock {
 
 enum Message {
     Heartbeat { to: usize, term: u64, sent: Instant, bound: Duration },
-    Grant { by: usize, term: u64, sent: Instant, length: Duration },
+    Lease { by: usize, term: u64, sent: Instant, length: Duration },
 }
 
 struct Remove {
     id: RemoveId,
-    barred_by: BTreeSet<usize>,
+    fenced_by: BTreeSet<usize>,
     /// When the time that the grantors reported has passed by the coordinator's clock.
     due: Duration,
 }
@@ -93,10 +93,10 @@ struct World {
     time: Duration,
     view: Arc<View>,
     names: Vec<String>,
-    grantors: Vec<(TestClock, Grantor)>,
+    voters: Vec<(TestClock, Voter)>,
     /// By grantor, the bounds that its process gets: the present one, and the longest one that it ever had.
     bounds: Vec<(Duration, Duration)>,
-    grantee: (TestClock, Grantee),
+    lease_holder: (TestClock, LeaseHolder),
     coordinator: TestClock,
     messages: Vec<Message>,
     removes: Vec<Remove>,
@@ -105,7 +105,7 @@ struct World {
 }
 
 fn view(me: &str, names: &[String]) -> Arc<View> {
-    let all = names.iter().map(String::as_str).chain([GRANTEE]);
+    let all = names.iter().map(String::as_str).chain([LEASE_HOLDER]);
     let members = all.map(|name| Member::active(name, format!("{name}:1"))).collect();
     let version = Version::new(1, 1);
     Arc::new(View::new(me, Arc::new(Snapshot::new("u", version, version, names.to_vec(), members).unwrap())))
@@ -116,18 +116,18 @@ impl World {
         let epoch = Instant::now();
         let clock = |at: usize| TestClock { epoch, speed: speeds[at] };
         let names: Vec<_> = (0..count).map(|n| format!("g{n}")).collect();
-        let grantors: Vec<_> =
-            (0..count).map(|n| (clock(n), Grantor::new(clock(n).at(Duration::ZERO), FIRST_BOUND))).collect();
-        let mut grantee = Grantee::new(FIRST_BOUND);
-        grantee.adopt(&view(GRANTEE, &names));
+        let voters: Vec<_> =
+            (0..count).map(|n| (clock(n), Voter::new(clock(n).at(Duration::ZERO), FIRST_BOUND))).collect();
+        let mut lease_holder = LeaseHolder::new(FIRST_BOUND);
+        lease_holder.adopt(&view(LEASE_HOLDER, &names));
         World {
             // Grants of a predecessor have run out.
             time: FIRST_BOUND * 2,
             view: view("g0", &names),
             names,
-            grantors,
+            voters,
             bounds: vec![(FIRST_BOUND, FIRST_BOUND); count],
-            grantee: (clock(5), grantee),
+            lease_holder: (clock(5), lease_holder),
             coordinator: clock(6),
             messages: Vec::new(),
             removes: Vec::new(),
@@ -137,39 +137,39 @@ impl World {
 
     fn apply(&mut self, step: &Step) {
         match *step {
-            Step::SendHeartbeat(to) if to < self.grantors.len() && self.messages.len() < MAX_MESSAGES => {
-                let (clock, grantee) = &self.grantee;
-                let Some(plan) = grantee.heartbeat_plan() else { return };
-                let (sent, bound) = (clock.at(self.time), grantee.bound());
+            Step::SendHeartbeat(to) if to < self.voters.len() && self.messages.len() < MAX_MESSAGES => {
+                let (clock, lease_holder) = &self.lease_holder;
+                let Some(plan) = lease_holder.heartbeat_plan() else { return };
+                let (sent, bound) = (clock.at(self.time), lease_holder.bound());
                 self.messages.push(Message::Heartbeat { to, term: plan.term, sent, bound });
             }
             Step::DeliverMessage(back) if back < self.messages.len() => {
                 let message = self.messages.remove(self.messages.len() - 1 - back);
                 self.deliver(&message);
             }
-            Step::Bar(set) => self.bar(set),
-            Step::LiftBars(at) if at < self.removes.len() => {
+            Step::Bar(set) => self.fence(set),
+            Step::Unfence(at) if at < self.removes.len() => {
                 let remove = self.removes.remove(at);
-                for grantor in remove.barred_by {
-                    let (clock, grantor) = &mut self.grantors[grantor];
-                    grantor.lift(remove.id, &[GRANTEE.to_owned()], clock.at(self.time));
+                for voter in remove.fenced_by {
+                    let (clock, voter) = &mut self.voters[voter];
+                    voter.unfence(remove.id, &[LEASE_HOLDER.to_owned()], clock.at(self.time));
                 }
             }
-            Step::RestartGrantor(at) if at < self.grantors.len() => {
-                let (clock, grantor) = &mut self.grantors[at];
+            Step::RestartVoter(at) if at < self.voters.len() => {
+                let (clock, voter) = &mut self.voters[at];
                 let (bound, longest) = self.bounds[at];
-                *grantor = Grantor::new(clock.at(self.time), FIRST_BOUND);
-                grantor.set_bounds(bound, longest);
+                *voter = Voter::new(clock.at(self.time), FIRST_BOUND);
+                voter.set_bounds(bound, longest);
             }
             Step::ChangeBound(at, millis) => {
                 let bound = Duration::from_millis(millis);
-                match self.grantors.get_mut(at) {
-                    Some((_, grantor)) => {
+                match self.voters.get_mut(at) {
+                    Some((_, voter)) => {
                         let longest = self.bounds[at].1.max(bound);
-                        grantor.set_bounds(bound, longest);
+                        voter.set_bounds(bound, longest);
                         self.bounds[at] = (bound, longest);
                     }
-                    None => self.grantee.1.set_bound(bound),
+                    None => self.lease_holder.1.set_bound(bound),
                 }
             }
             Step::WaitMillis(millis) => self.wait(Duration::from_millis(millis)),
@@ -180,35 +180,39 @@ impl World {
     fn deliver(&mut self, message: &Message) {
         match *message {
             Message::Heartbeat { to, term, sent, bound } => {
-                let (clock, grantor) = &mut self.grantors[to];
-                let outcome =
-                    grantor.answer_heartbeat(GRANTEE, self.view.version(), &self.view, clock.at(self.time));
+                let (clock, voter) = &mut self.voters[to];
+                let outcome = voter.answer_heartbeat(
+                    LEASE_HOLDER,
+                    self.view.version(),
+                    &self.view,
+                    clock.at(self.time),
+                );
                 if let HeartbeatOutcome::Granted(length) = outcome {
-                    self.messages.push(Message::Grant { by: to, term, sent, length: length.min(bound) });
+                    self.messages.push(Message::Lease { by: to, term, sent, length: length.min(bound) });
                 }
             }
-            Message::Grant { by, term, sent, length } => {
-                let (clock, grantee) = &mut self.grantee;
-                grantee.lapse_if_due(clock.at(self.time));
-                grantee.add_grant(&self.names[by], term, sent, length);
-                grantee.update_coverage();
+            Message::Lease { by, term, sent, length } => {
+                let (clock, lease_holder) = &mut self.lease_holder;
+                lease_holder.expire_if_due(clock.at(self.time));
+                lease_holder.add_lease(&self.names[by], term, sent, length);
+                lease_holder.update_coverage();
             }
         }
     }
 
-    fn bar(&mut self, set: u8) {
-        let barred_by: BTreeSet<_> = (0..self.grantors.len()).filter(|at| set >> at & 1 == 1).collect();
-        if barred_by.len() < self.view.snapshot().as_prior().blocking() {
+    fn fence(&mut self, set: u8) {
+        let fenced_by: BTreeSet<_> = (0..self.voters.len()).filter(|at| set >> at & 1 == 1).collect();
+        if fenced_by.len() < self.view.snapshot().as_previous().blocking() {
             return;
         }
         let id = RemoveId(u64::from(set) << 32 | self.time.as_millis() as u64);
-        let mut grants_end = self.coordinator.at(self.time);
-        for at in &barred_by {
-            let (clock, grantor) = &mut self.grantors[*at];
-            let remaining = grantor.bar(id, &[GRANTEE.to_owned()], clock.at(self.time));
-            grants_end = grants_end.max(self.coordinator.at(self.time) + remaining);
+        let mut leases_end = self.coordinator.at(self.time);
+        for at in &fenced_by {
+            let (clock, voter) = &mut self.voters[*at];
+            let remaining = voter.fence(id, &[LEASE_HOLDER.to_owned()], clock.at(self.time));
+            leases_end = leases_end.max(self.coordinator.at(self.time) + remaining);
         }
-        self.removes.push(Remove { id, barred_by, due: self.coordinator.when(grants_end) });
+        self.removes.push(Remove { id, fenced_by, due: self.coordinator.when(leases_end) });
     }
 
     /// Lets time pass. Each Remove that becomes due meanwhile is confirmed at that moment.
@@ -228,22 +232,22 @@ impl World {
     }
 
     fn confirm(&mut self, remove: &Remove) {
-        let confirmed = remove.barred_by.iter().filter(|at| {
-            let (clock, grantor) = &mut self.grantors[**at];
-            grantor.confirm(remove.id, clock.at(self.time)).contains(&GRANTEE.to_owned())
+        let confirmed = remove.fenced_by.iter().filter(|at| {
+            let (clock, voter) = &mut self.voters[**at];
+            voter.confirm(remove.id, clock.at(self.time)).contains(&LEASE_HOLDER.to_owned())
         });
-        if confirmed.count() < self.view.snapshot().as_prior().blocking() {
+        if confirmed.count() < self.view.snapshot().as_previous().blocking() {
             return;
         }
         self.succeeded += 1;
-        let (clock, grantee) = &self.grantee;
+        let (clock, lease_holder) = &self.lease_holder;
         let now = clock.at(self.time);
         let excess =
-            grantee.covered_until().map_or(Duration::ZERO, |until| until.saturating_duration_since(now));
+            lease_holder.covered_until().map_or(Duration::ZERO, |until| until.saturating_duration_since(now));
         assert!(
             excess <= ROUNDING,
             "barred by {:?}, but serves copies for another {excess:?}",
-            remove.barred_by
+            remove.fenced_by
         );
     }
 }
@@ -297,7 +301,7 @@ fn a_remove_waits_for_a_longer_grant_of_a_previous_process() {
         Step::DeliverMessage(0),
         Step::DeliverMessage(0),
         Step::ChangeBound(0, 300),
-        Step::RestartGrantor(0),
+        Step::RestartVoter(0),
         Step::Bar(1),
         Step::WaitMillis(1_100),
     ];
@@ -307,47 +311,47 @@ fn a_remove_waits_for_a_longer_grant_of_a_previous_process() {
 /// Fails if a grantor refuses grants only for the latest bound that it got. The ledger may have been lost, and with it
 /// an earlier, longer bound.
 #[test]
-fn a_restarted_grantor_waits_for_the_longest_bound_it_ever_had() {
+fn a_restarted_voter_waits_for_the_longest_bound_it_ever_had() {
     let (started_at, second) = (Instant::now(), Duration::from_secs(1));
-    let mut grantor = Grantor::new(started_at, second);
-    grantor.set_bounds(second, 60 * second);
-    grantor.set_bounds(second, second);
-    let names = [GRANTEE.to_owned()];
-    assert!(grantor.bar(RemoveId(1), &names, started_at + 2 * second) > 58 * second);
-    assert_eq!(grantor.bar(RemoveId(1), &names, started_at + 61 * second), Duration::ZERO);
+    let mut voter = Voter::new(started_at, second);
+    voter.set_bounds(second, 60 * second);
+    voter.set_bounds(second, second);
+    let names = [LEASE_HOLDER.to_owned()];
+    assert!(voter.fence(RemoveId(1), &names, started_at + 2 * second) > 58 * second);
+    assert_eq!(voter.fence(RemoveId(1), &names, started_at + 61 * second), Duration::ZERO);
 }
 
 /// Fails if a bar lasts for a few of the present bounds, although an earlier grant runs longer.
 #[test]
 fn a_bar_lasts_until_the_last_grant_has_run_out() {
-    let (names, barred) = (vec!["g0".to_owned()], vec![GRANTEE.to_owned()]);
+    let (names, fenced) = (vec!["g0".to_owned()], vec![LEASE_HOLDER.to_owned()]);
     let (view, started_at, second) = (view("g0", &names), Instant::now(), Duration::from_secs(1));
-    let mut grantor = Grantor::new(started_at, 60 * second);
+    let mut voter = Voter::new(started_at, 60 * second);
     let now = started_at + 62 * second;
     assert!(matches!(
-        grantor.answer_heartbeat(GRANTEE, view.version(), &view, now),
+        voter.answer_heartbeat(LEASE_HOLDER, view.version(), &view, now),
         HeartbeatOutcome::Granted(_)
     ));
     // All other nodes have adopted a shorter bound, and no membership names the longer one any more.
-    grantor.set_bounds(second, second);
-    let remaining = grantor.bar(RemoveId(1), &barred, now);
+    voter.set_bounds(second, second);
+    let remaining = voter.fence(RemoveId(1), &fenced, now);
     assert!(remaining > 59 * second, "{remaining:?}");
-    assert_eq!(grantor.confirm(RemoveId(1), now + second), barred);
-    assert_eq!(grantor.confirm(RemoveId(1), now + remaining + second), barred);
+    assert_eq!(voter.confirm(RemoveId(1), now + second), fenced);
+    assert_eq!(voter.confirm(RemoveId(1), now + remaining + second), fenced);
 }
 
 /// Fails if a process uses the default bound for as long as it lives.
 #[tokio::test(start_paused = true)]
 async fn a_short_bound_replaces_the_default_for_silence_and_bars() {
-    let (second, barred) = (Duration::from_secs(1), [GRANTEE.to_owned()]);
-    let bar = |grants: &Grants| grants.bar(RemoveId(1), &barred, false);
-    let grants = Grants::new(Clock::runtime());
-    assert!(bar(&grants) > DEFAULT_BOUND, "the bound of its predecessor is unknown");
-    let grants = Grants::new(Clock::runtime());
-    grants.set_bounds(second, second);
-    assert_eq!(bar(&grants), second + second / 64);
+    let (second, fenced) = (Duration::from_secs(1), [LEASE_HOLDER.to_owned()]);
+    let fence = |leases: &Leases| leases.fence(RemoveId(1), &fenced, false);
+    let leases = Leases::new(Clock::runtime());
+    assert!(fence(&leases) > DEFAULT_BOUND, "the bound of its predecessor is unknown");
+    let leases = Leases::new(Clock::runtime());
+    leases.set_bounds(second, second);
+    assert_eq!(fence(&leases), second + second / 64);
     tokio::time::advance(second * 3 + second / 32).await;
-    assert_eq!(grants.barred(), 0, "the bar has ended");
+    assert_eq!(leases.fenced(), 0, "the bar has ended");
 }
 
 /// Fails if a node that missed the version with the lower bound keeps a longer grant: its grantor may have restarted,
@@ -355,16 +359,16 @@ async fn a_short_bound_replaces_the_default_for_silence_and_bars() {
 #[test]
 fn a_grant_with_a_longer_bound_ends_with_the_next_view() {
     let names: Vec<_> = (0..3).map(|n| format!("g{n}")).collect();
-    let (view, now, second) = (view(GRANTEE, &names), Instant::now(), Duration::from_secs(1));
+    let (view, now, second) = (view(LEASE_HOLDER, &names), Instant::now(), Duration::from_secs(1));
     // Until when two grants, one from each view, allow the node to serve. `next`: the bound of the second view.
     let covered = |next: Duration| {
-        let mut grantee = Grantee::new(60 * second);
-        grantee.adopt(&view);
-        grantee.add_grant("g0", grantee.heartbeat_plan().unwrap().term, now, 60 * second);
-        grantee.set_bound(next);
-        grantee.adopt(&view);
-        grantee.add_grant("g1", grantee.heartbeat_plan().unwrap().term, now, next);
-        grantee.update_coverage()
+        let mut lease_holder = LeaseHolder::new(60 * second);
+        lease_holder.adopt(&view);
+        lease_holder.add_lease("g0", lease_holder.heartbeat_plan().unwrap().term, now, 60 * second);
+        lease_holder.set_bound(next);
+        lease_holder.adopt(&view);
+        lease_holder.add_lease("g1", lease_holder.heartbeat_plan().unwrap().term, now, next);
+        lease_holder.update_coverage()
     };
     assert_eq!(covered(second), None);
     assert_eq!(covered(60 * second), Some(now + 60 * second));
@@ -373,7 +377,7 @@ fn a_grant_with_a_longer_bound_ends_with_the_next_view() {
 
 /// A node that knows a higher bound before its grantor does must not serve for longer than the grantor assumes.
 #[test]
-fn a_grant_lasts_no_longer_than_its_grantor_assumes() {
+fn a_grant_lasts_no_longer_than_its_voter_assumes() {
     let steps = [
         Step::ChangeBound(5, 4_000),
         Step::SendHeartbeat(0),

@@ -13,20 +13,20 @@ use crate::view::View;
 
 /// A bar ends three of the longest staleness bounds after it was requested or confirmed, so that a coordinator that
 /// died does not bar a node forever. A Remove needs one bound and a window; the rest allows for slow answers.
-const BAR_BOUNDS: u32 = 3;
+const FENCE_BOUNDS: u32 = 3;
 
 /// Clocks may run at speeds that differ by 1 in 64, so this node assumes that its grants run longer by that share.
 pub(super) const DRIFT_SHARE: u32 = 64;
 
 /// Most Removes that may bar one node at a time. Beyond that a Remove gets no bar, and fails.
-const MAX_BARS: usize = 4096;
+const MAX_FENCES: usize = 4096;
 
 /// The grants that a node has given, and the nodes that it bars. It reads no clock: callers pass the time in.
 #[derive(Debug)]
-pub struct Grantor {
+pub struct Voter {
     bound: Duration,
     /// The longest bound of grants that may still run, also of those that a predecessor gave. Never below `bound`, but
-    /// zero until the first [`Grantor::set_bounds`].
+    /// zero until the first [`Voter::set_bounds`].
     longest: Duration,
     /// The highest value that `longest` ever had. The operator that sends it now may have forgotten an earlier one.
     longest_ever: Duration,
@@ -34,25 +34,25 @@ pub struct Grantor {
     /// By node, when its last grant runs out.
     granted_until: HashMap<String, Instant>,
     /// By node, the Removes that bar it, and when each bar ends. A bar belongs to one Remove (R4).
-    bars: HashMap<String, HashMap<RemoveId, Instant>>,
+    fences: HashMap<String, HashMap<RemoveId, Instant>>,
     /// By node, when its last bar ended.
-    unbarred_at: HashMap<String, Instant>,
+    unfenced_at: HashMap<String, Instant>,
 }
 
-impl Grantor {
-    /// A process that started at `started_at`. Until [`Grantor::set_bounds`] is called, it assumes that its predecessor
+impl Voter {
+    /// A process that started at `started_at`. Until [`Voter::set_bounds`] is called, it assumes that its predecessor
     /// granted by `bound`.
     #[must_use]
     pub fn new(started_at: Instant, bound: Duration) -> Self {
         let (longest, longest_ever) = (Duration::ZERO, Duration::ZERO);
-        Grantor {
+        Voter {
             bound,
             longest,
             longest_ever,
             started_at,
             granted_until: HashMap::new(),
-            bars: HashMap::new(),
-            unbarred_at: HashMap::new(),
+            fences: HashMap::new(),
+            unfenced_at: HashMap::new(),
         }
     }
 
@@ -63,25 +63,31 @@ impl Grantor {
         self.longest_ever = self.longest_ever.max(self.longest);
     }
 
-    /// Answers a heartbeat of the node `grantee`, which has adopted `version` (G3, G4). `mine` is this node's view.
+    /// Answers a heartbeat of the node `lease_holder`, which has adopted `version` (G3, G4). `mine` is this node's view.
     pub fn answer_heartbeat(
         &mut self,
-        grantee: &str,
+        lease_holder: &str,
         version: Version,
         mine: &View,
         now: Instant,
     ) -> HeartbeatOutcome {
-        let outcome = self.decide(grantee, version, mine, now);
+        let outcome = self.decide(lease_holder, version, mine, now);
         if matches!(outcome, HeartbeatOutcome::Granted(_)) {
             let expires = after(now, with_drift(self.bound));
             // An earlier grant with a longer bound may still run.
-            let last = self.granted_until.entry(grantee.to_owned()).or_insert(expires);
+            let last = self.granted_until.entry(lease_holder.to_owned()).or_insert(expires);
             *last = expires.max(*last);
         }
         outcome
     }
 
-    fn decide(&mut self, grantee: &str, version: Version, mine: &View, now: Instant) -> HeartbeatOutcome {
+    fn decide(
+        &mut self,
+        lease_holder: &str,
+        version: Version,
+        mine: &View,
+        now: Instant,
+    ) -> HeartbeatOutcome {
         if version < mine.version() {
             return HeartbeatOutcome::Behind;
         }
@@ -94,8 +100,8 @@ impl Grantor {
         if rules::must_keep_silent(!remaining.is_zero()) {
             return HeartbeatOutcome::NotYet(remaining);
         }
-        self.forget_lapsed(grantee, now);
-        if rules::must_refuse(self.bars.contains_key(grantee)) {
+        self.forget_lapsed(lease_holder, now);
+        if rules::must_refuse(self.fences.contains_key(lease_holder)) {
             HeartbeatOutcome::Barred
         } else {
             HeartbeatOutcome::Granted(self.bound)
@@ -103,35 +109,35 @@ impl Grantor {
     }
 
     /// Bars nodes for a Remove. Returns how long the last grant of any of them may still run (R2).
-    pub fn bar(&mut self, id: RemoveId, nodes: &[String], now: Instant) -> Duration {
+    pub fn fence(&mut self, id: RemoveId, nodes: &[String], now: Instant) -> Duration {
         let runs = |node: &String| {
             self.granted_until.get(node).map(|expires| expires.saturating_duration_since(now))
         };
         let remaining = nodes.iter().filter_map(runs).fold(self.remaining_silence(now), Duration::max);
         // A grant with a longer bound, which no membership names any more, may still run.
         let lapses =
-            self.bar_expiry(now).max(after(now, remaining.saturating_add(self.bound.saturating_mul(2))));
+            self.fence_expiry(now).max(after(now, remaining.saturating_add(self.bound.saturating_mul(2))));
         for node in nodes {
             self.forget_lapsed(node, now);
-            let bars = self.bars.entry(node.clone()).or_default();
-            if bars.len() < MAX_BARS || bars.contains_key(&id) {
-                bars.insert(id, lapses);
+            let fences = self.fences.entry(node.clone()).or_default();
+            if fences.len() < MAX_FENCES || fences.contains_key(&id) {
+                fences.insert(id, lapses);
             }
         }
         remaining
     }
 
     /// Lifts the bars of this Remove on nodes, not those of other Removes (R4).
-    pub fn lift(&mut self, id: RemoveId, nodes: &[String], now: Instant) {
+    pub fn unfence(&mut self, id: RemoveId, nodes: &[String], now: Instant) {
         for node in nodes {
-            if let Some(bars) = self.bars.get_mut(node) {
-                if let Some(lapses) = bars.remove(&id) {
-                    let unbarred_at = lapses.min(now);
-                    let last = self.unbarred_at.entry(node.clone()).or_insert(unbarred_at);
-                    *last = unbarred_at.max(*last);
+            if let Some(fences) = self.fences.get_mut(node) {
+                if let Some(lapses) = fences.remove(&id) {
+                    let unfenced_at = lapses.min(now);
+                    let last = self.unfenced_at.entry(node.clone()).or_insert(unfenced_at);
+                    *last = unfenced_at.max(*last);
                 }
-                if bars.is_empty() {
-                    self.bars.remove(node);
+                if fences.is_empty() {
+                    self.fences.remove(node);
                 }
             }
         }
@@ -139,33 +145,33 @@ impl Grantor {
 
     /// Renews the bars of a Remove, and returns the nodes that are still barred for it (R3, R5).
     pub fn confirm(&mut self, id: RemoveId, now: Instant) -> Vec<String> {
-        let lapses = self.bar_expiry(now);
-        let mut barred = Vec::new();
-        for (node, bars) in &mut self.bars {
-            if let Some(until) = bars.get_mut(&id).filter(|until| **until > now) {
+        let lapses = self.fence_expiry(now);
+        let mut fenced = Vec::new();
+        for (node, fences) in &mut self.fences {
+            if let Some(until) = fences.get_mut(&id).filter(|until| **until > now) {
                 *until = lapses.max(*until);
-                barred.push(node.clone());
+                fenced.push(node.clone());
             }
         }
-        barred
+        fenced
     }
 
     /// How long ago the node was last barred; zero if it is barred now (W5).
-    pub fn last_barred(&mut self, node: &str, now: Instant) -> Option<Duration> {
+    pub fn last_fenced(&mut self, node: &str, now: Instant) -> Option<Duration> {
         self.forget_lapsed(node, now);
-        if self.bars.contains_key(node) {
+        if self.fences.contains_key(node) {
             return Some(Duration::ZERO);
         }
-        self.unbarred_at.get(node).map(|unbarred_at| now.saturating_duration_since(*unbarred_at))
+        self.unfenced_at.get(node).map(|unfenced_at| now.saturating_duration_since(*unfenced_at))
     }
 
     /// The number of nodes that are barred now.
-    pub fn count_barred(&mut self, now: Instant) -> usize {
-        let nodes: Vec<String> = self.bars.keys().cloned().collect();
+    pub fn count_fenced(&mut self, now: Instant) -> usize {
+        let nodes: Vec<String> = self.fences.keys().cloned().collect();
         for node in nodes {
             self.forget_lapsed(&node, now);
         }
-        self.bars.len()
+        self.fences.len()
     }
 
     /// How long this process still has to refuse grants, because grants of its predecessor may still run (G4).
@@ -174,20 +180,20 @@ impl Grantor {
     }
 
     /// When a bar that is requested or confirmed now ends: after the longest grants have run out.
-    fn bar_expiry(&self, now: Instant) -> Instant {
-        after(now, self.longest.max(self.bound).saturating_mul(BAR_BOUNDS))
+    fn fence_expiry(&self, now: Instant) -> Instant {
+        after(now, self.longest.max(self.bound).saturating_mul(FENCE_BOUNDS))
     }
 
     fn forget_lapsed(&mut self, node: &str, now: Instant) {
-        if let Some(bars) = self.bars.get_mut(node) {
-            let last = bars.values().filter(|lapses| **lapses <= now).max().copied();
-            bars.retain(|_, lapses| *lapses > now);
+        if let Some(fences) = self.fences.get_mut(node) {
+            let last = fences.values().filter(|lapses| **lapses <= now).max().copied();
+            fences.retain(|_, lapses| *lapses > now);
             if let Some(last) = last {
-                let unbarred_at = self.unbarred_at.entry(node.to_owned()).or_insert(last);
-                *unbarred_at = last.max(*unbarred_at);
+                let unfenced_at = self.unfenced_at.entry(node.to_owned()).or_insert(last);
+                *unfenced_at = last.max(*unfenced_at);
             }
-            if bars.is_empty() {
-                self.bars.remove(node);
+            if fences.is_empty() {
+                self.fences.remove(node);
             }
         }
     }

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 
-use crate::credentials::{Credentials, Fault};
+use crate::credentials::{Credentials, CredentialsError};
 use crate::mounted;
 
 /// A certificate is reported if it expires within this time, and less than a sixth of its lifetime is left. The second
@@ -25,7 +25,7 @@ pub trait Renewable: Sized + Send + Sync + 'static {
     ///
     /// # Errors
     /// If the files cannot be used.
-    fn read(folder: &Path) -> Result<Self, Fault>;
+    fn read(folder: &Path) -> Result<Self, CredentialsError>;
 
     /// The fingerprint. Another one means new credentials.
     fn fingerprint(&self) -> String;
@@ -49,27 +49,27 @@ pub trait Renewable: Sized + Send + Sync + 'static {
 }
 
 /// Holds the credentials in use. Cheap to clone; clones share them.
-pub struct Keeper<T = Credentials> {
+pub struct Reloader<T = Credentials> {
     current: Arc<ArcSwap<T>>,
 }
 
-impl<T> Clone for Keeper<T> {
+impl<T> Clone for Reloader<T> {
     fn clone(&self) -> Self {
-        Keeper { current: Arc::clone(&self.current) }
+        Reloader { current: Arc::clone(&self.current) }
     }
 }
 
-impl<T: fmt::Debug> fmt::Debug for Keeper<T> {
+impl<T: fmt::Debug> fmt::Debug for Reloader<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keeper").field("current", &*self.current.load()).finish()
     }
 }
 
-impl<T: Renewable> Keeper<T> {
+impl<T: Renewable> Reloader<T> {
     /// A keeper with these credentials.
     #[must_use]
     pub fn new(credentials: T) -> Self {
-        Keeper { current: Arc::new(ArcSwap::from_pointee(credentials)) }
+        Reloader { current: Arc::new(ArcSwap::from_pointee(credentials)) }
     }
 
     /// The credentials in use.
@@ -99,7 +99,7 @@ impl<T: Renewable> Keeper<T> {
     ///
     /// # Errors
     /// If they cannot be used. Then the credentials in use are kept.
-    pub fn reload(&self, folder: &Path) -> Result<(), Fault> {
+    pub fn reload(&self, folder: &Path) -> Result<(), CredentialsError> {
         let new = T::read(folder)?;
         let fingerprint = new.fingerprint();
         if fingerprint != self.current().fingerprint() {
@@ -111,7 +111,7 @@ impl<T: Renewable> Keeper<T> {
 }
 
 impl Renewable for Credentials {
-    fn read(folder: &Path) -> Result<Self, Fault> {
+    fn read(folder: &Path) -> Result<Self, CredentialsError> {
         Credentials::read(folder)
     }
 
@@ -131,8 +131,8 @@ mod tests {
     struct Certificate(Range<SystemTime>);
 
     impl Renewable for Certificate {
-        fn read(_: &Path) -> Result<Self, Fault> {
-            Err(Fault::NoKey)
+        fn read(_: &Path) -> Result<Self, CredentialsError> {
+            Err(CredentialsError::NoKey)
         }
 
         fn fingerprint(&self) -> String {

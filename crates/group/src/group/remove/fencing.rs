@@ -19,58 +19,58 @@ use crate::rules;
 /// The pause before an unreachable grantor is tried again.
 const PAUSE: Duration = Duration::from_millis(50);
 
-type PendingBar = BoxFuture<'static, (String, Result<Reply<Duration>, PeerError>)>;
+type PendingFence = BoxFuture<'static, (String, Result<Reply<Duration>, PeerError>)>;
 
 impl Removal {
     /// Returns once enough grantors of every binding membership bar the unreachable nodes, and the last grants that
     /// they gave have run out.
-    pub(super) async fn bar(
+    pub(super) async fn fence(
         &mut self,
         unreachable: &BTreeSet<String>,
         reasons: &BTreeMap<String, String>,
     ) -> Result<(), AttemptError> {
-        self.group.grants.note_silence(unreachable);
-        let clock = self.group.grants.clock().clone();
-        let mut barring_grantors: BTreeSet<String> = BTreeSet::new();
-        let mut grants_end = clock.now();
+        self.group.leases.note_silence(unreachable);
+        let clock = self.group.leases.clock().clone();
+        let mut fencing_voters: BTreeSet<String> = BTreeSet::new();
+        let mut leases_end = clock.now();
         let deadline = self.deadline.min(after(Instant::now(), self.window));
         let mut adopted = self.group.adopted.subscribe();
         let mut contacted = BTreeSet::new();
-        let mut pending: FuturesUnordered<PendingBar> = FuturesUnordered::new();
+        let mut pending: FuturesUnordered<PendingFence> = FuturesUnordered::new();
         loop {
-            for grantor in self.grantors_to_ask(unreachable, &contacted) {
-                contacted.insert(grantor.name.clone());
-                pending.push(self.send_bar(grantor, unreachable, deadline));
+            for voter in self.voters_to_ask(unreachable, &contacted) {
+                contacted.insert(voter.name.clone());
+                pending.push(self.send_fence(voter, unreachable, deadline));
             }
             if self.newer_membership().is_none()
-                && self.are_blocked(unreachable, |grantor| barring_grantors.contains(grantor))
+                && self.are_blocked(unreachable, |voter| fencing_voters.contains(voter))
             {
                 break;
             }
             tokio::select! {
                 biased;
-                Some((grantor, ack)) = pending.next() => if let Ok(ack) = ack {
-                    self.note_version(&grantor, ack.version);
-                    grants_end = grants_end.max(after(clock.now(), ack.answer));
-                    barring_grantors.insert(grantor);
+                Some((voter, ack)) = pending.next() => if let Ok(ack) = ack {
+                    self.note_version(&voter, ack.version);
+                    leases_end = leases_end.max(after(clock.now(), ack.answer));
+                    fencing_voters.insert(voter);
                 },
                 changed = adopted.changed() => {
                     if changed.is_err() {
-                        return Err(AttemptError::Failed(self.unbarred_failures(unreachable, reasons)));
+                        return Err(AttemptError::Failed(self.unfenced_failures(unreachable, reasons)));
                     }
                     self.adopt_newer_view();
                 }
-                () = sleep_until(deadline) => return Err(AttemptError::Failed(self.unbarred_failures(unreachable, reasons))),
+                () = sleep_until(deadline) => return Err(AttemptError::Failed(self.unfenced_failures(unreachable, reasons))),
             }
         }
-        let remaining = grants_end.saturating_duration_since(clock.now());
+        let remaining = leases_end.saturating_duration_since(clock.now());
         if after(Instant::now(), remaining) >= self.deadline {
             return Err(AttemptError::Failed(deadline_failures(unreachable, reasons, remaining)));
         }
         // Usually the first sleep is enough. It takes more if the machine sleeps, because the runtime's clock then
         // stands still.
-        while rules::must_wait_for_grants(clock.now() < grants_end) {
-            sleep(grants_end.saturating_duration_since(clock.now()).max(Duration::from_millis(1))).await;
+        while rules::must_wait_for_leases(clock.now() < leases_end) {
+            sleep(leases_end.saturating_duration_since(clock.now()).max(Duration::from_millis(1))).await;
         }
         self.note_blocked(unreachable);
         Ok(())
@@ -78,8 +78,9 @@ impl Removal {
 
     /// The grantors that can bar the unreachable nodes and were not asked yet. Grantors that are unreachable themselves
     /// do not count.
-    fn grantors_to_ask(&self, unreachable: &BTreeSet<String>, contacted: &BTreeSet<String>) -> Vec<Member> {
-        let names: BTreeSet<&String> = self.binding.priors.iter().flat_map(|prior| &prior.grantors).collect();
+    fn voters_to_ask(&self, unreachable: &BTreeSet<String>, contacted: &BTreeSet<String>) -> Vec<Member> {
+        let names: BTreeSet<&String> =
+            self.binding.previous_memberships.iter().flat_map(|previous| &previous.grantors).collect();
         if unreachable.is_empty() {
             return Vec::new();
         }
@@ -88,31 +89,36 @@ impl Removal {
         names.filter_map(|name| self.binding.members.get(name)).map(|member| Member::clone(member)).collect()
     }
 
-    fn send_bar(&mut self, grantor: Member, unreachable: &BTreeSet<String>, deadline: Instant) -> PendingBar {
-        self.barring_grantors.insert(grantor.name.clone());
-        self.barred_nodes.extend(unreachable.iter().cloned());
+    fn send_fence(
+        &mut self,
+        voter: Member,
+        unreachable: &BTreeSet<String>,
+        deadline: Instant,
+    ) -> PendingFence {
+        self.fencing_voters.insert(voter.name.clone());
+        self.fenced_nodes.extend(unreachable.iter().cloned());
         let nodes: Arc<[String]> = unreachable.iter().cloned().collect();
         let version = self.view.version();
-        if grantor.name == self.me() {
-            let answer = self.group.grants.bar(self.id, &nodes, false);
-            return Box::pin(std::future::ready((grantor.name, Ok(Reply { version, answer }))));
+        if voter.name == self.me() {
+            let answer = self.group.leases.fence(self.id, &nodes, false);
+            return Box::pin(std::future::ready((voter.name, Ok(Reply { version, answer }))));
         }
         let group = self.group.clone();
         let call = group.call_to_peer(version, deadline, BarRequest { id: self.id, nodes, lift: false });
         Box::pin(async move {
             loop {
-                let bar = group.peers.ask(&grantor, call.clone());
-                let ack = timeout_at(deadline, bar).await.unwrap_or(Err(PeerError::DeadlineExceeded));
+                let fence = group.peers.ask(&voter, call.clone());
+                let ack = timeout_at(deadline, fence).await.unwrap_or(Err(PeerError::DeadlineExceeded));
                 let late = Instant::now() + PAUSE >= deadline;
                 match ack {
                     Err(PeerError::Unreachable(_) | PeerError::Refused(_)) if !late => sleep(PAUSE).await,
-                    ack => return (grantor.name, ack),
+                    ack => return (voter.name, ack),
                 }
             }
         })
     }
 
-    fn unbarred_failures(
+    fn unfenced_failures(
         &self,
         unreachable: &BTreeSet<String>,
         reasons: &BTreeMap<String, String>,

@@ -4,7 +4,7 @@
 //! If a Remove cannot reach a node, it has enough grantors *bar* the node, and waits until the grants that they gave
 //! before have run out. Then it may succeed, because the node no longer serves anything it held.
 //!
-//! [`grantee`] holds the grants that this node has, [`grantor`] those that it gives, and [`beats`] sends the heartbeats
+//! [`lease_holder`] holds the grants that this node has, [`voter`] those that it gives, and [`beats`] sends the heartbeats
 //! that ask for them. All groups of a node share its grants.
 
 use std::collections::BTreeSet;
@@ -20,17 +20,17 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::clock::Clock;
 use crate::expiry::after;
-use crate::grants::grantee::{Grantee, HeartbeatPlan};
-use crate::grants::grantor::Grantor;
-use crate::grants::standstill::ClockReadings;
+use crate::leases::lease_holder::{HeartbeatPlan, LeaseHolder};
+use crate::leases::standstill::ClockReadings;
+use crate::leases::voter::Voter;
 use crate::peer::{HeartbeatReply, RemoveId};
 use crate::rules;
 use crate::view::View;
 
-pub mod beats;
-pub mod grantee;
-pub mod grantor;
+pub mod heartbeats;
+pub mod lease_holder;
 mod standstill;
+pub mod voter;
 
 /// The default staleness bound.
 pub const DEFAULT_BOUND: Duration = Duration::from_secs(5);
@@ -39,11 +39,11 @@ pub const DEFAULT_BOUND: Duration = Duration::from_secs(5);
 /// and for some of them to fetch the view first. Grantors that take longer are unreachable rather than slow.
 const MAX_WAIT: Duration = Duration::from_millis(100);
 
-/// The value of [`Grants::serves_until`] in a process that needs no grants.
+/// The value of [`Leases::serves_until`] in a process that needs no grants.
 const ALWAYS: u64 = u64::MAX;
 
 /// The grants that a node has, and those that it gives.
-pub struct Grants {
+pub struct Leases {
     clock: Clock,
     started_at: Instant,
     /// Nanoseconds after `started_at` until which copies may be served. Every Get reads it.
@@ -53,31 +53,31 @@ pub struct Grants {
     awaited_until: AtomicU64,
     /// Notified when the awaited grants are there.
     arrival: Notify,
-    grantee: Mutex<Grantee>,
-    grantor: Mutex<Grantor>,
+    lease_holder: Mutex<LeaseHolder>,
+    voter: Mutex<Voter>,
     clocks: Mutex<ClockReadings>,
     /// Members that Removes had to bar, and that have shown no sign of life since. Later Removes hardly wait for them.
     silent: Mutex<BTreeSet<String>>,
 }
 
-impl fmt::Debug for Grants {
+impl fmt::Debug for Leases {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Grants").field("serves", &self.serves(self.clock.now())).finish_non_exhaustive()
     }
 }
 
-impl Grants {
+impl Leases {
     /// The grants of a process that starts now: it has none, and gives none for one staleness bound (G4).
     #[must_use]
     pub fn new(clock: Clock) -> Arc<Self> {
         let started_at = clock.now();
-        Arc::new(Grants {
+        Arc::new(Leases {
             started_at,
             serves_until: AtomicU64::new(0),
             awaited_until: AtomicU64::new(0),
             arrival: Notify::new(),
-            grantee: Mutex::new(Grantee::new(DEFAULT_BOUND)),
-            grantor: Mutex::new(Grantor::new(started_at, DEFAULT_BOUND)),
+            lease_holder: Mutex::new(LeaseHolder::new(DEFAULT_BOUND)),
+            voter: Mutex::new(Voter::new(started_at, DEFAULT_BOUND)),
             clocks: Mutex::default(),
             silent: Mutex::default(),
             clock,
@@ -87,9 +87,9 @@ impl Grants {
     /// The grants of a process that is its own whole cluster: it may always serve.
     #[must_use]
     pub fn standalone() -> Arc<Self> {
-        let grants = Self::new(Clock::runtime());
-        grants.serves_until.store(ALWAYS, Ordering::Release);
-        grants
+        let leases = Self::new(Clock::runtime());
+        leases.serves_until.store(ALWAYS, Ordering::Release);
+        leases
     }
 
     /// The clock by which grants run out.
@@ -118,21 +118,21 @@ impl Grants {
         self.serves_until.load(Ordering::Relaxed) == ALWAYS
     }
 
-    /// Puts a view in force (G2). Calls `lapse` if this node has to drop its copies at once.
-    pub fn adopt(&self, view: &Arc<View>, lapse: impl FnOnce()) {
+    /// Puts a view in force (G2). Calls `expire` if this node has to drop its copies at once.
+    pub fn adopt(&self, view: &Arc<View>, expire: impl FnOnce()) {
         if self.is_standalone() {
             return;
         }
         self.silent.lock().retain(|node| view.member(node).is_some());
-        let mut grantee = self.grantee.lock();
+        let mut lease_holder = self.lease_holder.lock();
         let now = self.clock.now();
         let served = self.serves(now);
-        let must_lapse = grantee.adopt(view);
-        if must_lapse {
+        let must_expire = lease_holder.adopt(view);
+        if must_expire {
             // A node that may keep nothing asks for no grants.
             self.awaited_until.store(0, Ordering::Release);
             self.serves_until.store(0, Ordering::Release);
-            lapse();
+            expire();
             return;
         }
         // Grants under the new view are requested at once. A node that did not serve before may have to wait much
@@ -140,7 +140,7 @@ impl Grants {
         if served {
             self.awaited_until.store(self.nanos(after(now, MAX_WAIT)), Ordering::Release);
         }
-        self.publish(&mut grantee);
+        self.publish(&mut lease_holder);
     }
 
     /// True while the grants under a new view are still expected.
@@ -176,54 +176,54 @@ impl Grants {
     /// Sets the staleness bound of new grants. Older grants, also those that this node's predecessor gave, may still
     /// run for the `longest` bound (G4).
     pub fn set_bounds(&self, bound: Duration, longest: Duration) {
-        self.grantee.lock().set_bound(bound);
-        self.grantor.lock().set_bounds(bound, longest);
+        self.lease_holder.lock().set_bound(bound);
+        self.voter.lock().set_bounds(bound, longest);
     }
 
     /// The staleness bound in force.
     #[must_use]
     pub fn bound(&self) -> Duration {
-        self.grantee.lock().bound()
+        self.lease_holder.lock().bound()
     }
 
-    /// Adds a grant for the heartbeat that was sent at `sent` in that `term`. Calls `lapse` first if the earlier grants
+    /// Adds a grant for the heartbeat that was sent at `sent` in that `term`. Calls `expire` first if the earlier grants
     /// have run out meanwhile (K5).
     ///
     /// Calls `regain` before this node may serve copies again.
-    pub fn add_grant(
+    pub fn add_lease(
         &self,
         by: &str,
         term: u64,
         sent: Instant,
         length: Duration,
-        lapse: impl FnOnce(),
+        expire: impl FnOnce(),
         regain: impl FnOnce(),
     ) {
-        let mut grantee = self.grantee.lock();
+        let mut lease_holder = self.lease_holder.lock();
         let now = self.clock.now();
-        if grantee.lapse_if_due(now) {
+        if lease_holder.expire_if_due(now) {
             self.serves_until.store(0, Ordering::Release);
-            lapse();
+            expire();
         }
-        grantee.add_grant(by, term, sent, length);
+        lease_holder.add_lease(by, term, sent, length);
         let served = self.serves_until.load(Ordering::Acquire) > 0;
-        if !served && grantee.update_coverage().is_some_and(|until| now < until) {
+        if !served && lease_holder.update_coverage().is_some_and(|until| now < until) {
             regain();
         }
-        self.publish(&mut grantee);
+        self.publish(&mut lease_holder);
     }
 
     /// Compares clocks with a grantor that answered the heartbeat sent at `sent` and has been running for `uptime`.
-    /// Calls `lapse` if this node's clock has stood still: then its grants have run out, although its clock says
+    /// Calls `expire` if this node's clock has stood still: then its grants have run out, although its clock says
     /// otherwise.
-    pub fn check_clock(&self, grantor: &str, uptime: Duration, sent: Instant, lapse: impl FnOnce()) {
+    pub fn check_clock(&self, voter: &str, uptime: Duration, sent: Instant, expire: impl FnOnce()) {
         let (sent, now) = (sent.saturating_duration_since(self.started_at), self.uptime());
-        let least = self.bound() / grantor::DRIFT_SHARE;
-        if self.clocks.lock().detect_standstill(grantor, uptime, (sent, now), least) {
-            let mut grantee = self.grantee.lock();
-            grantee.lapse();
+        let least = self.bound() / voter::DRIFT_SHARE;
+        if self.clocks.lock().detect_standstill(voter, uptime, (sent, now), least) {
+            let mut lease_holder = self.lease_holder.lock();
+            lease_holder.expire();
             self.serves_until.store(0, Ordering::Release);
-            lapse();
+            expire();
         }
     }
 
@@ -233,54 +233,54 @@ impl Grants {
     }
 
     /// Drops the grant of a grantor that bars this node. Copies stay until the coverage would have run out anyway.
-    pub fn revoke_grant(&self, grantor: &str) {
+    pub fn revoke_lease(&self, voter: &str) {
         if !self.is_standalone() {
-            let mut grantee = self.grantee.lock();
-            grantee.revoke(grantor);
-            self.publish(&mut grantee);
+            let mut lease_holder = self.lease_holder.lock();
+            lease_holder.revoke(voter);
+            self.publish(&mut lease_holder);
         }
     }
 
-    /// Calls `lapse` if the coverage has run out (K5).
-    pub fn lapse_if_due(&self, lapse: impl FnOnce()) {
-        let mut grantee = self.grantee.lock();
-        if grantee.lapse_if_due(self.clock.now()) {
+    /// Calls `expire` if the coverage has run out (K5).
+    pub fn expire_if_due(&self, expire: impl FnOnce()) {
+        let mut lease_holder = self.lease_holder.lock();
+        if lease_holder.expire_if_due(self.clock.now()) {
             self.serves_until.store(0, Ordering::Release);
-            lapse();
+            expire();
         }
     }
 
     /// When this node has to stop serving copies unless more grants arrive; `None` if it has no grants.
     #[must_use]
     pub fn covered_until(&self) -> Option<Instant> {
-        self.grantee.lock().covered_until()
+        self.lease_holder.lock().covered_until()
     }
 
     /// Which grantors to ask for grants; `None` while no grant would help.
     #[must_use]
     pub fn heartbeat_plan(&self) -> Option<HeartbeatPlan> {
-        self.grantee.lock().heartbeat_plan()
+        self.lease_holder.lock().heartbeat_plan()
     }
 
     /// As a grantor: answers a heartbeat of a node that has adopted `version` (G3, G4).
     #[must_use]
-    pub fn answer_heartbeat(&self, grantee: &str, version: Version, mine: &View) -> HeartbeatReply {
-        self.note_sign_of_life(grantee);
-        let outcome = self.grantor.lock().answer_heartbeat(grantee, version, mine, self.clock.now());
+    pub fn answer_heartbeat(&self, lease_holder: &str, version: Version, mine: &View) -> HeartbeatReply {
+        self.note_alive(lease_holder);
+        let outcome = self.voter.lock().answer_heartbeat(lease_holder, version, mine, self.clock.now());
         HeartbeatReply { outcome, uptime: Some(self.uptime()) }
     }
 
     /// As a grantor: bars nodes for a Remove, or lifts its bars (R2, R4). Returns how long the last grant to any of the
     /// nodes may still run.
-    pub fn bar(&self, id: RemoveId, nodes: &[String], lift: bool) -> Duration {
-        let mut grantor = self.grantor.lock();
+    pub fn fence(&self, id: RemoveId, nodes: &[String], unfence: bool) -> Duration {
+        let mut voter = self.voter.lock();
         let now = self.clock.now();
-        if lift {
-            grantor.lift(id, nodes, now);
+        if unfence {
+            voter.unfence(id, nodes, now);
             return Duration::ZERO;
         }
         self.silent.lock().extend(nodes.iter().cloned());
-        grantor.bar(id, nodes, now)
+        voter.fence(id, nodes, now)
     }
 
     /// True if a Remove had to bar this member, and it has shown no sign of life since.
@@ -294,25 +294,25 @@ impl Grants {
     }
 
     /// Notes that a member is alive: the next Remove waits for it again.
-    pub(crate) fn note_sign_of_life(&self, node: &str) {
+    pub(crate) fn note_alive(&self, node: &str) {
         self.silent.lock().remove(node);
     }
 
     /// As a grantor: renews the bars of a Remove, and returns the nodes that are still barred for it (R3).
     #[must_use]
-    pub fn confirm_bars(&self, id: RemoveId) -> Vec<String> {
-        self.grantor.lock().confirm(id, self.clock.now())
+    pub fn confirm_fences(&self, id: RemoveId) -> Vec<String> {
+        self.voter.lock().confirm(id, self.clock.now())
     }
 
     /// As a grantor: how long ago it last barred the node, for any Remove; zero if it bars the node now.
-    pub(crate) fn last_barred(&self, node: &str) -> Option<Duration> {
-        self.grantor.lock().last_barred(node, self.clock.now())
+    pub(crate) fn last_fenced(&self, node: &str) -> Option<Duration> {
+        self.voter.lock().last_fenced(node, self.clock.now())
     }
 
     /// As a grantor: the number of nodes that it bars now.
     #[must_use]
-    pub fn barred(&self) -> usize {
-        self.grantor.lock().count_barred(self.clock.now())
+    pub fn fenced(&self) -> usize {
+        self.voter.lock().count_fenced(self.clock.now())
     }
 
     /// The age of this process at that moment, in whole seconds.
@@ -321,8 +321,8 @@ impl Grants {
         u32::try_from(at.saturating_duration_since(self.started_at).as_secs()).unwrap_or(u32::MAX)
     }
 
-    fn publish(&self, grantee: &mut Grantee) {
-        let until = grantee.update_coverage().map_or(0, |until| self.nanos(until));
+    fn publish(&self, lease_holder: &mut LeaseHolder) {
+        let until = lease_holder.update_coverage().map_or(0, |until| self.nanos(until));
         self.serves_until.store(until, Ordering::Release);
         if until > 0 {
             self.awaited_until.store(0, Ordering::Release);

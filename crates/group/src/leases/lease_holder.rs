@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_ring::{Member, Prior, State, Version};
+use groupcache_ring::{Member, PreviousMembership, State, Version};
 use tokio::time::Instant;
 
 use crate::expiry::after;
@@ -14,7 +14,7 @@ use crate::view::View;
 /// Which grantors to ask for grants, and under which view.
 #[derive(Clone, Debug)]
 pub struct HeartbeatPlan {
-    /// The term to pass to [`Grantee::add_grant`] with the answers.
+    /// The term to pass to [`LeaseHolder::add_lease`] with the answers.
     pub term: u64,
     /// The version of the view.
     pub version: Version,
@@ -24,7 +24,7 @@ pub struct HeartbeatPlan {
 
 /// The grants that a node has. It reads no clock: callers pass the time in.
 #[derive(Debug)]
-pub struct Grantee {
+pub struct LeaseHolder {
     bound: Duration,
     /// True if the bound was lowered since the view was adopted.
     lowered: bool,
@@ -32,20 +32,27 @@ pub struct Grantee {
     /// Counts views whose binding memberships differ. Grants from an earlier term do not count (G1).
     term: u64,
     /// When each grantor's grant runs out.
-    grants: HashMap<String, Instant>,
+    leases: HashMap<String, Instant>,
     /// When the copies have to be dropped: the latest moment until which the grants since the last lapse allowed this
     /// node to serve.
     covered_until: Option<Instant>,
 }
 
-impl Grantee {
+impl LeaseHolder {
     /// No grants, and no view yet.
     #[must_use]
     pub fn new(bound: Duration) -> Self {
-        Grantee { bound, lowered: false, view: None, term: 0, grants: HashMap::new(), covered_until: None }
+        LeaseHolder {
+            bound,
+            lowered: false,
+            view: None,
+            term: 0,
+            leases: HashMap::new(),
+            covered_until: None,
+        }
     }
 
-    /// Sets the bound of new grants. If it is lower, the present grants end with the next view: see [`Grantee::adopt`].
+    /// Sets the bound of new grants. If it is lower, the present grants end with the next view: see [`LeaseHolder::adopt`].
     pub fn set_bound(&mut self, bound: Duration) {
         self.lowered |= bound < self.bound;
         self.bound = bound;
@@ -65,54 +72,55 @@ impl Grantee {
     /// and has restarted since, knows only the lower one.
     pub fn adopt(&mut self, view: &Arc<View>) -> bool {
         let lowered = std::mem::take(&mut self.lowered);
-        let same = !lowered && self.view.as_ref().is_some_and(|before| before.binds_like(view));
+        let same = !lowered && self.view.as_ref().is_some_and(|before| before.has_same_quorum(view));
         if !same {
             self.term += 1;
-            self.grants.clear();
+            self.leases.clear();
         }
         self.view = Some(view.clone());
-        let lapse = !view.may_keep();
-        if lapse {
-            self.grants.clear();
+        let expire = !view.may_keep();
+        if expire {
+            self.leases.clear();
             self.covered_until = None;
         }
-        lapse
+        expire
     }
 
-    /// Adds a grant for a heartbeat that was sent at `sent`, from where it runs (G3). Call [`Grantee::lapse_if_due`]
+    /// Adds a grant for a heartbeat that was sent at `sent`, from where it runs (G3). Call [`LeaseHolder::expire_if_due`]
     /// first.
-    pub fn add_grant(&mut self, grantor: &str, term: u64, sent: Instant, length: Duration) {
+    pub fn add_lease(&mut self, voter: &str, term: u64, sent: Instant, length: Duration) {
         if term != self.term {
             return;
         }
         let expires = after(sent, self.bound.min(length));
-        match self.grants.get_mut(grantor) {
+        match self.leases.get_mut(voter) {
             Some(present) => *present = expires.max(*present),
             None => {
-                self.grants.insert(grantor.to_owned(), expires);
+                self.leases.insert(voter.to_owned(), expires);
             }
         }
     }
 
     /// Removes the grant of a grantor that bars this node.
-    pub fn revoke(&mut self, grantor: &str) {
-        self.grants.remove(grantor);
+    pub fn revoke(&mut self, voter: &str) {
+        self.leases.remove(voter);
     }
 
     /// Drops all grants, including those for heartbeats that are still under way.
-    pub fn lapse(&mut self) {
+    pub fn expire(&mut self) {
         self.term += 1;
         self.covered_until = None;
-        self.grants.clear();
+        self.leases.clear();
     }
 
-    /// Returns until when copies may be served, and extends [`Grantee::covered_until`] to that moment. `None` without
+    /// Returns until when copies may be served, and extends [`LeaseHolder::covered_until`] to that moment. `None` without
     /// enough grants.
     pub fn update_coverage(&mut self) -> Option<Instant> {
         let view = self.view.as_ref().filter(|view| view.may_keep())?;
-        let counts =
-            |prior: &&Prior| binds(prior) && rules::needs_majority_of(prior.version == view.version());
-        let until = view.unsettled().iter().filter(counts).map(|prior| self.majority_until(prior));
+        let counts = |previous: &&PreviousMembership| {
+            binds(previous) && rules::needs_majority_of(previous.version == view.version())
+        };
+        let until = view.unsettled().iter().filter(counts).map(|previous| self.majority_until(previous));
         // If no membership binds, there is no grantor that could give the right to serve.
         let until = until.min()??;
         self.covered_until = Some(self.covered_until.map_or(until, |covered_until| covered_until.max(until)));
@@ -121,11 +129,11 @@ impl Grantee {
 
     /// Returns true if the coverage has run out. Then the caller has to drop all copies before it adds another grant
     /// (K5).
-    pub fn lapse_if_due(&mut self, now: Instant) -> bool {
+    pub fn expire_if_due(&mut self, now: Instant) -> bool {
         let due = self.covered_until.is_some_and(|covered_until| covered_until <= now);
         if due {
             self.covered_until = None;
-            self.grants.clear();
+            self.leases.clear();
         }
         due
     }
@@ -140,24 +148,25 @@ impl Grantee {
     #[must_use]
     pub fn heartbeat_plan(&self) -> Option<HeartbeatPlan> {
         let view = self.view.as_ref().filter(|view| view.may_keep())?;
-        let mut names: Vec<&String> = view.unsettled().iter().flat_map(|prior| &prior.grantors).collect();
+        let mut names: Vec<&String> =
+            view.unsettled().iter().flat_map(|previous| &previous.grantors).collect();
         names.sort();
         names.dedup();
-        let grantors = names.into_iter().filter_map(|name| view.member(name)).cloned().collect();
-        Some(HeartbeatPlan { term: self.term, version: view.version(), grantors })
+        let voters = names.into_iter().filter_map(|name| view.member(name)).cloned().collect();
+        Some(HeartbeatPlan { term: self.term, version: view.version(), grantors: voters })
     }
 
     /// Until when this node has grants from a majority of the membership's grantors.
-    fn majority_until(&self, prior: &Prior) -> Option<Instant> {
+    fn majority_until(&self, previous: &PreviousMembership) -> Option<Instant> {
         let mut expiries: Vec<Instant> =
-            prior.grantors.iter().filter_map(|grantor| self.grants.get(grantor)).copied().collect();
+            previous.grantors.iter().filter_map(|voter| self.leases.get(voter)).copied().collect();
         expiries.sort_by(|one, other| other.cmp(one));
         // A membership without grantors gives no node the right to serve, even if its members may keep entries.
-        expiries.get(prior.majority().checked_sub(1)?).copied()
+        expiries.get(previous.majority().checked_sub(1)?).copied()
     }
 }
 
 /// A membership in which no member may keep anything does not bind, because no node serves by it.
-fn binds(prior: &Prior) -> bool {
-    prior.members.iter().any(|member| matches!(member.state, State::Active | State::Draining))
+fn binds(previous: &PreviousMembership) -> bool {
+    previous.members.iter().any(|member| matches!(member.state, State::Active | State::Draining))
 }

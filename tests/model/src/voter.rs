@@ -6,8 +6,8 @@ use crate::world::{NODES, Phase, World, bit, each};
 
 impl Model {
     /// G3 and G4: whether the grantor would give the asker a grant now, with the views that both have.
-    pub(crate) fn would_grant(&self, world: &World, grantor: usize, asker: usize) -> bool {
-        let (giver, taker) = (&world.nodes[grantor], &world.nodes[asker]);
+    pub(crate) fn would_grant(&self, world: &World, voter: usize, asker: usize) -> bool {
+        let (giver, taker) = (&world.nodes[voter], &world.nodes[asker]);
         if taker.view < giver.view && self.rules.has(Rule::G3Older) {
             return false;
         }
@@ -17,29 +17,29 @@ impl Model {
         if giver.silence > 0 && self.rules.has(Rule::G4Silent) {
             return false;
         }
-        let rule = if grantor == asker { Rule::G3Self } else { Rule::G3Barred };
-        giver.bars & bit(asker) == 0 || !self.rules.has(rule)
+        let rule = if voter == asker { Rule::G3Self } else { Rule::G3Fenced };
+        giver.fences & bit(asker) == 0 || !self.rules.has(rule)
     }
 
     /// The grantors whose grants count for this node.
-    pub(crate) fn grantors_of(&self, world: &World, node: usize) -> u8 {
+    pub(crate) fn voters_of(&self, world: &World, node: usize) -> u8 {
         let own = world.nodes[node].view;
-        (world.settled.min(own)..=own).fold(0, |set, view| set | self.view(view).grantors)
+        (world.settled.min(own)..=own).fold(0, |set, view| set | self.view(view).voters)
     }
 
     /// A heartbeat of the asker and the grantor's reply, without delay.
-    pub(crate) fn grant(&self, world: &mut World, grantor: usize, asker: usize) {
-        world.nodes[asker].grants[grantor] = self.scenario.bound;
-        world.nodes[grantor].last_grants[asker] = self.scenario.bound;
+    pub(crate) fn lease(&self, world: &mut World, voter: usize, asker: usize) {
+        world.nodes[asker].leases[voter] = self.scenario.bound;
+        world.nodes[voter].last_leases[asker] = self.scenario.bound;
     }
 
     /// Renews all possible grants of the nodes that are not free, and every node's grant to itself.
-    pub(crate) fn renew_grants(&self, world: &mut World) {
+    pub(crate) fn renew_leases(&self, world: &mut World) {
         for asker in 0..self.scenario.nodes {
             let free = self.scenario.free & bit(asker) != 0;
-            for grantor in each(self.grantors_of(world, asker)) {
-                if (!free || grantor == asker) && self.would_grant(world, grantor, asker) {
-                    self.grant(world, grantor, asker);
+            for voter in each(self.voters_of(world, asker)) {
+                if (!free || voter == asker) && self.would_grant(world, voter, asker) {
+                    self.lease(world, voter, asker);
                 }
             }
         }
@@ -55,34 +55,34 @@ impl Model {
     }
 
     /// R2: the grantor bars the unreached members, and returns how long its last grants to them still last.
-    pub(crate) fn bar(&self, world: &mut World, grantor: usize) -> u8 {
+    pub(crate) fn fence(&self, world: &mut World, voter: usize) -> u8 {
         let unreached = world.remove.unreached;
-        let node = &mut world.nodes[grantor];
-        node.bars |= unreached;
-        node.bars_left = self.scenario.bar_expiry;
-        let last_grants = each(unreached).map(|other| node.last_grants[other]).max().unwrap_or(0);
-        if self.rules.has(Rule::G4Report) { last_grants.max(node.silence) } else { last_grants }
+        let node = &mut world.nodes[voter];
+        node.fences |= unreached;
+        node.fences_left = self.scenario.fence_expiry;
+        let last_leases = each(unreached).map(|other| node.last_leases[other]).max().unwrap_or(0);
+        if self.rules.has(Rule::G4Report) { last_leases.max(node.silence) } else { last_leases }
     }
 
     /// R4: every grantor lifts its bar of the node, and the coordinator counts the node as reached.
-    pub(crate) fn lift(&self, world: &mut World, barred: usize) {
+    pub(crate) fn unfence(&self, world: &mut World, fenced: usize) {
         for node in &mut world.nodes {
-            node.bars &= !bit(barred);
+            node.fences &= !bit(fenced);
         }
-        if matches!(world.remove.phase, Phase::Barring | Phase::Round2) {
-            world.remove.acked |= world.remove.unreached & bit(barred);
+        if matches!(world.remove.phase, Phase::Fencing | Phase::Round2) {
+            world.remove.acked |= world.remove.unreached & bit(fenced);
         }
     }
 
     /// Bars come one tick closer to their expiry.
-    pub(crate) fn age_bars(&self, world: &mut World) {
-        if self.scenario.bar_expiry == 0 {
+    pub(crate) fn age_fences(&self, world: &mut World) {
+        if self.scenario.fence_expiry == 0 {
             return;
         }
         for node in &mut world.nodes {
-            node.bars_left = node.bars_left.saturating_sub(1);
-            if node.bars_left == 0 {
-                node.bars = 0;
+            node.fences_left = node.fences_left.saturating_sub(1);
+            if node.fences_left == 0 {
+                node.fences = 0;
             }
         }
     }
@@ -94,7 +94,7 @@ impl Model {
 
     fn majority_adopted(&self, world: &World, view: u8) -> bool {
         let before = self.view(view - 1);
-        Self::adopters(world, before.grantors, view) >= before.majority()
+        Self::adopters(world, before.voters, view) >= before.majority()
     }
 
     fn all_adopted(&self, world: &World, view: u8) -> bool {

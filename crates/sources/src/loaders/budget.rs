@@ -21,13 +21,13 @@ const MAX_SHARE_DIVISOR: u64 = 2;
 
 /// The budget of a node. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
-pub struct Room {
+pub struct MemoryBudget {
     shared: Arc<Shared>,
 }
 
 /// The budget from one group's point of view. Cheap to clone; clones count for the same group.
 #[derive(Clone, Debug)]
-pub struct GroupRoom {
+pub struct GroupBudget {
     shared: Arc<Shared>,
     account: Arc<Account>,
 }
@@ -68,19 +68,19 @@ struct Waiter {
     sender: oneshot::Sender<Reserved>,
 }
 
-impl Room {
+impl MemoryBudget {
     /// Creates a budget.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         let total = bytes.max(1);
         let state = Mutex::new(State { free: total, waiting: VecDeque::new() });
-        Room { shared: Arc::new(Shared { total, state }) }
+        MemoryBudget { shared: Arc::new(Shared { total, state }) }
     }
 
     /// Adds a group, which holds nothing yet.
     #[must_use]
-    pub fn group(&self) -> GroupRoom {
-        GroupRoom { shared: Arc::clone(&self.shared), account: Arc::default() }
+    pub fn group(&self) -> GroupBudget {
+        GroupBudget { shared: Arc::clone(&self.shared), account: Arc::default() }
     }
 
     /// The number of bytes taken now.
@@ -90,7 +90,7 @@ impl Room {
     }
 }
 
-impl GroupRoom {
+impl GroupBudget {
     /// Takes `bytes`, and waits if necessary; the loads of a group are served in order. A caller that already holds a
     /// reservation must drop it first.
     pub async fn reserve(&self, bytes: u64) -> Reserved {
@@ -140,7 +140,7 @@ impl Drop for ServeOnDrop<'_> {
 impl Shared {
     /// Gives reservations to all waiters that may have theirs now.
     fn serve_waiters(self: &Arc<Self>) {
-        let granted = self.state.lock().grant();
+        let granted = self.state.lock().lease();
         for Waiter { account, bytes, sender } in granted {
             // If the waiter has left, `send` returns the reservation, and dropping it returns the bytes.
             drop(sender.send(Reserved { shared: Arc::clone(self), account, bytes }));
@@ -162,7 +162,7 @@ impl State {
 
     /// Removes and returns the waiters that may have their bytes now, in order. No load overtakes another one of the
     /// same group.
-    fn grant(&mut self) -> Vec<Waiter> {
+    fn lease(&mut self) -> Vec<Waiter> {
         let (mut granted, mut remaining) = (Vec::new(), VecDeque::new());
         for waiter in std::mem::take(&mut self.waiting) {
             if waiter.sender.is_closed() {
@@ -198,13 +198,13 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     /// Takes values of one mebibyte until the next would have to wait.
-    fn fill(group: &GroupRoom) -> Vec<Reserved> {
+    fn fill(group: &GroupBudget) -> Vec<Reserved> {
         std::iter::from_fn(|| group.reserve(MIB).now_or_never()).collect()
     }
 
     #[tokio::test(start_paused = true)]
     async fn however_many_groups_stall_the_next_one_gets_a_share() {
-        let room = Room::new(64 * MIB);
+        let room = MemoryBudget::new(64 * MIB);
         let mut stalled = Vec::new();
         for (number, most) in [(1, 32), (2, 16), (3, 8), (4, 4), (5, 2)] {
             stalled.push(fill(&room.group()));
@@ -217,7 +217,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn waiting_loads_of_a_group_are_served_in_order() {
-        let room = Room::new(4 * MIB);
+        let room = MemoryBudget::new(4 * MIB);
         let group = room.group();
         let mut held = fill(&group);
         assert_eq!(held.len(), 2);
@@ -236,7 +236,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_cancelled_load_does_not_block_those_behind_it() {
-        let room = Room::new(4 * MIB);
+        let room = MemoryBudget::new(4 * MIB);
         let group = room.group();
         let _held = group.reserve(MIB).await;
         let large = timeout(Duration::from_secs(1), group.reserve(2 * MIB));
@@ -247,7 +247,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_response_larger_than_the_budget_can_be_read() {
-        let room = Room::new(MIB);
+        let room = MemoryBudget::new(MIB);
         let (one, other) = (room.group(), room.group());
         let first = one.reserve(8 * MIB).await;
         assert_eq!(room.taken(), MIB / 2);
