@@ -1,6 +1,6 @@
 apiVersion: v2
 name: groupcache-operator
-description: A read-through cache for Kubernetes. Apply one CacheCluster; every missing key is loaded once.
+description: Kubernetes operator for groupcache, a distributed read-through cache with request coalescing.
 type: application
 version: 0.1.0
 appVersion: "0.1.0"
@@ -17,7 +17,7 @@ annotations:
       version: v1alpha1
       name: cacheclusters.groupcache.dev
       displayName: CacheCluster
-      description: Cache nodes with their groups and loaders
+      description: A cluster of cache nodes, with its groups and loaders
   artifacthub.io/crdsExamples: |
     - apiVersion: groupcache.dev/v1alpha1
       kind: CacheCluster
@@ -35,4 +35,4 @@ annotations:
               url: http://users/users/{key}
   artifacthub.io/changes: |
     - kind: added
-      description: The first release of the chart
+      description: Initial release

@@ -1,51 +1,51 @@
-# Number of operators. One leads; another one takes over within seconds when it is lost.
+# Number of operator replicas. One is the leader; if it fails, a standby takes over within seconds.
 replicas: 2
 
-# A PodDisruptionBudget, so that draining machines evicts one operator at a time. None is made for a single operator.
+# Create a PodDisruptionBudget, so that node drains evict one operator pod at a time. Ignored with a single replica.
 podDisruptionBudget:
   enabled: true
 
-# Image of the operator. A digest has precedence over the tag; the default tag is the chart's appVersion.
+# Operator image. A digest takes precedence over the tag. The tag defaults to the chart's appVersion.
 image:
   repository: groupcache-operator
   tag: ""
   digest: ""
   pullPolicy: IfNotPresent
 
-# Image of the cache nodes, unless a CacheCluster sets one.
+# Default cache node image. A CacheCluster can override it.
 nodeImage:
   repository: groupcache-node
   tag: ""
   digest: ""
 
-# Names of the pull Secrets for the operator's image.
+# Image pull Secrets for the operator.
 imagePullSecrets: []
 
 watch:
-  # Namespaces whose CacheClusters the operator manages: one, or a list. It has rights only there, and they must exist
-  # before the install. Default: all namespaces.
+  # Namespace, or list of namespaces, to watch for CacheClusters. The operator's permissions are limited to these
+  # namespaces, which must exist before you install. Default: all namespaces.
   namespace: ""
   namespaces: []
 
 crds:
-  # Install the CRD of CacheCluster with this release.
+  # Install the CacheCluster CRD.
   enabled: true
-  # Keep the CRD when the release is uninstalled: deleting it deletes every CacheCluster.
+  # Keep the CRD on uninstall. Deleting the CRD deletes every CacheCluster.
   keep: true
 
 serviceAccount:
   create: true
-  # Default: derived from the name of the release.
+  # Default: derived from the release name.
   name: ""
   annotations: {}
 
 rbac:
-  # Create the roles and bindings of the operator.
+  # Create the operator's roles and role bindings.
   create: true
-  # Add rights on CacheClusters to the roles view, edit and admin.
+  # Add CacheCluster permissions to the built-in view, edit and admin roles.
   aggregate: true
-  # Also grant `delete` on StatefulSets, Services, ConfigMaps and Secrets. The operator deletes none of them. But with
-  # the admission plugin OwnerReferencesPermissionEnforcement, as on OpenShift, it needs this right to take over the
+  # Also grant `delete` on StatefulSets, Services, ConfigMaps and Secrets. The operator never deletes them, but the
+  # OwnerReferencesPermissionEnforcement admission plugin (enabled on OpenShift) requires this permission to adopt the
   # objects of a CacheCluster that was deleted with --cascade=orphan.
   ownOrphans: false
 
@@ -54,42 +54,42 @@ log:
   filter: info
   format: json
 
-# Additional flags and environment variables of the operator.
+# Additional flags and environment variables for the operator.
 extraArgs: []
 extraEnv: []
 
-# Additional objects of the release, as maps or as text. Both can use template expressions such as
+# Additional manifests to deploy, as maps or strings. Both forms support template expressions such as
 # {{ .Release.Namespace }}.
 extraObjects: []
 
-# A PodMonitor for the operator's metrics; it needs the Prometheus operator. Set labels to those that your Prometheus
-# selects. The nodes of a CacheCluster have a PodMonitor of their own: spec.monitoring.podMonitor.
+# Create a PodMonitor for the operator's metrics. Requires the Prometheus Operator. Set labels to match your
+# Prometheus's selector. To scrape cache nodes, set spec.monitoring.podMonitor in the CacheCluster.
 podMonitor:
   enabled: false
   interval: 30s
   labels: {}
 
-# A PrometheusRule with alerts; it needs the Prometheus operator. Set labels to those that your Prometheus selects. The
-# alerts use metrics of the operator and the nodes: without podMonitor.enabled, or a scrape of your own,
-# GroupcacheOperatorNotScraped fires permanently.
+# Create a PrometheusRule with the alerts. Requires the Prometheus Operator. Set labels to match your Prometheus's
+# selector. The alerts depend on operator and node metrics: unless you set podMonitor.enabled or scrape the operator
+# yourself, GroupcacheOperatorNotScraped fires permanently.
 prometheusRule:
   enabled: false
   labels: {}
-  # Address of the runbooks, without the #anchor: a copy of docs/operations/alerts.md. Default: below the chart's home.
+  # URL of your copy of docs/operations/alerts.md, without an #anchor. Default: the page under the chart's home URL.
   runbookUrl: ""
-  # Names of alerts to leave out.
+  # Names of alerts to disable.
   disabled: []
 
-# A ConfigMap with a dashboard for Grafana. Set labels to those that Grafana's sidecar selects, and annotations for
-# example for its folder.
+# Create a ConfigMap with the Grafana dashboard. Set labels to match the Grafana sidecar's selector. Use annotations to
+# choose a folder, for example.
 dashboard:
   enabled: false
   labels:
     grafana_dashboard: "1"
   annotations: {}
 
-# The operator uses 58 MiB with 100 clusters of three nodes and 152 MiB with 300 (docs/scale.md). Raise both values for
-# more clusters: a machine without free memory first kills pods that use more than they request.
+# The operator uses 58 MiB for 100 three-node clusters and 152 MiB for 300 (see docs/scale.md). For more clusters, raise
+# both the request and the limit: under memory pressure, pods that exceed their request are killed first.
 resources:
   requests:
     cpu: 20m
@@ -97,8 +97,8 @@ resources:
   limits:
     memory: 192Mi
 
-# User of the operator, and of nodes unless their CacheCluster sets one. Fixed: user and group 65532. Assigned: chosen
-# by the cluster, as OpenShift's default policy requires.
+# User for the operator, and the default for cache nodes. Fixed: UID and GID 65532. Assigned: chosen by the platform, as
+# OpenShift's default policy requires.
 podUser: Fixed
 
 podAnnotations: {}
@@ -106,7 +106,7 @@ podLabels: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
-# Default: on different machines if possible.
+# Default: spread across Kubernetes nodes on a best-effort basis.
 topologySpreadConstraints: []
 priorityClassName: ""
 

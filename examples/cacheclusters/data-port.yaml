@@ -1,10 +1,10 @@
-# The data port uses TLS and requires tokens. You create both Secrets. The pods wait for them, and read them again when
-# they change:
+# Enables TLS and token authentication on the data port. Create both Secrets yourself. The pods wait for them and reload
+# them when they change:
 #   kubectl create secret generic orders-tokens --from-literal=shop="$(openssl rand -hex 32)" --from-literal=invalidator="$(openssl rand -hex 32)"
 #   kubectl create secret tls orders-data --cert=orders.pem --key=orders.key
-# The second one can also come from a cert-manager Certificate with this secretName and the names that applications
-# call. How to make a certificate, turn this on for running clients, and replace tokens and certificates:
-# docs/operations/data-port.md.
+# The TLS Secret can also come from a cert-manager Certificate with this secretName and the DNS names that clients use.
+# See docs/operations/data-port.md for how to create a certificate, enable this on a running cluster, and rotate tokens
+# and certificates.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:
@@ -19,7 +19,7 @@ spec:
       - name: shop
         groups: [orders]
         verbs: [Get]
-      # Without groups the rule applies to all of them.
+      # A rule without groups applies to all groups.
       - name: invalidator
         verbs: [Remove]
   resources:

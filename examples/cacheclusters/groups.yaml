@@ -1,5 +1,5 @@
-# Three groups in one cluster: two use the same HTTP loader, the third a gRPC loader. Each group has its own budget,
-# ttl and limits. Changes of groups and loaders apply to running nodes.
+# Three groups in one cluster: two share an HTTP loader, and the third uses a gRPC loader. Each group has its own memory
+# budget, TTL and limits. Changes to groups and loaders apply without a restart.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:
@@ -10,22 +10,22 @@ spec:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 512Mi }
   groups:
-    # Small values that are read all the time. They are refreshed in the last minute of their ttl, so that no caller
-    # waits for the loader.
+    # Small, frequently read values. They are refreshed during the last minute of their TTL, so callers do not wait for
+    # the loader.
     - name: users
       maxBytes: 128Mi
       ttlSeconds: 600
       negativeTtlSeconds: 10
       earlyRefreshPercent: 10
       loaderName: shop
-    # Large values that are seldom read twice: up to 4 MiB each, and no copies of keys that other nodes own.
+    # Large values of up to 4 MiB that are rarely read twice. The hot cache is disabled.
     - name: pictures
       maxBytes: 160Mi
       maxValueBytes: 4Mi
       hotCachePercent: 0
       ttlSeconds: 86400
       loaderName: shop
-    # An old value is better than none: while the loader is slow or fails, expired values are served for an hour.
+    # Prefers stale data to errors: while the loader is slow or failing, expired values are served for up to an hour.
     - name: prices
       aliases: ["prices-v1"]
       maxBytes: 32Mi
@@ -35,7 +35,7 @@ spec:
       staleIfErrorSeconds: 3600
       loaderName: prices
   loaders:
-    # One loader for two groups: {group} is the group's name, {key} the key as one segment of the path.
+    # One loader for two groups. {group} expands to the group name, and {key} to the key as a single path segment.
     - name: shop
       http:
         url: http://catalogue.shop.svc/{group}/{key}

@@ -1,5 +1,5 @@
-# The smallest useful CacheCluster: three nodes, one group, one loader. All other fields have defaults:
-# docs/reference/cachecluster.md.
+# A minimal CacheCluster: three nodes, one group and one loader. All other fields use their defaults, which are listed
+# in docs/reference/cachecluster.md.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:

@@ -1,7 +1,7 @@
-# The certificates of the cluster port come from your own authority. It is a Secret in the same namespace with tls.crt
-# and tls.key:
+# Issues the cluster port certificates from your own certificate authority (CA). Provide it as a Secret with tls.crt and
+# tls.key in the same namespace:
 #   kubectl create secret tls payments-authority --cert=authority.pem --key=authority.key
-# or a cert-manager Certificate with isCA: true. What happens when it changes: docs/operations/certificates.md.
+# or use a cert-manager Certificate with isCA: true. For CA rotation, see docs/operations/certificates.md.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:

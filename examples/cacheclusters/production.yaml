@@ -1,50 +1,50 @@
-# Settings for production: resources, draining, the time for Removes, and protection of the loader. Use the numbers as
-# a start. Sizing: docs/operations/README.md. The meaning of each field: docs/reference/cachecluster.md.
+# A production configuration: resources, graceful shutdown, invalidation timeouts and overload protection for the
+# loader. Treat the numbers as a starting point. See docs/operations/README.md for sizing and
+# docs/reference/cachecluster.md for each field.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:
   name: sessions
 spec:
-  # With five nodes a majority of the grantors still answers while one node restarts and another one fails.
+  # Five nodes keep a quorum of voters even if one node fails while another is restarting.
   replicas: 5
   imagePullPolicy: IfNotPresent
   resources:
-    # The memory request equals the limit, so that nodes are not evicted for memory: their part of the cache would be
-    # lost.
+    # The memory request equals the limit, so that pods are not evicted under memory pressure and lose their cache.
     requests: { cpu: 500m, memory: 2Gi }
     limits: { memory: 2Gi }
   memory:
     cachePercent: 75
-  # Clients find new nodes within 30 seconds (DNS and gRPC's resolver).
+  # Clients discover new nodes within 30 seconds (DNS and the gRPC resolver).
   drainSeconds: 45
   scheduling:
-    # Spreads the pods of this cluster evenly over the zones if possible.
+    # Spreads the cluster's pods evenly across zones on a best-effort basis.
     topologySpreadConstraints:
       - { maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway }
     affinity:
       podAntiAffinity:
-        # Never two nodes of this cluster on one machine: with fewer than five machines a pod stays pending. A spread
-        # constraint (also spread: Required) is weaker: it allows two nodes on each of two machines.
+        # At most one pod of this cluster per host. With fewer than five hosts, a pod stays Pending. A topology spread
+        # constraint (including spread: Required) is weaker: it allows two pods on each of two hosts.
         requiredDuringSchedulingIgnoredDuringExecution:
           - topologyKey: kubernetes.io/hostname
             labelSelector: { matchLabels: { groupcache.dev/cluster: sessions } }
-        # Prefers machines without pods that use much network or processor time.
+        # Avoids noisy neighbors: prefers hosts without network-heavy or CPU-heavy pods.
         preferredDuringSchedulingIgnoredDuringExecution:
           - weight: 100
             podAffinityTerm:
               topologyKey: kubernetes.io/hostname
               labelSelector: { matchLabels: { example.com/noisy: "true" } }
-  # For your service mesh, billing and policies.
+  # Labels and annotations for your service mesh, cost allocation and policies.
   podMetadata:
     labels: { team: shop }
   serviceMetadata:
     annotations: { example.com/owner: shop }
-  # Any other field of a pod's spec. The container of the nodes is called cache.
+  # Overrides any other field of the pod spec. The main container is named cache.
   podOverrides:
-    # A failed name server delays a lookup by one second instead of five.
+    # If a DNS server fails, lookups are delayed by one second instead of five.
     dnsConfig: { options: [{ name: timeout, value: "1" }] }
   invalidation:
-    # A Remove waits this long for a node that it cannot reach. Give Removes a deadline of more than twice that.
+    # A Remove waits this long for an unreachable node. Set the deadline of Removes to more than twice this value.
     stalenessBoundSeconds: 5
     purgeTimeoutMilliseconds: 500
   groups:
@@ -55,12 +55,12 @@ spec:
       negativeTtlSeconds: 5
       earlyRefreshPercent: 10
       staleIfErrorSeconds: 300
-      # The loader reads from a database replica that is at most five seconds behind.
+      # The loader reads from a database replica with at most five seconds of replication lag.
       sourceLagSeconds: 5
       abandonedLoads: Finish
       onQuorumLoss: PassThrough
       loaderName: sessions
-    # Read as often, and changed by hand. Without a ttl, values are kept until a Remove.
+    # Read just as often, but updated manually. Without a TTL, values stay cached until they are invalidated.
     - name: features
       maxBytes: 64Mi
       hotCachePercent: 50
@@ -69,11 +69,11 @@ spec:
     - name: sessions
       grpc:
         target: dns:///session-store.shop.svc:9000
-        # The proxy at the target selects the service by this name. Default: the target.
+        # The proxy at the target routes requests by this name. Default: the target.
         authority: sessions.shop.example
       timeoutMilliseconds: 800
       retry: { maxAttempts: 2 }
-      # The loader gets at most 5 x 32 loads at once. The queue timeout is shorter than that of the callers.
+      # At most 5 x 32 concurrent loads reach the loader. The queue timeout is shorter than the callers' timeout.
       concurrency: { maxInFlightPerNode: 32, maxQueued: 512, queueTimeoutMilliseconds: 200 }
       circuitBreaker: { failurePercent: 50, windowSeconds: 10, openSeconds: 5 }
     - name: features

@@ -1,14 +1,13 @@
-# The HTTP loader of docs/your-own-loader.md. It needs no image of its own: the script is in a ConfigMap,
+# The HTTP loader from docs/your-own-loader.md. It needs no custom image. The script is mounted from a ConfigMap:
 #   kubectl create configmap users-loader --from-file=examples/python-loader/loader.py
-# and runs with any image that has Python 3.9 or newer. To use another image, replace
-# docker.io/library/python:3.13-slim below.
+# Any image with Python 3.9 or later works. To use a different one, replace docker.io/library/python:3.13-slim below.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: users-loader
   labels: { app.kubernetes.io/name: users-loader }
 spec:
-  # This loader keeps its users in memory, so there can be only one. A loader with a database can have any number.
+  # This loader stores its data in memory, so it must run as a single replica. A database-backed loader can scale out.
   replicas: 1
   selector:
     matchLabels: { app.kubernetes.io/name: users-loader }
@@ -17,7 +16,7 @@ spec:
       labels: { app.kubernetes.io/name: users-loader }
     spec:
       automountServiceAccountToken: false
-      # Python ignores SIGTERM as the first process of a container, so waiting for it is of no use.
+      # Python ignores SIGTERM when it runs as PID 1, so a longer grace period would not help.
       terminationGracePeriodSeconds: 1
       securityContext:
         runAsNonRoot: true

@@ -1,7 +1,7 @@
-# A thousand callers ask for one missing key at the same moment: the loader is called once.
+# Simulates a cache stampede: 1,000 concurrent Gets for one uncached key result in a single loader call.
 #
-# The image is a placeholder: `cargo xtask demo` and the tests replace this text by the image that they have built.
-# The report is in the log: kubectl logs job/herd
+# The image is a placeholder that `cargo xtask demo` and the tests replace with the image that they build.
+# To see the results, run: kubectl logs job/herd
 apiVersion: batch/v1
 kind: Job
 metadata:

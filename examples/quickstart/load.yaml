@@ -1,8 +1,7 @@
-# 32 callers make Gets for ten seconds over 10,000 keys. A few keys are asked for often, most rarely (a Zipf
-# distribution).
+# Load test: 32 concurrent clients send Gets for ten seconds, over 10,000 keys with a Zipf distribution.
 #
-# The image is a placeholder: `cargo xtask demo` and the tests replace this text by the image that they have built.
-# The report is in the log: kubectl logs job/load
+# The image is a placeholder that `cargo xtask demo` and the tests replace with the image that they build.
+# To see the results, run: kubectl logs job/load
 apiVersion: batch/v1
 kind: Job
 metadata:

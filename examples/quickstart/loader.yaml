@@ -1,14 +1,14 @@
-# The loader of the quickstart: a gRPC service that reads the names of Unicode characters from an SQLite table.
+# The quickstart loader: a gRPC service that looks up Unicode character names in an SQLite table.
 #
-# The image is a placeholder: `cargo xtask demo` and the tests replace this text by the image that they have built.
-# To apply this file by hand, replace groupcache.dev/unicode-loader:latest by the image that you have pushed.
+# The image is a placeholder that `cargo xtask demo` and the tests replace with the image that they build.
+# To apply this file manually, replace groupcache.dev/unicode-loader:latest with the image that you pushed.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: unicode-loader
   labels: { app.kubernetes.io/name: unicode-loader }
 spec:
-  # The table is in memory, and the demo counts the loads of one process, so there can be only one.
+  # A single replica, because the table is in memory and the demo counts the loads of one process.
   replicas: 1
   selector:
     matchLabels: { app.kubernetes.io/name: unicode-loader }
@@ -54,8 +54,8 @@ spec:
     - { name: grpc, port: 9000, targetPort: grpc }
     - { name: admin, port: 9090, targetPort: admin }
 ---
-# For the cache nodes. It is headless, so that its name resolves to every pod. With an ordinary Service, all calls of a
-# node would go to one pod, because gRPC sends them over one connection.
+# The Service that cache nodes call. It is headless so that its name resolves to every pod. With a ClusterIP Service,
+# gRPC would send all of a node's calls over one connection to a single pod.
 apiVersion: v1
 kind: Service
 metadata:

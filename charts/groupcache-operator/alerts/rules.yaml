@@ -1,9 +1,9 @@
-# Alerts on metrics of the operator and the nodes. Each has a runbook: docs/operations/alerts.md.
+# Alerting rules for the operator and the nodes. Runbooks: docs/operations/alerts.md.
 groups:
   - name: groupcache-clusters
     rules:
-      # Not for clusters that are scaled to zero. The leading operator exports the conditions. The alert continues when
-      # another one leads, because its labels are dropped.
+      # Excludes clusters that are scaled to zero. Only the operator's leader exports conditions, so its labels are
+      # dropped to keep the alert firing across a leader change.
       - alert: GroupcacheClusterUnavailable
         expr: |
           max without (instance, pod, status, reason) (
@@ -12,7 +12,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "no node of {{ $labels.namespace }}/{{ $labels.cluster }} is ready"
+          summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has no ready nodes"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterunavailable
       - alert: GroupcacheClusterDegraded
         expr: |
@@ -22,9 +22,9 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.cluster }} is degraded: see its condition"
+          summary: "{{ $labels.namespace }}/{{ $labels.cluster }} is degraded: check its Degraded condition"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterdegraded
-      # A paused cluster has an alert of its own. Waiting for pods with more memory takes as long as their rollout.
+      # Paused clusters have their own alert. MemoryPending is expected for the duration of a rolling update.
       - alert: GroupcacheConfigurationNotApplied
         expr: |
           max without (instance, pod, status, reason) (
@@ -33,7 +33,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.cluster }} does not use the configuration of its spec: see its condition"
+          summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has not applied its configuration: check its ConfigurationApplied condition"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheconfigurationnotapplied
       - alert: GroupcacheCertificatesNotReady
         expr: |
@@ -43,7 +43,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.cluster }} does not have the certificates of its spec: see its condition"
+          summary: "certificates for {{ $labels.namespace }}/{{ $labels.cluster }} are not ready: check its CertificatesReady condition"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificatesnotready
       - alert: GroupcacheChangesMissed
         expr: |
@@ -53,7 +53,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.cluster }} misses changes of a database: see its condition"
+          summary: "a change feed of {{ $labels.namespace }}/{{ $labels.cluster }} is missing database changes: check its ChangesFollowed condition"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachechangesmissed
       - alert: GroupcacheDatabaseSetupIncomplete
         expr: |
@@ -63,9 +63,9 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "a setting of a database that {{ $labels.namespace }}/{{ $labels.cluster }} follows is dangerous: see its condition"
+          summary: "a change feed database of {{ $labels.namespace }}/{{ $labels.cluster }} has an unsafe setting: check its ChangesFollowed condition"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatabasesetupincomplete
-      # The 15 minutes cover the time between two leading operators. Without them the day would start again.
+      # The 15-minute window bridges a leader change, which would otherwise reset the one-day timer.
       - alert: GroupcacheClusterPaused
         expr: |
           max without (instance, pod, status, reason) (
@@ -81,24 +81,24 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} nodes of {{ $labels.namespace }}/{{ $labels.cluster }} have not acknowledged the membership in force"
+          summary: "{{ $value }} nodes of {{ $labels.namespace }}/{{ $labels.cluster }} have not acknowledged the current membership"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotconverged
       - alert: GroupcacheMembersMissing
         expr: max without (instance, pod) (groupcache_operator_guarded_members) > 0
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} members of {{ $labels.namespace }}/{{ $labels.cluster }} appear lost and are kept in the ring"
+          summary: "{{ $value }} members of {{ $labels.namespace }}/{{ $labels.cluster }} appear to be down but are still in the ring"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachemembersmissing
       - alert: GroupcacheRingNotSettled
         expr: max without (instance, pod) (groupcache_operator_earlier_memberships) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} earlier memberships of {{ $labels.namespace }}/{{ $labels.cluster }} still bind"
+          summary: "{{ $value }} previous memberships of {{ $labels.namespace }}/{{ $labels.cluster }} are still in effect"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotsettled
-      # For lifetimes of less than four months the alert fires with a quarter of the lifetime left: the operator and
-      # cert-manager renew earlier.
+      # For certificates that are valid for less than four months, fires when a quarter of the lifetime remains. The
+      # operator and cert-manager both renew before that.
       - alert: GroupcacheCertificateEndsSoon
         expr: |
           max without (instance, pod) (
@@ -108,13 +108,13 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "the {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }} and was not renewed"
+          summary: "the {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }} and has not been renewed"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificateendssoon
   - name: groupcache-operator
     rules:
-      # Per install, so that another one does not hide a dead one. An install without any metrics is remembered for six
-      # hours. There are no further labels: some scrapes add the machine, or the hash of the Deployment's template, and
-      # every upgrade would then leave a dead install behind.
+      # Evaluated per installation, so that a healthy one does not mask a failed one. An installation that stops
+      # reporting is tracked for six hours. Other labels are dropped: some scrape configurations add the host or the pod
+      # template hash, which would make every upgrade look like a failed installation.
       - alert: GroupcacheNobodyLeads
         expr: |
           max by (namespace, job) (max_over_time(groupcache_operator_leader[6h]))
@@ -122,16 +122,17 @@ groups:
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "no operator of the install in {{ $labels.namespace }} leads: rings do not change, and replaced nodes do not join"
+          summary: "the operator in namespace {{ $labels.namespace }} has no leader: memberships are not updated and replacement nodes cannot join"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenobodyleads
       - alert: GroupcacheOperatorNotScraped
         expr: absent(groupcache_operator_leader)
         for: 15m
         labels: { severity: critical }
         annotations:
-          summary: "no operator is scraped, so most alerts do not work; perhaps no operator runs"
+          summary: "the operator is down or not scraped, so most alerts cannot fire"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheoperatornotscraped
-      # Longer than the range that is counted: when the API server restarts, every cluster fails once, which is normal.
+      # The for duration exceeds the query range, because an API server restart normally fails one reconcile per
+      # cluster.
       - alert: GroupcacheReconcilesFail
         expr: |
           sum without (result) (
@@ -149,10 +150,10 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "the node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} has no grants: it loads every Get and keeps nothing"
+          summary: "node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} has no read lease: every Get bypasses the cache"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenodecutoff
-      # Not if the operator reports that the cluster's certificate expires soon: then GroupcacheCertificateEndsSoon
-      # fires, or the authority has a short lifetime.
+      # Suppressed if the operator also reports that the certificate expires soon. In that case either
+      # GroupcacheCertificateEndsSoon fires or the CA is short-lived.
       - alert: GroupcacheNodeCertificateIsOld
         expr: |
           groupcache_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
@@ -161,24 +162,24 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "the cluster port's certificate of {{ $labels.instance }}, a node of {{ $labels.namespace }}/{{ $labels.cluster }}, expires in {{ $value | humanizeDuration }}: no renewed certificate has reached the node"
+          summary: "the cluster port certificate on node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}: the node has not received a renewed certificate"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenodecertificateisold
       - alert: GroupcacheDataCertificateEndsSoon
         expr: groupcache_data_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "the data port's certificate of {{ $labels.instance }}, a node of {{ $labels.namespace }}/{{ $labels.cluster }}, expires in {{ $value | humanizeDuration }}"
+          summary: "the data port certificate on node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatacertificateendssoon
       - alert: GroupcacheDataCertificateEnds
         expr: groupcache_data_certificate_expiry_timestamp_seconds - time() < 3 * 24 * 3600
         for: 15m
         labels: { severity: critical }
         annotations:
-          summary: "the data port's certificate of {{ $labels.instance }}, a node of {{ $labels.namespace }}/{{ $labels.cluster }}, expires in {{ $value | humanizeDuration }}: applications cannot connect after that"
+          summary: "the data port certificate on node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}: clients will be unable to connect"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatacertificateends
-      # An open breaker becomes half-open when a load may be tried, and stays so until one is. Failed and refused loads
-      # show that the group is still in use.
+      # An open breaker becomes half-open when a trial load is allowed, and stays half-open until one is made. Failed or
+      # rejected loads show that the group is still in use.
       - alert: GroupcacheLoaderDown
         expr: |
           min_over_time(groupcache_load_breaker[2m]) > 0
@@ -186,14 +187,14 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "the loader of the group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} fails so often that {{ $labels.instance }} does not call it"
+          summary: "the loader for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} is failing and its circuit breaker is open on node {{ $labels.instance }}"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheloaderdown
       - alert: GroupcacheLoadsShed
         expr: rate(groupcache_loads_shed_total[5m]) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} sheds {{ $value | humanize }} loads a second of the group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }}: more are waiting than its limits allow"
+          summary: "node {{ $labels.instance }} is shedding {{ $value | humanize }} loads/s for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }}: the concurrency limits are exceeded"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheloadsshed
       - alert: GroupcacheRemovesFail
         expr: |
@@ -202,5 +203,5 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "more than one in ten Removes of the group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} fails"
+          summary: "more than 10% of Removes for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} are failing"
           runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheremovesfail

@@ -1,8 +1,8 @@
-# Tests of the alerts: promtool test rules tests.yaml
+# Unit tests for the alerting rules. Run with: promtool test rules tests.yaml
 rule_files: [rules.yaml]
 evaluation_interval: 1m
 tests:
-  - name: lasting faults fire, short ones do not
+  - name: persistent failures fire, transient ones do not
     interval: 1m
     input_series:
       - { series: 'groupcache_operator_unconverged_nodes{namespace="shop", cluster="slow"}', values: "1x60" }
@@ -19,7 +19,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: slow }
             exp_annotations:
-              summary: 1 nodes of shop/slow have not acknowledged the membership in force
+              summary: 1 nodes of shop/slow have not acknowledged the current membership
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotconverged
       - eval_time: 9m
         alertname: GroupcacheRingNotConverged
@@ -29,24 +29,24 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, namespace: shop, cluster: slow }
             exp_annotations:
-              summary: 2 members of shop/slow appear lost and are kept in the ring
+              summary: 2 members of shop/slow appear to be down but are still in the ring
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachemembersmissing
       - eval_time: 30m
         alertname: GroupcacheRingNotSettled
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: slow }
             exp_annotations:
-              summary: 3 earlier memberships of shop/slow still bind
+              summary: 3 previous memberships of shop/slow are still in effect
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotsettled
       - eval_time: 30m
         alertname: GroupcacheNodeCutOff
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: a }
             exp_annotations:
-              summary: "the node a of shop/c has no grants: it loads every Get and keeps nothing"
+              summary: "node a of shop/c has no read lease: every Get bypasses the cache"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenodecutoff
 
-  - name: lasting conditions fire, and the alert continues under the next operator
+  - name: persistent conditions fire, and keep firing after a leader change
     interval: 1m
     input_series:
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", pod="op-0", namespace="shop", cluster="down", type="Available", status="False", reason="NoNodeServes"}', values: "1x14 stale" }
@@ -75,7 +75,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, namespace: shop, cluster: down, type: Available }
             exp_annotations:
-              summary: no node of shop/down is ready
+              summary: shop/down has no ready nodes
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterunavailable
       - <<: *down
         eval_time: 16m
@@ -87,7 +87,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: down, type: Degraded }
             exp_annotations:
-              summary: "shop/down is degraded: see its condition"
+              summary: "shop/down is degraded: check its Degraded condition"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterdegraded
       - eval_time: 9m
         alertname: GroupcacheConfigurationNotApplied
@@ -97,7 +97,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: wrong, type: ConfigurationApplied }
             exp_annotations:
-              summary: "shop/wrong does not use the configuration of its spec: see its condition"
+              summary: "shop/wrong has not applied its configuration: check its ConfigurationApplied condition"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheconfigurationnotapplied
       - eval_time: 9m
         alertname: GroupcacheCertificatesNotReady
@@ -107,7 +107,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: own, type: CertificatesReady }
             exp_annotations:
-              summary: "shop/own does not have the certificates of its spec: see its condition"
+              summary: "certificates for shop/own are not ready: check its CertificatesReady condition"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificatesnotready
       - eval_time: 9m
         alertname: GroupcacheChangesMissed
@@ -117,7 +117,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: fed, type: ChangesFollowed }
             exp_annotations:
-              summary: "shop/fed misses changes of a database: see its condition"
+              summary: "a change feed of shop/fed is missing database changes: check its ChangesFollowed condition"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachechangesmissed
       - eval_time: 9m
         alertname: GroupcacheDatabaseSetupIncomplete
@@ -127,10 +127,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: risky, type: ChangesFollowed }
             exp_annotations:
-              summary: "a setting of a database that shop/risky follows is dangerous: see its condition"
+              summary: "a change feed database of shop/risky has an unsafe setting: check its ChangesFollowed condition"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatabasesetupincomplete
 
-  - name: an alert on a ring or a certificate continues under the next operator
+  - name: membership and certificate alerts keep firing after a leader change
     interval: 1m
     input_series:
       - { series: 'groupcache_operator_unconverged_nodes{instance="op-0", pod="op-0", namespace="shop", cluster="c"}', values: "1x7 stale" }
@@ -149,31 +149,31 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c }
             exp_annotations:
-              summary: 1 nodes of shop/c have not acknowledged the membership in force
+              summary: 1 nodes of shop/c have not acknowledged the current membership
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotconverged
       - eval_time: 9m
         alertname: GroupcacheMembersMissing
         exp_alerts:
           - exp_labels: { severity: critical, namespace: shop, cluster: c }
             exp_annotations:
-              summary: 1 members of shop/c appear lost and are kept in the ring
+              summary: 1 members of shop/c appear to be down but are still in the ring
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachemembersmissing
       - eval_time: 16m
         alertname: GroupcacheRingNotSettled
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c }
             exp_annotations:
-              summary: 1 earlier memberships of shop/c still bind
+              summary: 1 previous memberships of shop/c are still in effect
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotsettled
       - eval_time: 62m
         alertname: GroupcacheCertificateEndsSoon
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, certificate: node }
             exp_annotations:
-              summary: the node certificate of shop/c expires in 9d 22h 58m 0s and was not renewed
+              summary: the node certificate of shop/c expires in 9d 22h 58m 0s and has not been renewed
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificateendssoon
 
-  - name: a pause fires after a day, also if the leader changes
+  - name: a paused cluster fires after a day, even if the leader changes
     interval: 5m
     input_series:
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", pod="op-0", namespace="shop", cluster="c", type="Paused", status="True", reason="Paused"}', values: "1x100 stale" }
@@ -191,21 +191,21 @@ tests:
               summary: shop/c has been paused for a day
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterpaused
 
-  - name: a failing loader fires although its breaker is half-open at times, and an unused group does not
+  - name: a failing loader fires even if its breaker is sometimes half-open, and an unused group does not
     interval: 1m
     input_series:
       - { series: 'groupcache_load_breaker{namespace="shop", cluster="c", instance="a", group="users"}', values: "0 2 1 2 1 2 1 2 1 2 1 2 1 2 1 2 1 2 1 2 1" }
       - { series: 'groupcache_load_failures_total{namespace="shop", cluster="c", instance="a", group="users"}', values: "0+1x60" }
       - { series: 'groupcache_loads_refused_total{namespace="shop", cluster="c", instance="a", group="users"}', values: "0x60" }
-      # Opened once, and not used since.
+      # The breaker opened once, and the group has been idle since.
       - { series: 'groupcache_load_breaker{namespace="shop", cluster="c", instance="a", group="quiet"}', values: "2 2 1x60" }
       - { series: 'groupcache_load_failures_total{namespace="shop", cluster="c", instance="a", group="quiet"}', values: "20x60" }
       - { series: 'groupcache_loads_refused_total{namespace="shop", cluster="c", instance="a", group="quiet"}', values: "0x60" }
-      # Used once in eight minutes, and refused.
+      # One load every eight minutes, which is rejected.
       - { series: 'groupcache_load_breaker{namespace="shop", cluster="c", instance="a", group="seldom"}', values: "2 2 1x60" }
       - { series: 'groupcache_load_failures_total{namespace="shop", cluster="c", instance="a", group="seldom"}', values: "20x60" }
       - { series: 'groupcache_loads_refused_total{namespace="shop", cluster="c", instance="a", group="seldom"}', values: "0x7 1x8 2x8 3x60" }
-      # It answers repeatedly, so it is not down.
+      # The loader recovers repeatedly, so it is not down.
       - { series: 'groupcache_load_breaker{namespace="shop", cluster="c", instance="a", group="pages"}', values: "0 2 0 2 0 2 0 2 0 2 0 2 0 2 0 2 0 2 0 2 0" }
       - { series: 'groupcache_load_failures_total{namespace="shop", cluster="c", instance="a", group="pages"}', values: "0+10x60" }
       - { series: 'groupcache_loads_refused_total{namespace="shop", cluster="c", instance="a", group="pages"}', values: "0+10x60" }
@@ -218,14 +218,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, namespace: shop, cluster: c, instance: a, group: users }
             exp_annotations:
-              summary: the loader of the group users of shop/c fails so often that a does not call it
+              summary: the loader for group users of shop/c is failing and its circuit breaker is open on node a
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheloaderdown
           - exp_labels: { severity: critical, namespace: shop, cluster: c, instance: a, group: seldom }
             exp_annotations:
-              summary: the loader of the group seldom of shop/c fails so often that a does not call it
+              summary: the loader for group seldom of shop/c is failing and its circuit breaker is open on node a
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheloaderdown
 
-  - name: an install without a leader fires beside another install, and without any metrics
+  - name: an installation without a leader fires, even next to a healthy one or without metrics
     interval: 1m
     input_series:
       - { series: 'groupcache_operator_leader{instance="op-0", namespace="well", job="op"}', values: "0x60" }
@@ -233,7 +233,7 @@ tests:
       - { series: 'groupcache_operator_leader{instance="op-0", namespace="waits", job="op"}', values: "0x60" }
       - { series: 'groupcache_operator_leader{instance="op-1", namespace="waits", job="op"}', values: "0x60" }
       - { series: 'groupcache_operator_leader{instance="op-0", namespace="dead", job="op"}', values: "1x5 stale" }
-      # An upgrade: other pods, on other machines.
+      # An upgrade: new pods on different hosts.
       - { series: 'groupcache_operator_leader{instance="op-0", namespace="new", job="op", node="m-1", pod_template_hash="a"}', values: "1x5 stale" }
       - { series: 'groupcache_operator_leader{instance="op-1", namespace="new", job="op", node="m-2", pod_template_hash="b"}', values: "_x5 0 1x60" }
     alert_rule_test:
@@ -245,11 +245,11 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, namespace: waits, job: op }
             exp_annotations:
-              summary: "no operator of the install in waits leads: rings do not change, and replaced nodes do not join"
+              summary: "the operator in namespace waits has no leader: memberships are not updated and replacement nodes cannot join"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenobodyleads
           - exp_labels: { severity: critical, namespace: dead, job: op }
             exp_annotations:
-              summary: "no operator of the install in dead leads: rings do not change, and replaced nodes do not join"
+              summary: "the operator in namespace dead has no leader: memberships are not updated and replacement nodes cannot join"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenobodyleads
       - eval_time: 30m
         alertname: GroupcacheOperatorNotScraped
@@ -267,7 +267,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: "no operator is scraped, so most alerts do not work; perhaps no operator runs"
+              summary: "the operator is down or not scraped, so most alerts cannot fire"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheoperatornotscraped
       - eval_time: 30m
         alertname: GroupcacheNobodyLeads
@@ -280,7 +280,7 @@ tests:
       - { series: 'groupcache_operator_certificate_expiry_timestamp_seconds{namespace="shop", cluster="c", certificate="authority"}', values: "99000000x200" }
       - { series: 'groupcache_operator_certificate_lifetime_seconds{namespace="shop", cluster="c", certificate="node"}', values: "7776000x200" }
       - { series: 'groupcache_operator_certificate_lifetime_seconds{namespace="shop", cluster="c", certificate="authority"}', values: "157680000x200" }
-      # An authority with a lifetime of ten days fires with two days left, not with a week.
+      # A CA that is valid for ten days fires with two days left, but not with a week left.
       - { series: 'groupcache_operator_certificate_expiry_timestamp_seconds{namespace="shop", cluster="brief", certificate="node"}', values: "604800x200" }
       - { series: 'groupcache_operator_certificate_expiry_timestamp_seconds{namespace="shop", cluster="brief", certificate="authority"}', values: "604800x200" }
       - { series: 'groupcache_operator_certificate_lifetime_seconds{namespace="shop", cluster="brief", certificate="node"}', values: "864000x200" }
@@ -294,20 +294,20 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, certificate: node }
             exp_annotations:
-              summary: the node certificate of shop/c expires in 21d 21h 46m 40s and was not renewed
+              summary: the node certificate of shop/c expires in 21d 21h 46m 40s and has not been renewed
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificateendssoon
           - exp_labels: { severity: warning, namespace: shop, cluster: late, certificate: authority }
             exp_annotations:
-              summary: the authority certificate of shop/late expires in 1d 22h 0m 0s and was not renewed
+              summary: the authority certificate of shop/late expires in 1d 22h 0m 0s and has not been renewed
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificateendssoon
 
-  - name: a node with an old certificate fires, and one with a short-lived authority does not
+  - name: a node with an old certificate fires, and one with a short-lived CA does not
     interval: 1m
     input_series:
       - { series: 'groupcache_certificate_expiry_timestamp_seconds{namespace="shop", cluster="c", instance="stuck"}', values: "864000x200" }
       - { series: 'groupcache_certificate_expiry_timestamp_seconds{namespace="shop", cluster="c", instance="synced"}', values: "5184000x200" }
       - { series: 'groupcache_operator_certificate_expiry_timestamp_seconds{namespace="shop", cluster="c", certificate="node"}', values: "5184000x200" }
-      # Another cluster, with a short-lived authority.
+      # Another cluster, with a short-lived CA.
       - { series: 'groupcache_operator_certificate_expiry_timestamp_seconds{namespace="shop", cluster="d", certificate="node"}', values: "604800x200" }
       - { series: 'groupcache_certificate_expiry_timestamp_seconds{namespace="brief", cluster="b", instance="b"}', values: "604800x200" }
       - { series: 'groupcache_operator_certificate_expiry_timestamp_seconds{namespace="brief", cluster="b", certificate="node"}', values: "604800x200" }
@@ -318,14 +318,14 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: stuck }
             exp_annotations:
-              summary: "the cluster port's certificate of stuck, a node of shop/c, expires in 9d 22h 0m 0s: no renewed certificate has reached the node"
+              summary: "the cluster port certificate on node stuck of shop/c expires in 9d 22h 0m 0s: the node has not received a renewed certificate"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenodecertificateisold
           - exp_labels: { severity: warning, namespace: left, cluster: l, instance: l }
             exp_annotations:
-              summary: "the cluster port's certificate of l, a node of left/l, expires in 9d 22h 0m 0s: no renewed certificate has reached the node"
+              summary: "the cluster port certificate on node l of left/l expires in 9d 22h 0m 0s: the node has not received a renewed certificate"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenodecertificateisold
 
-  - name: the data port's certificate fires two weeks before its expiry, and as critical three days before
+  - name: the data port certificate warns two weeks before expiry, and is critical three days before
     interval: 1m
     input_series:
       - { series: 'groupcache_data_certificate_expiry_timestamp_seconds{namespace="shop", cluster="c", instance="later"}', values: "2000000x200" }
@@ -338,18 +338,18 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: soon }
             exp_annotations:
-              summary: the data port's certificate of soon, a node of shop/c, expires in 9d 22h 0m 0s
+              summary: the data port certificate on node soon of shop/c expires in 9d 22h 0m 0s
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatacertificateendssoon
           - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: now }
             exp_annotations:
-              summary: the data port's certificate of now, a node of shop/c, expires in 1d 22h 0m 0s
+              summary: the data port certificate on node now of shop/c expires in 1d 22h 0m 0s
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatacertificateendssoon
       - eval_time: 2h
         alertname: GroupcacheDataCertificateEnds
         exp_alerts:
           - exp_labels: { severity: critical, namespace: shop, cluster: c, instance: now }
             exp_annotations:
-              summary: "the data port's certificate of now, a node of shop/c, expires in 1d 22h 0m 0s: applications cannot connect after that"
+              summary: "the data port certificate on node now of shop/c expires in 1d 22h 0m 0s: clients will be unable to connect"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatacertificateends
 
   - name: frequent failures fire, occasional ones do not
@@ -357,7 +357,7 @@ tests:
     input_series:
       - { series: 'groupcache_removes_total{namespace="shop", cluster="c", group="users", outcome="ok"}', values: "0+80x60" }
       - { series: 'groupcache_removes_total{namespace="shop", cluster="c", group="users", outcome="partial"}', values: "0+20x60" }
-      # Another cluster with a group of the same name, which must not hide it.
+      # Another cluster with a group of the same name, which must not mask the failure.
       - { series: 'groupcache_removes_total{namespace="shop", cluster="busy", group="users", outcome="ok"}', values: "0+9000x60" }
       - { series: 'groupcache_removes_total{namespace="shop", cluster="c", group="pages", outcome="ok"}', values: "0+99x60" }
       - { series: 'groupcache_removes_total{namespace="shop", cluster="c", group="pages", outcome="partial"}', values: "0+1x60" }
@@ -365,7 +365,7 @@ tests:
       - { series: 'groupcache_loads_shed_total{namespace="shop", cluster="c", instance="a", group="pages"}', values: "5x60" }
       - { series: 'groupcache_operator_reconciles_total{instance="op-0", result="Failed"}', values: "0+1x60" }
       - { series: 'groupcache_operator_reconciles_total{instance="op-1", result="Failed"}', values: "0x20 1x40" }
-      # An old role, an API server that answers at times, one that was away for a moment, and conflicts.
+      # An outdated RBAC role, a flaky API server, a brief API server outage, and conflicts.
       - { series: 'groupcache_operator_reconciles_total{instance="op-2", result="Refused"}', values: "0+1x60" }
       - { series: 'groupcache_operator_reconciles_total{instance="op-2", result="Done"}', values: "0+9x60" }
       - { series: 'groupcache_operator_reconciles_total{instance="op-3", result="Unanswered"}', values: "0 0+1x60" }
@@ -378,16 +378,16 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, group: users }
             exp_annotations:
-              summary: more than one in ten Removes of the group users of shop/c fails
+              summary: more than 10% of Removes for group users of shop/c are failing
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheremovesfail
       - eval_time: 30m
         alertname: GroupcacheLoadsShed
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: a, group: users }
             exp_annotations:
-              summary: "a sheds 1 loads a second of the group users of shop/c: more are waiting than its limits allow"
+              summary: "node a is shedding 1 loads/s for group users of shop/c: the concurrency limits are exceeded"
               runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheloadsshed
-      # The moment without an answer for op-4 is within the ten minutes that are counted.
+      # op-4's brief outage falls within the ten-minute query range.
       - eval_time: 29m
         alertname: GroupcacheReconcilesFail
         exp_alerts:

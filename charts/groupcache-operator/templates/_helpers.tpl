@@ -1,4 +1,4 @@
-{{/* The name of everything in this release. */}}
+{{/* Base name for all resources in this release. */}}
 {{- define "groupcache-operator.fullname" -}}
 {{- if .Values.fullnameOverride }}
 {{- .Values.fullnameOverride | trunc 53 | trimSuffix "-" }}
@@ -12,7 +12,7 @@
 {{- end }}
 {{- end }}
 
-{{/* The selector of the operator's pods; it never changes. */}}
+{{/* Selector labels for the operator pods. These must never change. */}}
 {{- define "groupcache-operator.selectorLabels" -}}
 app.kubernetes.io/name: {{ default .Chart.Name .Values.nameOverride }}
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -27,12 +27,12 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 
-{{/* The managed namespaces, separated by commas; empty: all. */}}
+{{/* Comma-separated list of watched namespaces. Empty means all. */}}
 {{- define "groupcache-operator.namespaces" -}}
 {{- prepend (default (list) .Values.watch.namespaces) .Values.watch.namespace | compact | uniq | join "," }}
 {{- end }}
 
-{{/* The machines: the images run on Linux only, and a cluster may have others. */}}
+{{/* Node selector. The images are Linux-only, and a cluster may have nodes with other operating systems. */}}
 {{- define "groupcache-operator.nodeSelector" -}}
 {{- merge (dict) (default (dict) .Values.nodeSelector) (dict "kubernetes.io/os" "linux") | toYaml }}
 {{- end }}
@@ -41,11 +41,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- if .Values.serviceAccount.create }}
 {{- default (include "groupcache-operator.fullname" .) .Values.serviceAccount.name }}
 {{- else }}
-{{- required "serviceAccount.name must be set where serviceAccount.create is false" .Values.serviceAccount.name }}
+{{- required "serviceAccount.name must be set when serviceAccount.create is false" .Values.serviceAccount.name }}
 {{- end }}
 {{- end }}
 
-{{/* An image from {repository, tag, digest}. */}}
+{{/* Builds an image reference from {repository, tag, digest}. */}}
 {{- define "groupcache-operator.image" -}}
 {{- $image := index . 0 }}{{- $chart := index . 1 }}
 {{- if $image.digest }}

@@ -1,5 +1,5 @@
 {{- if .Values.dashboard.enabled }}
-# A dashboard for Grafana: docs/operations/dashboard.md.
+# Grafana dashboard. See docs/operations/dashboard.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -24,7 +24,7 @@ spec:
     spec:
       serviceAccountName: {{ include "groupcache-operator.serviceAccountName" . }}
       enableServiceLinks: false
-      # Running reconciles finish, and then the Lease is released.
+      # Allows in-flight reconciles to finish before the Lease is released.
       terminationGracePeriodSeconds: 30
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets:
@@ -108,7 +108,7 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
-          # Only pods of the same revision count: those that an upgrade replaces end soon.
+          # Count only pods of the same revision, because old pods are about to terminate during an upgrade.
           matchLabelKeys: [pod-template-hash]
           labelSelector:
             matchLabels:

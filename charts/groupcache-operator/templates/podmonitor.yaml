@@ -1,5 +1,5 @@
 {{- if .Values.podMonitor.enabled }}
-# Makes the Prometheus operator read the metrics of this release's operators: docs/operations/metrics.md.
+# Configures Prometheus to scrape this release's operator pods. See docs/operations/metrics.md.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -18,6 +18,6 @@ spec:
     - port: admin
       path: /metrics
       interval: {{ .Values.podMonitor.interval }}
-      # The label namespace is that of the cluster in a series, not the operator's.
+      # Keep the exported namespace label, which refers to the CacheCluster and not to the operator.
       honorLabels: true
 {{- end }}

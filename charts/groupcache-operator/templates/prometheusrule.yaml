@@ -4,10 +4,10 @@
 {{- $disabled := .Values.prometheusRule.disabled }}
 {{- range $disabled }}
 {{- if not (contains (printf "alert: %s\n" .) $text) }}
-{{- fail (printf "prometheusRule.disabled names %s, and there is no such alert" .) }}
+{{- fail (printf "prometheusRule.disabled contains an unknown alert: %s" .) }}
 {{- end }}
 {{- end }}
-# Alerts for the Prometheus operator, each with a runbook: docs/operations/alerts.md.
+# Alerting rules for the Prometheus Operator. Runbooks: docs/operations/alerts.md.
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:

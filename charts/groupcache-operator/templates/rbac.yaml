@@ -4,7 +4,7 @@
 {{- $namespaces := include "groupcache-operator.namespaces" . | splitList "," | compact }}
 {{- $scoped := not (empty $namespaces) }}
 {{- range default (list "") $namespaces }}
-# The operator's rights on CacheClusters and their objects{{ if $scoped }}, in a namespace that it watches{{ end }}.
+# Permissions on CacheClusters and the resources that they own{{ if $scoped }}, in one watched namespace{{ end }}.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ ternary "Role" "ClusterRole" $scoped }}
 metadata:
@@ -15,62 +15,61 @@ metadata:
   labels:
     {{- include "groupcache-operator.labels" $ | nindent 4 }}
 rules:
-  # CacheClusters are watched and never written.
+  # The operator watches CacheClusters and never modifies their spec.
   - apiGroups: [groupcache.dev]
     resources: [cacheclusters]
     verbs: [list, watch]
-  # Their status is written by server-side apply.
+  # Status is updated with server-side apply.
   - apiGroups: [groupcache.dev]
     resources: [cacheclusters/status]
     verbs: [patch]
-  # StatefulSets and Services are created and repaired by server-side apply (create and patch), and watched for changes.
-  # They are read first (get), so that objects of others are not changed. They are deleted with their owner, not by the
-  # operator.
+  # StatefulSets and Services are watched, and reconciled with server-side apply (create and patch). The operator reads
+  # them first (get) to avoid overwriting objects that it does not own. Garbage collection deletes them.
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch]
   - apiGroups: [""]
     resources: [services]
     verbs: [get, list, watch, create, patch]
-  # Objects around the pods. They are deleted when the spec no longer needs them.
+  # Optional resources, which are deleted when the spec no longer requires them.
   - apiGroups: [policy]
     resources: [poddisruptionbudgets]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     verbs: [get, list, watch, create, patch, delete]
-  # Not watched: the kind may not exist.
+  # Not watched, because the CRD may not be installed.
   - apiGroups: [monitoring.coreos.com]
     resources: [podmonitors]
     verbs: [get, create, patch, delete]
-  # The ledger is written by compare-and-swap: read, create, replace.
+  # The ledger is updated with compare-and-swap: get, create, update.
   - apiGroups: [""]
     resources: [configmaps]
     verbs: [get, list, watch, create, update]
-  # The certificates of the cluster ports, and the Secrets that CacheClusters name, read by name. The values that nodes
-  # need for databases and loaders are copied into one Secret, which the pods mount.
+  # Cluster port certificates and the Secrets that CacheClusters reference are read by name. Database and loader
+  # credentials are copied into one Secret that the pods mount.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, update]
-  # The members of a cluster, and why a pod does not start.
+  # Used to discover members and to report why a pod does not start.
   - apiGroups: [""]
     resources: [pods]
     verbs: [list, watch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]
-  # A rollout evicts pods one at a time, so that disruption budgets apply.
+  # Rolling updates evict one pod at a time, so that PodDisruptionBudgets are respected.
   - apiGroups: [""]
     resources: [pods/eviction]
     verbs: [create]
-  # Important changes are written as events; a repeated event is updated. Events of a StatefulSet are read, because only
-  # they say why a pod could not be created.
+  # The operator records events and patches repeated ones. It lists StatefulSet events because they are the only source
+  # for why a pod could not be created.
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [list, create, patch]
   {{- if $.Values.rbac.ownOrphans }}
-  # The operator deletes none of these. With the admission plugin OwnerReferencesPermissionEnforcement, only an account
-  # that may delete an object may change its owner.
+  # The operator never deletes these. The OwnerReferencesPermissionEnforcement admission plugin requires the delete
+  # permission to change the owner of an object.
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [delete]
@@ -98,7 +97,7 @@ subjects:
     namespace: {{ $.Release.Namespace }}
 ---
 {{- end }}
-# The operator waits for the CRD instead of failing without it.
+# Lets the operator wait for the CRD instead of failing when it is missing.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -126,7 +125,7 @@ subjects:
     name: {{ $account }}
     namespace: {{ .Release.Namespace }}
 ---
-# The Lease for leader election, in the operator's own namespace. (create cannot be limited to a name.)
+# The leader election Lease, in the operator's namespace. RBAC cannot restrict create to a resource name.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -160,7 +159,7 @@ subjects:
     namespace: {{ .Release.Namespace }}
 {{- if .Values.rbac.aggregate }}
 ---
-# Accounts that may view a namespace may view its CacheClusters.
+# Lets users with the view role read CacheClusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -173,7 +172,7 @@ rules:
     resources: [cacheclusters]
     verbs: [get, list, watch]
 ---
-# Accounts that may edit a namespace may change and scale them.
+# Lets users with the edit or admin role modify and scale CacheClusters.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

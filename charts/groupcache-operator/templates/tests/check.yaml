@@ -1,11 +1,11 @@
-# `helm test`: does the nodes' image start, is the definition of this release there, may the operator read, and does one
-# lead?
+# `helm test` checks that the node image starts, the CRD matches this release, the operator has read access, and a
+# leader has been elected.
 apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "groupcache-operator.fullname" . }}-check
   namespace: {{ .Release.Namespace }}
-  # Not the operator's own labels: its disruption budget and spread would count this pod.
+  # Avoid the operator's labels, or its PodDisruptionBudget and topology spread would count this pod.
   labels:
     app.kubernetes.io/name: {{ include "groupcache-operator.fullname" . }}-check
     app.kubernetes.io/component: check
@@ -31,7 +31,7 @@ spec:
     seccompProfile:
       type: RuntimeDefault
   initContainers:
-    # Prints its version and ends. An image that cannot be pulled keeps the pod waiting until its deadline.
+    # Prints the version and exits. If the image cannot be pulled, the pod waits until its deadline.
     - name: node-image
       image: {{ include "groupcache-operator.image" (list .Values.nodeImage .Chart) | quote }}
       args: [--version]
