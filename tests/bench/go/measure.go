@@ -16,14 +16,14 @@ type round struct {
 	Operations int     `json:"operations"`
 	Seconds    float64 `json:"seconds"`
 	// The processor time of the whole process, including the garbage collector.
-	Processor float64 `json:"processor"`
+	CPUSeconds float64 `json:"processor"`
 }
 
 // Measure runs the callers until the time is over. Each returns its number of Gets.
 func measure(callers int, length time.Duration, work func(caller int, stop *atomic.Bool) int) round {
 	var stop atomic.Bool
 	done := make(chan int, callers)
-	began, processor := time.Now(), processorTime()
+	began, cpuBefore := time.Now(), cpuTime()
 	for caller := range callers {
 		go func() { done <- work(caller, &stop) }()
 	}
@@ -33,10 +33,10 @@ func measure(callers int, length time.Duration, work func(caller int, stop *atom
 	for range callers {
 		operations += <-done
 	}
-	return round{operations, time.Since(began).Seconds(), processorTime() - processor}
+	return round{operations, time.Since(began).Seconds(), cpuTime() - cpuBefore}
 }
 
-func processorTime() float64 {
+func cpuTime() float64 {
 	var usage syscall.Rusage
 	check(syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano()).Seconds()

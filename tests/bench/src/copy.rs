@@ -22,17 +22,17 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::contestant::resident_bytes;
+use crate::driver::resident_bytes;
 
 const GROUP: &str = "whole";
 const VALUE_BYTES: usize = 100;
 
 /// The number of callers that fill the group, and of those that change its entries during the copy.
 const FILLERS: usize = 256;
-const CHANGERS: usize = 8;
+const WRITERS: usize = 8;
 
 /// One of this many entries changes during the copy, again and again.
-const CHANGE_INTERVAL: usize = 100;
+const WRITE_STRIDE: usize = 100;
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -74,8 +74,8 @@ pub async fn run(entries: usize) -> anyhow::Result<CopyResult> {
 
     let second = start("b").await?;
     let stop = Arc::new(AtomicBool::new(false));
-    let changers = (0..CHANGERS).map(|n| tokio::spawn(change(group.clone(), (n, entries), stop.clone())));
-    let changers: Vec<_> = changers.collect();
+    let writers = (0..WRITERS).map(|n| tokio::spawn(keep_writing(group.clone(), (n, entries), stop.clone())));
+    let writers: Vec<_> = writers.collect();
     let started = Wall::now();
     adopt(&[&first, &second], 2)?;
     ready(&second).await?;
@@ -84,8 +84,8 @@ pub async fn run(entries: usize) -> anyhow::Result<CopyResult> {
     let (copied, both) = (copy.sizes().main_entries, resident_bytes()?);
     stop.store(true, Ordering::Relaxed);
     let (mut changes, mut expected) = (0, HashMap::new());
-    for changer in changers {
-        let (count, last_rounds) = changer.await??;
+    for writer in writers {
+        let (count, last_rounds) = writer.await??;
         changes += count;
         expected.extend(last_rounds);
     }
@@ -101,18 +101,18 @@ pub async fn run(entries: usize) -> anyhow::Result<CopyResult> {
 
 /// Changes one caller's share of the entries until `stop` is set. Returns the number of changes, and the round in which
 /// each entry was last Set, or `None` if it was removed.
-async fn change(
+async fn keep_writing(
     group: Arc<Group>,
     (caller, entries): (usize, usize),
     stop: Arc<AtomicBool>,
 ) -> anyhow::Result<(usize, HashMap<usize, Option<usize>>)> {
     let (mut changes, mut last) = (0, HashMap::new());
     for round in 1.. {
-        for at in (caller * CHANGE_INTERVAL..entries).step_by(CHANGE_INTERVAL * CHANGERS) {
+        for at in (caller * WRITE_STRIDE..entries).step_by(WRITE_STRIDE * WRITERS) {
             if stop.load(Ordering::Relaxed) {
                 return Ok((changes, last));
             }
-            if (at / CHANGE_INTERVAL + round).is_multiple_of(3) {
+            if (at / WRITE_STRIDE + round).is_multiple_of(3) {
                 group.remove(vec![key(at)?], None, soon()).await?;
                 last.insert(at, None);
             } else {
@@ -173,14 +173,14 @@ fn adopt(nodes: &[&Node], sequence: u64) -> anyhow::Result<()> {
         .collect();
     let version = Version::new(1, sequence);
     let snapshot = Snapshot::new("bench", version, version, vec!["a".to_owned()], members)
-        .map_err(|faults| anyhow::anyhow!("{faults:?}"))?;
+        .map_err(|errors| anyhow::anyhow!("{errors:?}"))?;
     let group = json!({"name": GROUP, "mode": "Replicated", "maxBytes": "2Gi"});
     let settings = json!({"groups": [group], "loaders": []}).to_string();
     let configuration = Configuration { settings, ..Configuration::default() };
     let signed: SignedSnapshot = convert::unsigned(&convert::snapshot_to_wire(&snapshot, configuration));
     for node in nodes {
-        if let Adopted::Refused(faults) = node.membership().offer(signed.clone()) {
-            anyhow::bail!("a node refused the membership: {}", faults.join("; "));
+        if let Adopted::Refused(errors) = node.membership().offer(signed.clone()) {
+            anyhow::bail!("a node refused the membership: {}", errors.join("; "));
         }
     }
     Ok(())

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand, ValueEnum};
 use groupcache_bench::compare::command::Compare;
-use groupcache_bench::contestant::{self, Part};
 use groupcache_bench::copy::CopyResult;
+use groupcache_bench::driver::{self, Role};
 use groupcache_bench::trace::{HitRatios, PERCENT};
 use groupcache_bench::{copy, trace};
 
@@ -26,7 +26,7 @@ enum Bench {
     Compare(Compare),
     /// Run as one contestant of a comparison, which starts this command.
     #[command(subcommand, hide = true)]
-    Contestant(Part),
+    Driver(Role),
     /// Measure how long a new node takes to copy a Replicated group without a loader while its entries change.
     Copy {
         /// Number of entries, with values of 100 bytes.
@@ -54,7 +54,7 @@ fn main() -> anyhow::Result<()> {
     }
     match &args.bench {
         Bench::Compare(compare) => compare.run(args.output == Output::Json)?,
-        Bench::Contestant(part) => contestant::run(part)?,
+        Bench::Driver(role) => driver::run(role)?,
         Bench::Copy { entries } => {
             let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
             let result = runtime.block_on(copy::run(*entries))?;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 /// Runs the shortest comparison, which fails if a Get is no hit or a value is wrong.
 #[test]
-fn every_contestant_of_the_comparison_has_figures() {
+fn every_system_under_test_has_results() {
     let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));
     bench.args(["compare", "--quick", "--rounds", "1", "--keys", "1000", "--output", "json"]);
     bench.args(["--only", "hit,memory,wire,shared,traces,owner,changes"]);
@@ -15,7 +15,7 @@ fn every_contestant_of_the_comparison_has_figures() {
     let workloads: Vec<Value> = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(workloads.len(), 15);
     for workload in &workloads {
-        let contestants = workload["contestants"].as_array().unwrap();
-        assert!(contestants.iter().all(|contestant| contestant["median"].is_number()), "{workload}");
+        let systems = workload["contestants"].as_array().unwrap();
+        assert!(systems.iter().all(|system| system["median"].is_number()), "{workload}");
     }
 }

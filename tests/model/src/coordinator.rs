@@ -145,7 +145,7 @@ impl Model {
         (self.first_fenced(remove)..=remove.view).all(|number| {
             let view = self.view(number);
             // The newest known view must be blocked, because later ones are not known.
-            let skipped = !view.binds() && number != remove.view && self.rules.has(Rule::R2Views);
+            let skipped = !view.is_in_effect() && number != remove.view && self.rules.has(Rule::R2Views);
             skipped || (view.voters & fencing).count_ones() >= u32::from(view.blocking())
         })
     }

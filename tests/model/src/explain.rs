@@ -1,14 +1,14 @@
 //! Describes a counterexample in sentences: each step, and the Get that breaks the promise.
 
-use crate::judge::{Source, Violation};
-use crate::model::{Model, Step};
+use crate::checker::{Source, Violation};
+use crate::model::{Model, Transition};
 use crate::network::Reply;
 use crate::world::{Flight, FlightKind, OldCopy, Phase, Stage, World, each};
 
 impl Model {
     /// The steps and the broken promise, one sentence each.
     #[must_use]
-    pub fn explain(&self, trace: &[(Step, World)], violation: &Violation) -> Vec<String> {
+    pub fn explain(&self, trace: &[(Transition, World)], violation: &Violation) -> Vec<String> {
         let mut before = self.start();
         let mut lines = Vec::new();
         for &(step, after) in trace {
@@ -30,41 +30,41 @@ impl Model {
         lines
     }
 
-    fn sentence(&self, step: Step, before: &World, after: &World) -> String {
+    fn sentence(&self, step: Transition, before: &World, after: &World) -> String {
         let remove = &before.remove;
         let coordinator = letter(usize::from(remove.at));
         match step {
-            Step::Tick => "a tick passes".to_owned(),
-            Step::Beat(asker, voter) => {
-                format!("{} sends a heartbeat to {}, and gets a grant", letter(asker), letter(voter))
+            Transition::Tick => "a tick passes".to_owned(),
+            Transition::Heartbeat(requester, voter) => {
+                format!("{} sends a heartbeat to {}, and gets a grant", letter(requester), letter(voter))
             }
-            Step::DelayedBeat(asker, voter) => {
-                format!("{} sends a heartbeat to {}; the grant is delayed", letter(asker), letter(voter))
+            Transition::DelayedHeartbeat(requester, voter) => {
+                format!("{} sends a heartbeat to {}; the grant is delayed", letter(requester), letter(voter))
             }
-            Step::LeaseArrives(asker, voter) => {
-                format!("the grant from {} arrives at {}", letter(voter), letter(asker))
+            Transition::LeaseArrives(requester, voter) => {
+                format!("the grant from {} arrives at {}", letter(voter), letter(requester))
             }
-            Step::Adopt(node, view) => format!("{} adopts view {}", letter(node), view + 1),
-            Step::Restart(node, view) => format!("{} restarts with view {}", letter(node), view + 1),
-            Step::Start(flight) => describe_start(&flight),
-            Step::Answer(place) => self.describe_answer(before, &before.flights[place]),
-            Step::Finish(place) => self.describe_end(&before.flights[place]),
-            Step::Call(node) => format!("a client calls Remove at {}", letter(node)),
-            Step::Purge(node) => {
+            Transition::Adopt(node, view) => format!("{} adopts view {}", letter(node), view + 1),
+            Transition::Restart(node, view) => format!("{} restarts with view {}", letter(node), view + 1),
+            Transition::Start(flight) => describe_start(&flight),
+            Transition::Answer(slot) => self.describe_answer(before, &before.flights[slot]),
+            Transition::Finish(slot) => self.describe_end(&before.flights[slot]),
+            Transition::Call(node) => format!("a client calls Remove at {}", letter(node)),
+            Transition::Purge(node) => {
                 let round = if remove.phase == Phase::Round1 { 1 } else { 2 };
                 format!("the purge of round {round} reaches {}, which acknowledges", letter(node))
             }
-            Step::SlowPurge(node) => {
+            Transition::SlowPurge(node) => {
                 format!("a purge reaches {}; its acknowledgement is slow", letter(node))
             }
-            Step::AckArrives(node) => format!("the acknowledgement of {} arrives", letter(node)),
-            Step::PurgeUnacknowledged(node) => {
+            Transition::AckArrives(node) => format!("the acknowledgement of {} arrives", letter(node)),
+            Transition::PurgeUnacknowledged(node) => {
                 format!("a purge reaches {}; its acknowledgement is late or lost", letter(node))
             }
-            Step::EndRound1 => {
+            Transition::EndRound1 => {
                 format!("{coordinator} stops waiting; unreached: {}", letters(after.remove.unreached))
             }
-            Step::Bar(voter) => {
+            Transition::Fence(voter) => {
                 format!(
                     "{} bars {}; {coordinator} has to wait {} ticks",
                     letter(voter),
@@ -72,31 +72,37 @@ impl Model {
                     after.remove.wait
                 )
             }
-            Step::Round2 => format!("{coordinator} begins round 2"),
-            Step::UnfenceByOther(voter) => {
+            Transition::Round2 => format!("{coordinator} begins round 2"),
+            Transition::UnfenceByOther(voter) => {
                 format!("{} lifts its bars for another Remove", letter(voter))
             }
-            Step::Confirm(voter) => format!("{} confirms its bar", letter(voter)),
-            Step::Succeed => "the Remove returns SUCCESS".to_owned(),
+            Transition::Confirm(voter) => format!("{} confirms its bar", letter(voter)),
+            Transition::Succeed => "the Remove returns SUCCESS".to_owned(),
         }
     }
 
     /// Describes the automatic changes after a step.
-    fn consequences(&self, step: Step, before: &World, after: &World) -> String {
+    fn consequences(&self, step: Transition, before: &World, after: &World) -> String {
         let mut text = String::new();
         for node in 0..self.scenario.nodes {
-            let restarted = matches!(step, Step::Restart(other, _) if other == node);
-            if before.nodes[node].lapses_in > 0 && after.nodes[node].lapses_in == 0 && !restarted {
+            let restarted = matches!(step, Transition::Restart(other, _) if other == node);
+            if before.nodes[node].lease_expires_in > 0
+                && after.nodes[node].lease_expires_in == 0
+                && !restarted
+            {
                 text += &format!("; {} lapses", letter(node));
             }
-            if matches!(step, Step::Tick) && before.nodes[node].fences > 0 && after.nodes[node].fences == 0 {
+            if matches!(step, Transition::Tick)
+                && before.nodes[node].fences > 0
+                && after.nodes[node].fences == 0
+            {
                 text += &format!("; the bar at {} expires", letter(node));
             }
         }
         if after.settled > before.settled {
             text += &format!("; view {} is settled", after.settled + 1);
         }
-        if after.remove.view > before.remove.view && !matches!(step, Step::Call(_)) {
+        if after.remove.view > before.remove.view && !matches!(step, Transition::Call(_)) {
             text += &format!("; the coordinator learns view {}", after.remove.view + 1);
         }
         text
@@ -108,14 +114,14 @@ impl Model {
             FlightKind::Fetch => ("fetch", self.fetch_reply(world, target)),
             _ => ("peek", self.peek_reply(world, target)),
         };
-        let asker = letter(usize::from(flight.at));
+        let requester = letter(usize::from(flight.at));
         let target = letter(target);
         match reply {
-            Reply::Old => format!("{target} answers the {request} of {asker} with the old value"),
-            Reply::New => format!("{target} answers the {request} of {asker} with a new value or none"),
-            Reply::AwaitPeek(_) => format!("the {request} of {asker} joins the peek at {target}"),
+            Reply::Old => format!("{target} answers the {request} of {requester} with the old value"),
+            Reply::New => format!("{target} answers the {request} of {requester} with a new value or none"),
+            Reply::AwaitPeek(_) => format!("the {request} of {requester} joins the peek at {target}"),
             Reply::Forward(owner) => {
-                format!("{target} forwards the {request} of {asker} to {}", letter(usize::from(owner)))
+                format!("{target} forwards the {request} of {requester} to {}", letter(usize::from(owner)))
             }
         }
     }

@@ -6,10 +6,11 @@ use crate::catalogue::{
 };
 use crate::rules::Rule::{
     self, G1Majorities, G1UnderView, G2Expiry, G3Fenced, G3Newer, G3Older, G3Self, G3Sending, G4Report,
-    G4Silent, G5Cumulative, G5WaitAll, G5WaitMajority, G6Keep, G6Settled, K1Forget, K1Generation, K1OneStep,
-    K2Join, K2JoinLater, K2Keep, K2Peek, K3Join, K3Keep, K3Young, K4View, K4Window, K5Copies, K5Flights,
-    K5Generation, K6Forward, K6Hot, K6Serve, R1InTime, R1Learn, R1Views, R1Wait, R2Learn, R2Unreached,
-    R2Views, R2Wait, R3Confirm, R3InTime, R3Learn, R3Round, R4LateAck, R4Own, R4Restart, R5Deadline, R5Renew,
+    G4RestartWait, G5Cumulative, G5WaitAll, G5WaitMajority, G6Keep, G6Settled, K1Forget, K1Generation,
+    K1OneStep, K2Join, K2JoinLater, K2Keep, K2Peek, K3Join, K3Keep, K3Young, K4View, K4Window, K5Copies,
+    K5Flights, K5Generation, K6Forward, K6Hot, K6Serve, R1InTime, R1Learn, R1Views, R1Wait, R2Learn,
+    R2Unreached, R2Views, R2Wait, R3Confirm, R3InTime, R3Learn, R3Round, R4LateAck, R4Own, R4Restart,
+    R5Deadline, R5Renew,
 };
 use crate::scenario::Scenario;
 
@@ -53,7 +54,7 @@ pub const NEEDED: &[Finding] = &[
     breaks(&[G3Sending], LATE_LEASES, 14),
     breaks(&[G3Older], LEAVE, 8),
     breaks(&[G3Fenced], ONE_VIEW, 13),
-    breaks(&[G4Silent], PEEKS_FOUR, 21),
+    breaks(&[G4RestartWait], PEEKS_FOUR, 21),
     breaks(&[G4Report], ONE_VIEW, 14),
     breaks(&[G5Cumulative], SHRINK, 5),
     breaks(&[G5WaitAll], VOTERS_OUT, 15),
@@ -85,7 +86,7 @@ pub const PAIRS: &[Finding] = &[
 pub const BOUNDS: &[Finding] = &[breaks(&[], FOUR_SHORT, 27)];
 
 /// Rules without which no search has found a broken promise. The named scenario was searched completely.
-pub const SPARE: &[Finding] = &[
+pub const NO_COUNTEREXAMPLE: &[Finding] = &[
     holds(&[K6Hot], ONE_VIEW),
     holds(&[K6Serve], ONE_VIEW),
     holds(&[K6Forward], ONE_VIEW),

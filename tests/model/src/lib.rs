@@ -1,11 +1,10 @@
 //! A model of the purge protocol: tries every order of events in small clusters, with each rule on or off.
 
 pub mod catalogue;
-pub mod changes;
+pub mod checker;
 mod coordinator;
 mod explain;
 pub mod finding;
-pub mod judge;
 pub mod model;
 mod network;
 mod node;
@@ -17,3 +16,4 @@ mod states;
 pub mod view;
 mod voter;
 pub mod world;
+pub mod writes;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use clap::Parser;
 use groupcache_model::catalogue;
-use groupcache_model::finding::{BOUNDS, Finding, NEEDED, PAIRS, SPARE};
+use groupcache_model::finding::{BOUNDS, Finding, NEEDED, NO_COUNTEREXAMPLE, PAIRS};
 use groupcache_model::model::Model;
 use groupcache_model::rules::{Rule, Rules};
 use groupcache_model::scenario::Scenario;
@@ -87,7 +87,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
     let model = Model { scenario, rules: Rules::without(&off), to_the_end: arguments.to_the_end };
     let (outcome, elapsed) = search(&model, arguments.states);
     println!("{}", row(&scenario, &off, &outcome, elapsed));
-    if let Verdict::Broken(violation, trace) = &outcome.verdict {
+    if let Verdict::Violated(violation, trace) = &outcome.verdict {
         for (number, line) in model.explain(trace, violation).iter().enumerate() {
             println!("{:>4}  {line}", number + 1);
         }
@@ -153,13 +153,13 @@ fn search_all(states: usize) -> bool {
         let model = Model { scenario: *scenario, rules: Rules::FULL, to_the_end: false };
         let (outcome, elapsed) = search(&model, states);
         println!("{}", row(scenario, &[], &outcome, elapsed));
-        as_expected &= !matches!(outcome.verdict, Verdict::Broken(..));
+        as_expected &= !matches!(outcome.verdict, Verdict::Violated(..));
     }
     let parts: [(&str, &[Finding]); 4] = [
         ("Without one rule:", NEEDED),
         ("Without both rules of a pair, of which one is enough:", PAIRS),
         ("All rules in force, but B is below W:", BOUNDS),
-        ("Without one rule, no counterexample known:", SPARE),
+        ("Without one rule, no counterexample known:", NO_COUNTEREXAMPLE),
     ];
     for (title, findings) in parts {
         println!("{title}");
@@ -185,7 +185,7 @@ fn search_matrix(off: &[Rule], states: usize) -> bool {
             let model = Model { scenario: *scenario, rules: Rules::without(off), to_the_end: false };
             let (outcome, elapsed) = search(&model, states);
             println!("{}", row(scenario, off, &outcome, elapsed));
-            all_hold &= !matches!(outcome.verdict, Verdict::Broken(..));
+            all_hold &= !matches!(outcome.verdict, Verdict::Violated(..));
         }
     }
     all_hold
@@ -227,8 +227,8 @@ fn row(scenario: &Scenario, off: &[Rule], outcome: &Outcome, elapsed: Duration) 
     let without = if names.is_empty() { "all rules".to_owned() } else { format!("no {}", names.join(", ")) };
     let verdict = match outcome.verdict {
         Verdict::Exhausted => "holds, exhausted".to_owned(),
-        Verdict::CutShort => "holds, cut short".to_owned(),
-        Verdict::Broken(_, ref trace) => format!("BROKEN in {} steps", trace.len()),
+        Verdict::Truncated => "holds, cut short".to_owned(),
+        Verdict::Violated(_, ref trace) => format!("BROKEN in {} steps", trace.len()),
     };
     format!(
         "  {:<18} {without:<26} {verdict:<20} {:>10} states, depth {:>2}, {:>6.1} s",

@@ -20,13 +20,13 @@ pub struct Model {
 
 /// A step. Numbers are nodes, views, and places in [`World::flights`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum Transition {
     /// All clocks advance by a tick.
     Tick,
     /// The first node sends a heartbeat to the second, a grantor, and gets a grant.
-    Beat(usize, usize),
+    Heartbeat(usize, usize),
     /// The same, but the reply with the grant is delayed.
-    DelayedBeat(usize, usize),
+    DelayedHeartbeat(usize, usize),
     /// The delayed grant for the first node arrives from the second.
     LeaseArrives(usize, usize),
     /// A node adopts a view.
@@ -52,7 +52,7 @@ pub enum Step {
     /// The coordinator stops waiting for acknowledgements.
     EndRound1,
     /// A grantor bars the unreached members.
-    Bar(usize),
+    Fence(usize),
     /// The second round begins.
     Round2,
     /// A grantor lifts its bars, because another Remove has ended (only with a rule switched off).
@@ -84,12 +84,12 @@ impl Model {
         for node in 0..scenario.nodes {
             world.nodes[node].view = scenario.start;
         }
-        for asker in 0..scenario.nodes {
-            for voter in each(self.voters_of(&world, asker)) {
-                self.lease(&mut world, voter, asker);
+        for requester in 0..scenario.nodes {
+            for voter in each(self.voters_of(&world, requester)) {
+                self.grant_lease(&mut world, voter, requester);
             }
         }
-        for node in each(self.view(scenario.start).keepers()) {
+        for node in each(self.view(scenario.start).caching_members()) {
             world.nodes[node].copy = OldCopy::Main;
         }
         self.apply_automatic_changes(&mut world);
@@ -105,8 +105,8 @@ impl Model {
     }
 
     /// Calls `visit` with every possible step and the state after it.
-    pub fn each_step(&self, world: &World, visit: &mut impl FnMut(Step, World)) {
-        let mut take = |step: Step| {
+    pub fn each_step(&self, world: &World, visit: &mut impl FnMut(Transition, World)) {
+        let mut take = |step: Transition| {
             let mut next = *world;
             self.apply(&mut next, step);
             self.apply_automatic_changes(&mut next);
@@ -116,36 +116,36 @@ impl Model {
             self.remove_steps(world, &mut take);
             return;
         }
-        take(Step::Tick);
+        take(Transition::Tick);
         self.lease_steps(world, &mut take);
         self.change_steps(world, &mut take);
         self.flight_steps(world, &mut take);
         self.remove_steps(world, &mut take);
     }
 
-    fn lease_steps(&self, world: &World, take: &mut impl FnMut(Step)) {
-        for asker in each(self.scenario.free) {
-            for voter in each(self.voters_of(world, asker) & !bit(asker)) {
-                let delayed_leases = world.nodes[asker].delayed_leases[voter];
-                if self.would_grant(world, voter, asker) {
-                    take(Step::Beat(asker, voter));
+    fn lease_steps(&self, world: &World, take: &mut impl FnMut(Transition)) {
+        for requester in each(self.scenario.free) {
+            for voter in each(self.voters_of(world, requester) & !bit(requester)) {
+                let delayed_leases = world.nodes[requester].delayed_leases[voter];
+                if self.would_grant(world, voter, requester) {
+                    take(Transition::Heartbeat(requester, voter));
                     if self.scenario.late_leases && delayed_leases == 0 {
-                        take(Step::DelayedBeat(asker, voter));
+                        take(Transition::DelayedHeartbeat(requester, voter));
                     }
                 }
                 if delayed_leases > 0 {
-                    take(Step::LeaseArrives(asker, voter));
+                    take(Transition::LeaseArrives(requester, voter));
                 }
             }
         }
     }
 
-    fn change_steps(&self, world: &World, take: &mut impl FnMut(Step)) {
+    fn change_steps(&self, world: &World, take: &mut impl FnMut(Transition)) {
         for node in 0..self.scenario.nodes {
             let own = world.nodes[node].view;
             for view in own + 1..self.scenario.views.len() as u8 {
                 if self.published(world, view) {
-                    take(Step::Adopt(node, view));
+                    take(Transition::Adopt(node, view));
                 }
             }
             // The coordinator does not restart during the Remove, which would then promise nothing.
@@ -153,44 +153,44 @@ impl Model {
                 && !matches!(world.remove.phase, Phase::Before | Phase::Done);
             if world.restarts > 0 && self.scenario.restarting & bit(node) != 0 && !is_coordinating {
                 let lowest = if self.rules.has(Rule::K4View) { own } else { 0 };
-                (lowest..=own).for_each(|view| take(Step::Restart(node, view)));
+                (lowest..=own).for_each(|view| take(Transition::Restart(node, view)));
             }
         }
     }
 
-    fn flight_steps(&self, world: &World, take: &mut impl FnMut(Step)) {
-        let under_way = world.flights.iter().filter(|flight| flight.kind != FlightKind::Empty).count();
-        if Self::starts_flights(world) && under_way < self.scenario.flights {
+    fn flight_steps(&self, world: &World, take: &mut impl FnMut(Transition)) {
+        let in_flight = world.flights.iter().filter(|flight| flight.kind != FlightKind::Empty).count();
+        if Self::starts_flights(world) && in_flight < self.scenario.flights {
             for node in 0..self.scenario.nodes {
                 if world.remove.phase == Phase::Before {
-                    take(Step::Start(self.new_flight(world, FlightKind::Load, node, node)));
+                    take(Transition::Start(self.new_flight(world, FlightKind::Load, node, node)));
                 }
                 let own = world.nodes[node].view;
                 for owner in each(self.view(own).fetch_targets(node)) {
-                    take(Step::Start(self.new_flight(world, FlightKind::Fetch, node, owner)));
+                    take(Transition::Start(self.new_flight(world, FlightKind::Fetch, node, owner)));
                 }
                 if let Some(previous) = self.peek_target(world, node) {
-                    take(Step::Start(self.new_flight(world, FlightKind::Peek, node, previous)));
+                    take(Transition::Start(self.new_flight(world, FlightKind::Peek, node, previous)));
                 }
             }
         }
-        for (place, flight) in world.flights.iter().enumerate() {
+        for (slot, flight) in world.flights.iter().enumerate() {
             match (flight.kind, flight.stage) {
                 (FlightKind::Empty, _) => {}
-                (_, Stage::Requested) => take(Step::Answer(place)),
-                (_, Stage::Answered | Stage::Checked) => take(Step::Finish(place)),
+                (_, Stage::Requested) => take(Transition::Answer(slot)),
+                (_, Stage::Answered | Stage::Checked) => take(Transition::Finish(slot)),
             }
         }
     }
 
-    fn remove_steps(&self, world: &World, take: &mut impl FnMut(Step)) {
+    fn remove_steps(&self, world: &World, take: &mut impl FnMut(Transition)) {
         let remove = &world.remove;
         let others = !bit(usize::from(remove.at));
         match remove.phase {
             Phase::Before => {
                 for node in each(self.scenario.coordinators) {
-                    if self.view(world.nodes[node].view).keepers() & bit(node) != 0 {
-                        take(Step::Call(node));
+                    if self.view(world.nodes[node].view).caching_members() & bit(node) != 0 {
+                        take(Transition::Call(node));
                     }
                 }
                 return;
@@ -202,44 +202,44 @@ impl Model {
         for node in each(self.targets(remove) & others) {
             let unreliable = self.scenario.unreliable & bit(node) != 0;
             if in_round && remove.acked & bit(node) == 0 {
-                take(Step::Purge(node));
+                take(Transition::Purge(node));
                 if world.nodes[node].delayed_ack > 0 {
-                    take(Step::AckArrives(node));
+                    take(Transition::AckArrives(node));
                 } else if unreliable {
-                    take(Step::SlowPurge(node));
+                    take(Transition::SlowPurge(node));
                 }
             }
             if unreliable {
-                take(Step::PurgeUnacknowledged(node));
+                take(Transition::PurgeUnacknowledged(node));
             }
         }
         if !self.rules.has(Rule::R4Own) {
             let fencing = (0..self.scenario.nodes).filter(|&node| world.nodes[node].fences != 0);
-            fencing.for_each(|voter| take(Step::UnfenceByOther(voter)));
+            fencing.for_each(|voter| take(Transition::UnfenceByOther(voter)));
         }
         if self.round1_ends(world) {
-            take(Step::EndRound1);
+            take(Transition::EndRound1);
         }
-        each(self.may_fence(world)).for_each(|voter| take(Step::Bar(voter)));
+        each(self.may_fence(world)).for_each(|voter| take(Transition::Fence(voter)));
         if self.fences_hold(world) && self.rules.has(Rule::R3Round) {
-            take(Step::Round2);
+            take(Transition::Round2);
         }
-        each(self.may_confirm(world)).for_each(|voter| take(Step::Confirm(voter)));
+        each(self.may_confirm(world)).for_each(|voter| take(Transition::Confirm(voter)));
         if self.round1_succeeds(world) || self.round2_succeeds(world) {
-            take(Step::Succeed);
+            take(Transition::Succeed);
         }
     }
 
-    fn apply(&self, world: &mut World, step: Step) {
+    fn apply(&self, world: &mut World, step: Transition) {
         match step {
-            Step::Tick => self.tick(world),
-            Step::Beat(asker, voter) => self.lease(world, voter, asker),
-            Step::DelayedBeat(asker, voter) => {
-                world.nodes[asker].delayed_leases[voter] = self.scenario.bound;
-                world.nodes[voter].last_leases[asker] = self.scenario.bound;
+            Transition::Tick => self.tick(world),
+            Transition::Heartbeat(requester, voter) => self.grant_lease(world, voter, requester),
+            Transition::DelayedHeartbeat(requester, voter) => {
+                world.nodes[requester].delayed_leases[voter] = self.scenario.bound;
+                world.nodes[voter].last_leases[requester] = self.scenario.bound;
             }
-            Step::LeaseArrives(asker, voter) => {
-                let node = &mut world.nodes[asker];
+            Transition::LeaseArrives(requester, voter) => {
+                let node = &mut world.nodes[requester];
                 // G3: without the rule the grant runs from now.
                 let remaining = if self.rules.has(Rule::G3Sending) {
                     node.delayed_leases[voter]
@@ -249,37 +249,37 @@ impl Model {
                 node.leases[voter] = remaining.max(node.leases[voter]);
                 node.delayed_leases[voter] = 0;
             }
-            Step::Adopt(node, view) => self.adopt(world, node, view),
-            Step::Restart(node, view) => self.restart(world, node, view),
-            Step::Start(flight) => {
+            Transition::Adopt(node, view) => self.adopt(world, node, view),
+            Transition::Restart(node, view) => self.restart(world, node, view),
+            Transition::Start(flight) => {
                 if let Some(free) = world.flights.iter_mut().find(|flight| flight.kind == FlightKind::Empty) {
                     *free = flight;
                 }
             }
-            Step::Answer(place) => self.answer(world, place),
-            Step::Finish(place) => self.finish(world, place),
-            Step::Call(node) => self.call(world, node),
-            Step::Purge(node) => {
+            Transition::Answer(slot) => self.answer(world, slot),
+            Transition::Finish(slot) => self.finish(world, slot),
+            Transition::Call(node) => self.call(world, node),
+            Transition::Purge(node) => {
                 self.purge(world, node);
                 self.receive_ack(world, node, world.nodes[node].view);
             }
-            Step::SlowPurge(node) => {
+            Transition::SlowPurge(node) => {
                 self.purge(world, node);
                 world.nodes[node].delayed_ack = world.nodes[node].view + 1;
             }
-            Step::AckArrives(node) => self.receive_ack(world, node, world.nodes[node].delayed_ack - 1),
-            Step::PurgeUnacknowledged(node) => {
+            Transition::AckArrives(node) => self.receive_ack(world, node, world.nodes[node].delayed_ack - 1),
+            Transition::PurgeUnacknowledged(node) => {
                 self.purge(world, node);
                 if world.remove.phase != Phase::Round1 {
                     self.receive_late_ack(world, node);
                 }
             }
-            Step::EndRound1 => self.end_round1(world),
-            Step::Bar(voter) => self.ask_fence(world, voter),
-            Step::Round2 => self.begin_round2(world),
-            Step::UnfenceByOther(voter) => world.nodes[voter].fences = 0,
-            Step::Confirm(voter) => self.confirm(world, voter),
-            Step::Succeed => self.succeed(world),
+            Transition::EndRound1 => self.end_round1(world),
+            Transition::Fence(voter) => self.ask_fence(world, voter),
+            Transition::Round2 => self.begin_round2(world),
+            Transition::UnfenceByOther(voter) => world.nodes[voter].fences = 0,
+            Transition::Confirm(voter) => self.confirm(world, voter),
+            Transition::Succeed => self.succeed(world),
         }
     }
 
@@ -287,7 +287,7 @@ impl Model {
         self.age_views(world);
         for node in &mut world.nodes {
             node.window = node.window.saturating_sub(1);
-            node.silence = node.silence.saturating_sub(1);
+            node.restart_wait = node.restart_wait.saturating_sub(1);
             for other in 0..NODES {
                 node.leases[other] = node.leases[other].saturating_sub(1);
                 node.last_leases[other] = node.last_leases[other].saturating_sub(1);
@@ -308,9 +308,9 @@ impl Model {
         self.age_fences(world);
         Self::age_remove(world);
         for node in 0..self.scenario.nodes {
-            let lapses_in = world.nodes[node].lapses_in;
-            world.nodes[node].lapses_in = lapses_in.saturating_sub(1);
-            if lapses_in == 1 {
+            let lease_expires_in = world.nodes[node].lease_expires_in;
+            world.nodes[node].lease_expires_in = lease_expires_in.saturating_sub(1);
+            if lease_expires_in == 1 {
                 self.expire(world, node);
             }
         }

@@ -69,14 +69,14 @@ impl Model {
     }
 
     /// The request of a flight reaches its target.
-    pub(crate) fn answer(&self, world: &mut World, place: usize) {
-        let flight = world.flights[place];
+    pub(crate) fn answer(&self, world: &mut World, slot: usize) {
+        let flight = world.flights[slot];
         let target = usize::from(flight.target);
         let reply = match flight.kind {
             FlightKind::Fetch => self.fetch_reply(world, target),
             _ => self.peek_reply(world, target),
         };
-        let flight = &mut world.flights[place];
+        let flight = &mut world.flights[slot];
         match reply {
             Reply::Old => flight.stage = Stage::Answered,
             Reply::New => *flight = Flight::EMPTY,

@@ -13,8 +13,8 @@ impl Model {
         }
         // A node cannot know that a view is settled if it has not adopted it.
         let first = if self.rules.has(Rule::G1Majorities) { world.settled.min(own) } else { own };
-        let binding = (first..=own).map(|view| self.view(view)).filter(|view| view.binds());
-        binding.map(|view| view.coverage(&world.nodes[node].leases)).min().unwrap_or(0)
+        let in_effect = (first..=own).map(|view| self.view(view)).filter(|view| view.is_in_effect());
+        in_effect.map(|view| view.coverage(&world.nodes[node].leases)).min().unwrap_or(0)
     }
 
     /// Whether the node may serve copies now.
@@ -25,12 +25,13 @@ impl Model {
     /// G6: whether the node may keep copies in this view.
     fn may_keep(&self, view: u8, node: usize) -> bool {
         let view = self.view(view);
-        view.keepers() & bit(node) != 0 || (!self.rules.has(Rule::G6Keep) && view.joining & bit(node) != 0)
+        view.caching_members() & bit(node) != 0
+            || (!self.rules.has(Rule::G6Keep) && view.joining & bit(node) != 0)
     }
 
     /// K5: the node lapses, because its grants have run out.
     pub(crate) fn expire(&self, world: &mut World, node: usize) {
-        world.nodes[node].lapses_in = 0;
+        world.nodes[node].lease_expires_in = 0;
         if self.rules.has(Rule::K5Copies) {
             world.nodes[node].copy = OldCopy::Nothing;
         }
@@ -78,7 +79,7 @@ impl Model {
         if self.rules.has(Rule::K4Window) {
             fresh.window = self.scenario.window;
         }
-        fresh.silence = self.scenario.bound;
+        fresh.restart_wait = self.scenario.bound;
         // Messages that were in transit when the process died still arrive.
         fresh.delayed_ack = world.nodes[node].delayed_ack;
         world.nodes[node] = fresh;
@@ -102,14 +103,15 @@ impl Model {
             join = Joinable::Always;
         } else if kind == FlightKind::Load
             && !self.rules.has(Rule::K3Young)
-            && self.view(world.nodes[node].view).keepers() & bit(node) != 0
+            && self.view(world.nodes[node].view).caching_members() & bit(node) != 0
         {
             // Without the rule, a member without grants shares its loads while they are young.
             join = Joinable::WhileYoung;
             young = self.scenario.window;
         }
-        let fenced = kind == FlightKind::Fetch || (kind == FlightKind::Peek && self.rules.has(Rule::K2Peek));
-        if fenced && world.nodes[node].window > 0 {
+        let windowed =
+            kind == FlightKind::Fetch || (kind == FlightKind::Peek && self.rules.has(Rule::K2Peek));
+        if windowed && world.nodes[node].window > 0 {
             keep &= !self.rules.has(Rule::K2Keep);
             if self.rules.has(Rule::K2Join) && join == Joinable::Always {
                 join =
@@ -131,14 +133,14 @@ impl Model {
     }
 
     /// K1: the result of a flight arrives. It is kept if the key's generation has not changed since the flight started.
-    pub(crate) fn finish(&self, world: &mut World, place: usize) {
-        let flight = world.flights[place];
+    pub(crate) fn finish(&self, world: &mut World, slot: usize) {
+        let flight = world.flights[slot];
         let checked = flight.stage == Stage::Checked;
         if flight.keep && !checked && !self.rules.has(Rule::K1OneStep) {
-            world.flights[place].stage = Stage::Checked;
+            world.flights[slot].stage = Stage::Checked;
             return;
         }
-        world.flights[place] = Flight::EMPTY;
+        world.flights[slot] = Flight::EMPTY;
         if flight.keep || checked {
             let kept = match flight.kind {
                 FlightKind::Load | FlightKind::Peek => OldCopy::Main,
@@ -151,11 +153,11 @@ impl Model {
 
     /// Removes duplicate flights, and those that can neither be kept nor joined: they have no effect.
     pub(crate) fn drop_useless_flights(world: &mut World) {
-        for place in 0..FLIGHTS {
-            let flight = world.flights[place];
+        for slot in 0..FLIGHTS {
+            let flight = world.flights[slot];
             let useless = !flight.keep && flight.join == Joinable::Never && flight.stage != Stage::Checked;
-            if useless || world.flights[..place].contains(&flight) {
-                world.flights[place] = Flight::EMPTY;
+            if useless || world.flights[..slot].contains(&flight) {
+                world.flights[slot] = Flight::EMPTY;
             }
         }
         // A fixed order, so that equal sets of flights are equal states.

@@ -105,8 +105,8 @@ fn pack_node(number: usize, node: &Node) -> u64 {
     out.put(node.view, 2);
     out.put(node.copy as u8, 2);
     out.put(node.window, 2);
-    out.put(node.lapses_in, 2);
-    out.put(node.silence, 2);
+    out.put(node.lease_expires_in, 2);
+    out.put(node.restart_wait, 2);
     out.put(node.delayed_ack, 3);
     out.put(node.fences, 4);
     out.put(node.fences_left, 3);
@@ -126,8 +126,8 @@ fn unpack_node(number: usize, value: u64) -> Node {
     let mut node = Node::new(from.take(2));
     node.copy = [OldCopy::Nothing, OldCopy::Hot, OldCopy::Main][usize::from(from.take(2))];
     node.window = from.take(2);
-    node.lapses_in = from.take(2);
-    node.silence = from.take(2);
+    node.lease_expires_in = from.take(2);
+    node.restart_wait = from.take(2);
     node.delayed_ack = from.take(3);
     node.fences = from.take(4);
     node.fences_left = from.take(3);

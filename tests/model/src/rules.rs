@@ -57,7 +57,7 @@ rules! {
     G3Newer "A grantor that learns a newer view from a heartbeat adopts it before it answers."
     G3Fenced "A grantor gives no grant to a node that it has barred."
     G3Self "A grantor that has barred itself gives no grant to itself."
-    G4Silent "A restarted grantor gives no grants for one staleness bound."
+    G4RestartWait "A restarted grantor gives no grants for one staleness bound."
     G4Report "A restarted grantor that sets a bar reports the grants that it may have given before."
     G5Cumulative "A view is settled only if the previous view is."
     G5WaitAll "A view settles one staleness bound after all members have adopted it, not at once."

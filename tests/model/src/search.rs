@@ -1,7 +1,7 @@
 //! Breadth-first search of all possible states, for the shortest counterexample.
 
-use crate::judge::Violation;
-use crate::model::{Model, Step};
+use crate::checker::Violation;
+use crate::model::{Model, Transition};
 use crate::pack::{pack, unpack};
 use crate::states::States;
 use crate::world::{Phase, World};
@@ -23,9 +23,9 @@ pub enum Verdict {
     /// All states were expanded, and none breaks the promise.
     Exhausted,
     /// The limit of states was reached. No state so far breaks the promise.
-    CutShort,
+    Truncated,
     /// A Get breaks the promise. The list has the steps that lead there, and the state after each.
-    Broken(Violation, Vec<(Step, World)>),
+    Violated(Violation, Vec<(Transition, World)>),
 }
 
 /// The result of a search.
@@ -48,8 +48,8 @@ impl Outcome {
     #[must_use]
     pub fn steps(&self) -> Option<usize> {
         match &self.verdict {
-            Verdict::Broken(_, trace) => Some(trace.len()),
-            Verdict::Exhausted | Verdict::CutShort => None,
+            Verdict::Violated(_, trace) => Some(trace.len()),
+            Verdict::Exhausted | Verdict::Truncated => None,
         }
     }
 }
@@ -63,9 +63,9 @@ impl Model {
         let mut outcome =
             Outcome { verdict: Verdict::Exhausted, states: 1, depth: 0, successes: 0, after_fences: 0 };
         let (mut expanded, mut layer_end) = (0, 1);
-        let mut broken = None;
+        let mut violated = None;
         let mut next = Vec::new();
-        while expanded < seen.len() && broken.is_none() {
+        while expanded < seen.len() && violated.is_none() {
             if expanded == layer_end {
                 layer_end = seen.len();
                 outcome.depth += 1;
@@ -74,14 +74,14 @@ impl Model {
                 report(Progress { found: seen.len(), expanded, depth: outcome.depth });
             }
             if seen.len() >= limit {
-                outcome.verdict = Verdict::CutShort;
+                outcome.verdict = Verdict::Truncated;
                 break;
             }
             let from = *seen.state(expanded);
             let world = unpack(&from);
             next.clear();
             self.each_step(&world, &mut |step, to| {
-                if step == Step::Succeed {
+                if step == Transition::Succeed {
                     outcome.successes += 1;
                     outcome.after_fences += usize::from(world.remove.phase != Phase::Round1);
                 }
@@ -92,22 +92,22 @@ impl Model {
             });
             std::hint::black_box(seen.prefetch(next.iter().map(|(state, _)| state)));
             for (state, done) in next.drain(..) {
-                if seen.add(state, expanded) && done && broken.is_none() {
+                if seen.add(state, expanded) && done && violated.is_none() {
                     let number = seen.len() - 1;
-                    broken = self.violation(&unpack(&state)).map(|violation| (violation, number));
+                    violated = self.violation(&unpack(&state)).map(|violation| (violation, number));
                 }
             }
             expanded += 1;
         }
         outcome.states = seen.len();
-        if let Some((violation, last)) = broken {
-            outcome.verdict = Verdict::Broken(violation, self.trace(&seen, last));
+        if let Some((violation, last)) = violated {
+            outcome.verdict = Verdict::Violated(violation, self.trace(&seen, last));
         }
         outcome
     }
 
     /// The steps from the start to the state with this number.
-    fn trace(&self, seen: &States, last: usize) -> Vec<(Step, World)> {
+    fn trace(&self, seen: &States, last: usize) -> Vec<(Transition, World)> {
         let mut numbers = vec![last];
         let mut number = last;
         while number != 0 {

@@ -29,7 +29,7 @@ impl View {
     }
 
     /// Members that may keep copies: the active and the draining ones.
-    pub const fn keepers(&self) -> u8 {
+    pub const fn caching_members(&self) -> u8 {
         self.active | self.draining
     }
 
@@ -40,8 +40,8 @@ impl View {
 
     /// Whether a node may serve copies by this view. While all members are joining, none may, and there are no grantors
     /// to ask for grants or bars.
-    pub const fn binds(&self) -> bool {
-        self.keepers() != 0
+    pub const fn is_in_effect(&self) -> bool {
+        self.caching_members() != 0
     }
 
     /// The number of bars that make a majority of grants impossible. Without grantors it is 1, which cannot be reached,
@@ -78,7 +78,7 @@ mod tests {
     use super::View;
 
     #[test]
-    fn the_fewest_bars_that_prevent_a_majority_are_enough() {
+    fn blocking_is_the_fewest_fences_that_prevent_a_majority() {
         for (voters, majority, blocking) in [(0b1, 1, 1), (0b11, 2, 1), (0b111, 2, 2), (0b1111, 3, 2)] {
             let view = View::of(voters, [0, 0]);
             assert_eq!((view.majority(), view.blocking()), (majority, blocking), "of {voters:b}");
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn coverage_lasts_as_long_as_a_majority_of_the_grants() {
+    fn a_lease_lasts_as_long_as_a_majority_of_its_renewals() {
         let view = View::of(0b111, [0, 1]);
         assert_eq!(view.coverage(&[3, 0, 0, 3]), 0, "one of three is no majority");
         assert_eq!(view.coverage(&[3, 1, 0, 3]), 1);

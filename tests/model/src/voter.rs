@@ -6,19 +6,19 @@ use crate::world::{NODES, Phase, World, bit, each};
 
 impl Model {
     /// G3 and G4: whether the grantor would give the asker a grant now, with the views that both have.
-    pub(crate) fn would_grant(&self, world: &World, voter: usize, asker: usize) -> bool {
-        let (giver, taker) = (&world.nodes[voter], &world.nodes[asker]);
+    pub(crate) fn would_grant(&self, world: &World, voter: usize, requester: usize) -> bool {
+        let (giver, taker) = (&world.nodes[voter], &world.nodes[requester]);
         if taker.view < giver.view && self.rules.has(Rule::G3Older) {
             return false;
         }
         if taker.view > giver.view && self.rules.has(Rule::G3Newer) {
             return false;
         }
-        if giver.silence > 0 && self.rules.has(Rule::G4Silent) {
+        if giver.restart_wait > 0 && self.rules.has(Rule::G4RestartWait) {
             return false;
         }
-        let rule = if voter == asker { Rule::G3Self } else { Rule::G3Fenced };
-        giver.fences & bit(asker) == 0 || !self.rules.has(rule)
+        let rule = if voter == requester { Rule::G3Self } else { Rule::G3Fenced };
+        giver.fences & bit(requester) == 0 || !self.rules.has(rule)
     }
 
     /// The grantors whose grants count for this node.
@@ -28,18 +28,18 @@ impl Model {
     }
 
     /// A heartbeat of the asker and the grantor's reply, without delay.
-    pub(crate) fn lease(&self, world: &mut World, voter: usize, asker: usize) {
-        world.nodes[asker].leases[voter] = self.scenario.bound;
-        world.nodes[voter].last_leases[asker] = self.scenario.bound;
+    pub(crate) fn grant_lease(&self, world: &mut World, voter: usize, requester: usize) {
+        world.nodes[requester].leases[voter] = self.scenario.bound;
+        world.nodes[voter].last_leases[requester] = self.scenario.bound;
     }
 
     /// Renews all possible grants of the nodes that are not free, and every node's grant to itself.
     pub(crate) fn renew_leases(&self, world: &mut World) {
-        for asker in 0..self.scenario.nodes {
-            let free = self.scenario.free & bit(asker) != 0;
-            for voter in each(self.voters_of(world, asker)) {
-                if (!free || voter == asker) && self.would_grant(world, voter, asker) {
-                    self.lease(world, voter, asker);
+        for requester in 0..self.scenario.nodes {
+            let free = self.scenario.free & bit(requester) != 0;
+            for voter in each(self.voters_of(world, requester)) {
+                if (!free || voter == requester) && self.would_grant(world, voter, requester) {
+                    self.grant_lease(world, voter, requester);
                 }
             }
         }
@@ -49,8 +49,8 @@ impl Model {
     pub(crate) fn update_coverage(&self, world: &mut World) {
         for node in 0..self.scenario.nodes {
             let coverage = self.coverage(world, node);
-            let lapses_in = &mut world.nodes[node].lapses_in;
-            *lapses_in = coverage.max(*lapses_in);
+            let lease_expires_in = &mut world.nodes[node].lease_expires_in;
+            *lease_expires_in = coverage.max(*lease_expires_in);
         }
     }
 
@@ -61,7 +61,7 @@ impl Model {
         node.fences |= unreached;
         node.fences_left = self.scenario.fence_expiry;
         let last_leases = each(unreached).map(|other| node.last_leases[other]).max().unwrap_or(0);
-        if self.rules.has(Rule::G4Report) { last_leases.max(node.silence) } else { last_leases }
+        if self.rules.has(Rule::G4Report) { last_leases.max(node.restart_wait) } else { last_leases }
     }
 
     /// R4: every grantor lifts its bar of the node, and the coordinator counts the node as reached.
@@ -133,7 +133,7 @@ impl Model {
     /// G6: whether the operator can have published the view: its new members must have joined before.
     pub(crate) fn published(&self, world: &World, view: u8) -> bool {
         (self.scenario.start + 1..=view).all(|view| {
-            let new = self.view(view).keepers() & !self.view(view - 1).keepers();
+            let new = self.view(view).caching_members() & !self.view(view - 1).caching_members();
             !self.rules.has(Rule::G6Settled)
                 || each(new & ((1 << NODES) - 1)).all(|node| self.joined(world, view - 1, node))
         })

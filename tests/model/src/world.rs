@@ -35,7 +35,7 @@ pub struct Node {
     /// The remaining ticks of the window after the last purge.
     pub window: u8,
     /// The ticks until the node lapses, because its grants have run out.
-    pub lapses_in: u8,
+    pub lease_expires_in: u8,
     /// The remaining ticks of the grant from each grantor, under the node's own view.
     pub leases: [u8; NODES],
     /// The remaining ticks of a grant from each grantor whose reply is in transit; 0 for none.
@@ -46,7 +46,7 @@ pub struct Node {
     /// As a grantor: the remaining ticks of the last grant to each node.
     pub last_leases: [u8; NODES],
     /// As a grantor: the remaining ticks after a restart in which the node gives no grants.
-    pub silence: u8,
+    pub restart_wait: u8,
     /// As a grantor: the barred nodes, one bit per node.
     pub fences: u8,
     /// As a grantor: the ticks until the bars expire (only in scenarios where they do).
@@ -60,12 +60,12 @@ impl Node {
             view,
             copy: OldCopy::Nothing,
             window: 0,
-            lapses_in: 0,
+            lease_expires_in: 0,
             delayed_ack: 0,
             leases: [0; NODES],
             delayed_leases: [0; NODES],
             last_leases: [0; NODES],
-            silence: 0,
+            restart_wait: 0,
             fences: 0,
             fences_left: 0,
         }

@@ -1,6 +1,6 @@
 //! Repeats the known searches: without each rule, a Get returns a removed value after a known number of steps.
 
-use groupcache_model::finding::{BOUNDS, Finding, NEEDED, PAIRS, SPARE};
+use groupcache_model::finding::{BOUNDS, Finding, NEEDED, NO_COUNTEREXAMPLE, PAIRS};
 use groupcache_model::model::Model;
 use groupcache_model::rules::{Rule, Rules};
 
@@ -35,7 +35,7 @@ fn every_needed_rule_of_nodes_has_its_counterexample() {
 }
 
 #[test]
-fn every_needed_rule_of_grants_and_views_has_its_counterexample() {
+fn every_needed_rule_of_leases_and_views_has_its_counterexample() {
     check(needed('G'));
 }
 
@@ -50,19 +50,20 @@ fn every_pair_of_rules_has_its_counterexample() {
 }
 
 #[test]
-fn a_staleness_bound_below_the_window_breaks_the_promise() {
+fn a_staleness_bound_below_the_window_violates_the_guarantee() {
     check(BOUNDS.iter());
 }
 
 #[test]
-fn the_spare_rules_have_no_counterexample_in_their_scenario() {
-    check(SPARE.iter());
+fn the_remaining_rules_have_no_counterexample_in_their_scenario() {
+    check(NO_COUNTEREXAMPLE.iter());
 }
 
 #[test]
 fn every_rule_has_a_finding() {
     for &rule in Rule::ALL {
-        let found = [NEEDED, PAIRS, SPARE].concat().iter().any(|finding| finding.off.contains(&rule));
+        let found =
+            [NEEDED, PAIRS, NO_COUNTEREXAMPLE].concat().iter().any(|finding| finding.off.contains(&rule));
         assert!(found, "{} has no finding", rule.name());
     }
 }

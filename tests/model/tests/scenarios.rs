@@ -37,7 +37,7 @@ fn joins_and_leaves_hold() {
 }
 
 #[test]
-fn the_first_view_of_a_cluster_in_which_no_node_grants_holds() {
+fn a_first_view_without_voters_holds() {
     check(&[FIRST]);
 }
 
@@ -47,7 +47,7 @@ fn a_change_of_voters_holds() {
 }
 
 #[test]
-fn a_remove_can_succeed_with_and_without_bars() {
+fn a_remove_can_succeed_with_and_without_fencing() {
     for scenario in [TWO_NODES, ONE_VIEW, PEEKS, PEEKS_EXPIRY, JOIN_ONE_VOTER] {
         let outcome = search(scenario, true, 400_000);
         assert!(outcome.after_fences > 0, "{}: no Remove succeeds after bars", scenario.name);
@@ -56,7 +56,7 @@ fn a_remove_can_succeed_with_and_without_bars() {
 }
 
 #[test]
-fn a_search_reports_that_it_was_cut_short() {
+fn a_search_reports_that_it_was_truncated() {
     let outcome = search(ONE_VIEW, false, 1_000);
-    assert!(matches!(outcome.verdict, Verdict::CutShort), "{:?}", outcome.verdict);
+    assert!(matches!(outcome.verdict, Verdict::Truncated), "{:?}", outcome.verdict);
 }

@@ -85,7 +85,7 @@ impl Server {
 
     fn create(client: Client, options: &Options<'_>, fill: impl FnOnce(&Self) -> Result<()>) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("groupcache-postgres-").tempdir()?;
-        give_away(folder.path())?;
+        chown_to_server_user(folder.path())?;
         let log = options.log.clone().unwrap_or_else(|| folder.path().join("log"));
         let mut server = Server { client, log, process: None, folder };
         fill(&server).context("creating a PostgreSQL database")?;
@@ -198,10 +198,10 @@ impl Drop for Server {
 /// Writes a file that only the server can read.
 fn write_private(path: &Path, content: &str) -> Result<()> {
     File::options().write(true).create_new(true).mode(0o600).open(path)?.write_all(content.as_bytes())?;
-    give_away(path)
+    chown_to_server_user(path)
 }
 
-fn give_away(path: &Path) -> Result<()> {
+fn chown_to_server_user(path: &Path) -> Result<()> {
     if geteuid().is_root() {
         chown(path, Some(NOBODY), Some(NOBODY))?;
     }

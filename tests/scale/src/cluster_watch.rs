@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::clusters;
-use crate::figures::Step;
+use crate::report::RoundStep;
 
 /// The time limit for a state: many times what it takes on two busy cores.
 pub(crate) const LIMIT: Duration = Duration::from_secs(1800);
@@ -43,7 +43,7 @@ pub(crate) async fn watch_clusters(client: Client, clusters: watch::Sender<Clust
 /// After [`LIMIT`], with the state of the first cluster that did not.
 pub(crate) async fn wait_for_all(
     mut clusters: watch::Receiver<Clusters>,
-    what: Step,
+    what: RoundStep,
     since: Instant,
     names: &[String],
     reached: impl Fn(&CacheCluster) -> bool,

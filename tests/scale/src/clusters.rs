@@ -7,14 +7,14 @@ use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client, ResourceExt};
 use serde_json::{Value, json};
 
-use crate::machines;
+use crate::hosts;
 
 /// The namespace of all clusters.
 pub(crate) const NAMESPACE: &str = "scale";
 /// Concurrent requests of this program.
-const AT_ONCE: usize = 16;
+const CONCURRENCY: usize = 16;
 /// The conditions that are True in a cluster at rest.
-const REST_CONDITIONS: [&str; 4] =
+const QUIESCENT_CONDITIONS: [&str; 4] =
     ["Available", "RingConverged", "ConfigurationApplied", "CertificatesReady"];
 
 /// The name of a cluster. All names have the same length, so that none is the beginning of another.
@@ -34,8 +34,8 @@ fn object(number: usize, members: usize) -> Value {
             "loaders": [{"name": "source", "http": {"url": "http://source.invalid/{key}"}}],
             "groups": [{"name": "first", "maxBytes": "4Mi"}],
             "scheduling": {
-                "nodeSelector": {machines::MARK: "true"},
-                "tolerations": [{"key": machines::MARK, "operator": "Exists"}],
+                "nodeSelector": {hosts::LABEL: "true"},
+                "tolerations": [{"key": hosts::LABEL, "operator": "Exists"}],
             },
         },
     })
@@ -55,7 +55,7 @@ pub(crate) async fn create(client: &Client, count: usize, members: usize) -> Res
             result.map(drop).with_context(|| format!("could not create {}", name(number)))
         }
     };
-    stream::iter(0..count).map(create_one).buffer_unordered(AT_ONCE).try_collect().await
+    stream::iter(0..count).map(create_one).buffer_unordered(CONCURRENCY).try_collect().await
 }
 
 /// Adds a group to the first so many clusters; returns their new generations.
@@ -76,7 +76,7 @@ pub(crate) async fn add_group(client: &Client, count: usize, group: &str) -> Res
             anyhow::Ok((name, changed.metadata.generation.unwrap_or_default()))
         }
     };
-    stream::iter(0..count).map(change_one).buffer_unordered(AT_ONCE).try_collect().await
+    stream::iter(0..count).map(change_one).buffer_unordered(CONCURRENCY).try_collect().await
 }
 
 /// The API of the clusters.
@@ -96,7 +96,7 @@ pub(crate) fn is_quiescent(cluster: &CacheCluster, generation: i64) -> bool {
         && membership.active == replicas
         && membership.acknowledged == replicas
         && membership.priors == 0
-        && REST_CONDITIONS.into_iter().all(holds)
+        && QUIESCENT_CONDITIONS.into_iter().all(holds)
 }
 
 /// A summary of a cluster's state, for the error after a timeout.

@@ -15,7 +15,7 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 
 use crate::addresses::Addresses;
-use crate::machines;
+use crate::hosts;
 use crate::pod::{self, PodTask};
 
 /// The running pods, by uid.
@@ -60,8 +60,8 @@ pub(crate) async fn run(client: Client, folder: PathBuf, light: bool, running: w
 
 impl Kubelet {
     fn handle(&mut self, pod: Pod) {
-        let machine = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
-        if !machine.is_some_and(machines::is_ours) {
+        let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
+        if !host.is_some_and(hosts::is_ours) {
             return;
         }
         let uid = pod.uid().unwrap_or_default();

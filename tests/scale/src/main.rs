@@ -6,13 +6,13 @@ mod arguments;
 mod audit;
 mod cluster_watch;
 mod clusters;
-mod figures;
+mod hosts;
 mod kubelet;
 mod light;
-mod machines;
 mod operator;
 mod pod;
 mod pod_status;
+mod report;
 mod round;
 
 use std::process::ExitCode;
@@ -24,11 +24,11 @@ use crate::arguments::{Arguments, Output};
 #[tokio::main]
 async fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
-    let figures = round::run(&arguments).await?;
+    let report = round::run(&arguments).await?;
     match arguments.output {
-        Output::Text => print!("{}", figures.table()),
-        Output::Json => println!("{}", serde_json::to_string(&figures)?),
+        Output::Text => print!("{}", report.table()),
+        Output::Json => println!("{}", serde_json::to_string(&report)?),
     }
-    figures.verdict()?;
+    report.check_limits()?;
     Ok(ExitCode::SUCCESS)
 }

@@ -31,7 +31,7 @@ pub(crate) struct Operator {
 
 /// The processor time and memory of a process.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Cost {
+pub(crate) struct ResourceUsage {
     pub(crate) resident_bytes: u64,
     /// The peak.
     pub(crate) peak_bytes: u64,
@@ -67,8 +67,8 @@ impl Operator {
     ///
     /// # Errors
     /// When the operator has ended.
-    pub(crate) fn cost(&self) -> Result<Cost> {
-        cost_of(self.child.id()).context("the operator has ended; its log is operator.log")
+    pub(crate) fn usage(&self) -> Result<ResourceUsage> {
+        usage_of(self.child.id()).context("the operator has ended; its log is operator.log")
     }
 }
 
@@ -83,13 +83,13 @@ impl Drop for Operator {
 ///
 /// # Errors
 /// When there is no process with that id.
-pub(crate) fn cost_of(pid: u32) -> Result<Cost> {
+pub(crate) fn usage_of(pid: u32) -> Result<ResourceUsage> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let ticks = ticks(&stat).context("cannot parse /proc/PID/stat")?;
     let cpu = Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64);
     let bytes = |field: &str| kibibytes(&status, field).map(|kibi| kibi * 1024);
-    Ok(Cost {
+    Ok(ResourceUsage {
         resident_bytes: bytes("VmRSS").context("the process has ended")?,
         peak_bytes: bytes("VmHWM").context("the process has ended")?,
         cpu,
@@ -141,8 +141,8 @@ mod tests {
     }
 
     #[test]
-    fn the_cost_of_this_process_is_above_zero() {
-        let cost = cost_of(std::process::id()).unwrap();
-        assert!(cost.resident_bytes > 0 && cost.peak_bytes >= cost.resident_bytes);
+    fn the_resource_usage_of_this_process_is_above_zero() {
+        let usage = usage_of(std::process::id()).unwrap();
+        assert!(usage.resident_bytes > 0 && usage.peak_bytes >= usage.resident_bytes);
     }
 }

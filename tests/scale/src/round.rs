@@ -14,13 +14,13 @@ use tokio::time::Instant;
 
 use crate::arguments::Arguments;
 use crate::cluster_watch::{self, Clusters};
-use crate::figures::{Figures, Phase, Step};
 use crate::kubelet::{self, RunningPods};
 use crate::operator::{self, Operator};
-use crate::{audit, clusters, machines};
+use crate::report::{Phase, Report, RoundStep};
+use crate::{audit, clusters, hosts};
 
 /// How long after a step its requests still count for it.
-const AFTERMATH: Duration = Duration::from_secs(10);
+const TRAILING_TIME: Duration = Duration::from_secs(10);
 
 /// The running parts of a round.
 struct Round<'a> {
@@ -37,17 +37,17 @@ struct Round<'a> {
 ///
 /// # Errors
 /// When a state is not reached, or the API server or the operator ends.
-pub(crate) async fn run(arguments: &Arguments) -> Result<Figures> {
+pub(crate) async fn run(arguments: &Arguments) -> Result<Report> {
     let client = Client::try_default().await.context("cannot find the API server")?;
     let folder = tempfile::tempdir()?;
     let namespace = json!({"metadata": {"name": clusters::NAMESPACE}});
     let namespaces: Api<Namespace> = Api::all(client.clone());
     namespaces.create(&PostParams::default(), &serde_json::from_value(namespace)?).await?;
-    let count = machines::needed(arguments.clusters * arguments.members);
-    machines::create(&client, count).await?;
+    let count = hosts::needed(arguments.clusters * arguments.members);
+    hosts::create(&client, count).await?;
 
     let mut background = JoinSet::new();
-    background.spawn(machines::send_heartbeats(client.clone(), count));
+    background.spawn(hosts::send_heartbeats(client.clone(), count));
     let (pods_tx, pods) = watch::channel(RunningPods::new());
     let (kubelet_client, files, light) = (client.clone(), folder.path().join("pods"), arguments.light);
     background.spawn(async move { kubelet::run(kubelet_client, files, light, pods_tx).await });
@@ -60,46 +60,46 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Figures> {
     let names = (0..arguments.clusters).map(clusters::name).collect();
     let mut round = Round { arguments, client, operator, clusters, pods, names, phases: Vec::new() };
     let (nodes_bytes, nodes) = round.measure().await?;
-    let cost = round.operator.cost()?;
+    let usage = round.operator.usage()?;
     let Round { operator, phases, .. } = round;
     drop(operator);
     let requests = audit::requests(&arguments.audit, &operator::user())?;
-    Ok(Figures::new(arguments, cost, nodes_bytes, nodes, &phases, &requests))
+    Ok(Report::new(arguments, usage, nodes_bytes, nodes, &phases, &requests))
 }
 
 impl Round<'_> {
     async fn measure(&mut self) -> Result<(u64, usize)> {
-        let (began, cost, since) = self.begin()?;
-        let bytes_before = operator::cost_of(std::process::id())?.resident_bytes;
+        let (began, usage, since) = self.begin()?;
+        let bytes_before = operator::usage_of(std::process::id())?.resident_bytes;
         clusters::create(&self.client, self.arguments.clusters, self.arguments.members).await?;
-        let took = self.wait_until_at_rest(Step::Made, since, &self.all_at(0)).await?;
-        self.end(Step::Made, None, (began, cost), took).await?;
-        let nodes = operator::cost_of(std::process::id())?.resident_bytes.saturating_sub(bytes_before);
+        let took = self.wait_until_quiescent(RoundStep::Created, since, &self.all_at(0)).await?;
+        self.end(RoundStep::Created, None, (began, usage), took).await?;
+        let nodes = operator::usage_of(std::process::id())?.resident_bytes.saturating_sub(bytes_before);
         let ready = self.pods.borrow().values().filter(|pod| pod.ready).count();
 
         eprintln!("  idle for {} s", self.arguments.idle);
-        let (began, cost, since) = self.begin()?;
+        let (began, usage, since) = self.begin()?;
         tokio::time::sleep(Duration::from_secs(self.arguments.idle)).await;
-        self.phases.push(self.phase(Step::Idle, None, (began, cost), since.elapsed())?);
+        self.phases.push(self.phase(RoundStep::Idle, None, (began, usage), since.elapsed())?);
 
-        self.change(Step::OneChanged, 1, "second").await?;
+        self.change(RoundStep::OneChanged, 1, "second").await?;
         if self.arguments.clusters > 1 {
-            self.change(Step::AllChanged, self.arguments.clusters, "third").await?;
+            self.change(RoundStep::AllChanged, self.arguments.clusters, "third").await?;
         }
         self.replace().await?;
         Ok((nodes, ready))
     }
 
-    async fn change(&mut self, what: Step, count: usize, group: &str) -> Result<()> {
-        let (began, cost, since) = self.begin()?;
+    async fn change(&mut self, what: RoundStep, count: usize, group: &str) -> Result<()> {
+        let (began, usage, since) = self.begin()?;
         let changed = clusters::add_group(&self.client, count, group).await?;
-        let took = self.wait_until_at_rest(what, since, &changed).await?;
-        self.end(what, (count == 1).then(|| clusters::name(0)), (began, cost), took).await
+        let took = self.wait_until_quiescent(what, since, &changed).await?;
+        self.end(what, (count == 1).then(|| clusters::name(0)), (began, usage), took).await
     }
 
     /// Deletes one pod, and waits until its replacement is in the ring.
     async fn replace(&mut self) -> Result<()> {
-        let (began, cost, since) = self.begin()?;
+        let (began, usage, since) = self.begin()?;
         let name = format!("{}-0", clusters::name(0));
         let old: Vec<String> = self.uids_of(&name);
         let api: Api<Pod> = Api::namespaced(self.client.clone(), clusters::NAMESPACE);
@@ -120,10 +120,15 @@ impl Round<'_> {
             clusters::is_quiescent(cluster, 0) && membership.is_some_and(|now| now.sequence > before + 1)
         };
         let names = [clusters::name(0)];
-        let took =
-            cluster_watch::wait_for_all(self.clusters.clone(), Step::PodReplaced, since, &names, reached)
-                .await?;
-        self.end(Step::PodReplaced, Some(clusters::name(0)), (began, cost), took).await
+        let took = cluster_watch::wait_for_all(
+            self.clusters.clone(),
+            RoundStep::PodReplaced,
+            since,
+            &names,
+            reached,
+        )
+        .await?;
+        self.end(RoundStep::PodReplaced, Some(clusters::name(0)), (began, usage), took).await
     }
 
     fn uids_of(&self, name: &str) -> Vec<String> {
@@ -135,9 +140,9 @@ impl Round<'_> {
         self.names.iter().map(|name| (name.clone(), generation)).collect()
     }
 
-    async fn wait_until_at_rest(
+    async fn wait_until_quiescent(
         &self,
-        what: Step,
+        what: RoundStep,
         since: Instant,
         clusters: &[(String, i64)],
     ) -> Result<Duration> {
@@ -151,18 +156,18 @@ impl Round<'_> {
         cluster_watch::wait_for_all(self.clusters.clone(), what, since, &names, reached).await
     }
 
-    fn begin(&self) -> Result<(Timestamp, operator::Cost, Instant)> {
-        Ok((Timestamp::now(), self.operator.cost()?, Instant::now()))
+    fn begin(&self) -> Result<(Timestamp, operator::ResourceUsage, Instant)> {
+        Ok((Timestamp::now(), self.operator.usage()?, Instant::now()))
     }
 
     async fn end(
         &mut self,
-        what: Step,
+        what: RoundStep,
         about: Option<String>,
-        start: (Timestamp, operator::Cost),
+        start: (Timestamp, operator::ResourceUsage),
         took: Duration,
     ) -> Result<()> {
-        tokio::time::sleep(AFTERMATH).await;
+        tokio::time::sleep(TRAILING_TIME).await;
         let phase = self.phase(what, about, start, took)?;
         eprintln!("  {what}: {:.1} s", took.as_secs_f64());
         self.phases.push(phase);
@@ -171,12 +176,12 @@ impl Round<'_> {
 
     fn phase(
         &self,
-        what: Step,
+        what: RoundStep,
         about: Option<String>,
-        (began, before): (Timestamp, operator::Cost),
+        (began, before): (Timestamp, operator::ResourceUsage),
         took: Duration,
     ) -> Result<Phase> {
-        let now = self.operator.cost()?;
+        let now = self.operator.usage()?;
         Ok(Phase {
             what,
             about,

@@ -11,10 +11,10 @@ use groupcache_group::value::{Key, Outcome};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::callers::{CallSpec, Operation};
-use crate::departure::Departure;
-use crate::judge::{AFTERMATH, ChangeRecord, Floor};
+use crate::cancellation::Cancellation;
+use crate::checker::{Floor, RECOVERY_TIME, WriteRecord};
 use crate::shared::Shared;
+use crate::workload::{CallSpec, Operation};
 
 /// With at least this timeout, in milliseconds, a Remove can succeed although a node cannot be reached.
 const ENOUGH_TIME: u64 = 20_000;
@@ -51,11 +51,11 @@ pub trait Client: Send + Sync {
 }
 
 /// The result of a Get of one key.
-pub type GetResult = Result<Answer, Failure>;
+pub type GetResult = Result<GetAnswer, Failure>;
 
 /// The answer to a Get.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct GetAnswer {
     /// A value, or "no such key".
     pub outcome: Outcome,
     /// Where the node found it.
@@ -85,9 +85,9 @@ pub struct Call {
     /// True if the node was a member when it was called.
     at_member: bool,
     gets: Vec<PendingGet>,
-    change: Option<PendingChange>,
+    write: Option<PendingWrite>,
     /// Notified when the caller leaves.
-    departure: Arc<Notify>,
+    cancellation: Arc<Notify>,
 }
 
 impl Call {
@@ -95,23 +95,23 @@ impl Call {
     /// `serves_copies` describe the node that is called.
     #[must_use]
     pub fn begin(shared: &Arc<Shared>, spec: CallSpec, member: bool, serves_copies: bool) -> Self {
-        let (mut gets, mut change) = (Vec::new(), None);
+        let (mut gets, mut write) = (Vec::new(), None);
         if matches!(spec.operation, Operation::Get | Operation::Fill) {
             gets.extend(spec.keys.iter().map(|key| PendingGet::begin(shared, *key)));
         } else {
             let enough_time = spec.timeout >= ENOUGH_TIME && member;
-            change = Some(PendingChange::begin(shared, &spec, enough_time, serves_copies));
+            write = Some(PendingWrite::begin(shared, &spec, enough_time, serves_copies));
         }
         let (shared, called_at) = (Arc::clone(shared), shared.now());
-        Call { spec, shared, called_at, at_member: member, gets, change, departure: Arc::default() }
+        Call { spec, shared, called_at, at_member: member, gets, write, cancellation: Arc::default() }
     }
 
     /// How the caller leaves, if it will.
     #[must_use]
-    pub fn departure(&self) -> Option<Departure> {
-        let changes = self.change.as_ref().map_or(&[][..], |change| &change.record.keys);
-        let at = self.called_at + self.spec.leaves_after?;
-        Some(Departure::new(at, self.spec.clone(), changes.to_vec(), self.departure.clone()))
+    pub fn cancellation(&self) -> Option<Cancellation> {
+        let writes = self.write.as_ref().map_or(&[][..], |write| &write.record.keys);
+        let at = self.called_at + self.spec.cancels_after?;
+        Some(Cancellation::new(at, self.spec.clone(), writes.to_vec(), self.cancellation.clone()))
     }
 
     /// Runs the call until it ends or its caller leaves. The deadline is set here, outside of the future: a frozen node
@@ -119,17 +119,17 @@ impl Call {
     pub fn run(self, client: impl Client) -> impl Future<Output = ()> + Send {
         let deadline = Instant::now() + Duration::from_millis(self.spec.timeout);
         async move {
-            let departure = self.departure.clone();
+            let cancellation = self.cancellation.clone();
             let run = async {
                 match self.spec.operation {
                     Operation::Get => self.get(&client, deadline).await,
                     Operation::Fill => self.fill(&client, deadline).await,
-                    _ => self.change(&client, deadline).await,
+                    _ => self.write(&client, deadline).await,
                 }
             };
             tokio::select! {
                 biased;
-                () = departure.notified() => {}
+                () = cancellation.notified() => {}
                 () = run => {}
             }
         }
@@ -153,20 +153,20 @@ impl Call {
         let (key, shared) = (get.key, self.shared.clone());
         let node = self.spec.node;
         let value = move || {
-            let (now, counter) = (shared.now(), shared.truth.lock().bump(key));
-            let mut judge = shared.judge.lock();
+            let (now, counter) = (shared.now(), shared.database.lock().bump(key));
+            let mut checker = shared.checker.lock();
             // The Fill counts as ended now, although its value is sent later: any change that is called from now on and
             // succeeds must win over it.
-            judge.registers.begin_change(key, counter, false, (now, now));
-            let calm = judge.calm_since.is_some_and(|since| since + AFTERMATH < now);
-            if judge.registers.begin_fill(key) > 1 && calm {
-                judge.report_violation(
+            checker.registers.begin_write(key, counter, false, (now, now));
+            let steady = checker.steady_since.is_some_and(|since| since + RECOVERY_TIME < now);
+            if checker.registers.begin_fill(key) > 1 && steady {
+                checker.report_violation(
                     now,
                     "P4",
                     format!("a caller at n{node} fills key-{key} in while another caller does"),
                 );
             }
-            drop(judge);
+            drop(checker);
             (Bytes::copy_from_slice(&counter.to_le_bytes()), FillGuard { shared, key })
         };
         let result = client.fill(self.shared.keys[key].clone(), value, deadline).await;
@@ -180,46 +180,46 @@ impl Call {
     }
 
     /// Checks an answer of a group without a loader: no later change may have replaced it.
-    fn check_register(&self, get: &PendingGet, answer: &Answer) {
+    fn check_register(&self, get: &PendingGet, answer: &GetAnswer) {
         let value = match &answer.outcome {
             Outcome::Value(bytes) => Some(bytes.as_ref().try_into().map_or(u64::MAX, u64::from_le_bytes)),
             Outcome::NotFound => None,
         };
         let (now, node, key) = (self.shared.now(), self.spec.node, get.key);
         self.shared.note("got", node, key as u64, value.unwrap_or(0));
-        let mut judge = self.shared.judge.lock();
-        judge.tally.answered += 1;
-        judge.tally.hits += u64::from(matches!(answer.source, Source::Main | Source::Hot));
-        judge.tally.hot_hits += u64::from(answer.source == Source::Hot);
+        let mut checker = self.shared.checker.lock();
+        checker.stats.answered += 1;
+        checker.stats.hits += u64::from(matches!(answer.source, Source::Main | Source::Hot));
+        checker.stats.hot_hits += u64::from(answer.source == Source::Hot);
         let may_be_lost =
-            value.is_none() && self.shared.plan.copies == Some(1) && !judge.tally.faults.is_empty();
+            value.is_none() && self.shared.plan.copies == Some(1) && !checker.stats.faults.is_empty();
         if let Some(violation) =
-            judge.registers.violation(key, value, self.called_at).filter(|_| !may_be_lost)
+            checker.registers.violation(key, value, self.called_at).filter(|_| !may_be_lost)
         {
-            let promise = if value.is_some() { "P1" } else { "lost" };
-            judge.report_violation(
+            let guarantee = if value.is_some() { "P1" } else { "lost" };
+            checker.report_violation(
                 now,
-                promise,
+                guarantee,
                 format!("n{node} answered {value:?} for key-{key}: {violation}"),
             );
         }
     }
 
-    fn check_answer(&self, get: &PendingGet, answer: &Answer) {
+    fn check_answer(&self, get: &PendingGet, answer: &GetAnswer) {
         if self.shared.plan.is_key_value {
             return self.check_register(get, answer);
         }
         let (now, node) = (self.shared.now(), self.spec.node);
         let value = self.counter_of(get.key, &answer.outcome);
         self.shared.note("got", node, get.key as u64, value);
-        let mut judge = self.shared.judge.lock();
+        let mut checker = self.shared.checker.lock();
         if answer.may_be_stale {
-            judge.count_exempt_get(value, get.floor);
+            checker.count_exempt_get(value, get.floor);
         } else {
-            judge.check_get(now, node, get.key, value, get.floor, answer.source);
+            checker.check_get(now, node, get.key, value, get.floor, answer.source);
         }
-        judge.tally.hits += u64::from(matches!(answer.source, Source::Main | Source::Hot));
-        judge.tally.hot_hits += u64::from(answer.source == Source::Hot);
+        checker.stats.hits += u64::from(matches!(answer.source, Source::Main | Source::Hot));
+        checker.stats.hot_hits += u64::from(answer.source == Source::Hot);
     }
 
     /// The source's counter at the time of the answer's load. "No such key" has no counter: it counts as the newest
@@ -229,7 +229,7 @@ impl Call {
             Outcome::Value(bytes) => bytes.as_ref().try_into().map_or(u64::MAX, u64::from_le_bytes),
             Outcome::NotFound => {
                 let is_absent = |counter| self.shared.plan.is_absent(counter);
-                self.shared.truth.lock().newest(key, is_absent).unwrap_or(0)
+                self.shared.database.lock().newest(key, is_absent).unwrap_or(0)
             }
         }
     }
@@ -237,14 +237,14 @@ impl Call {
     fn check_failure(&self, get: &PendingGet, failure: &Failure, before_deadline: bool) {
         let (now, node, key) = (self.shared.now(), self.spec.node, get.key);
         self.shared.note("got nothing", node, key as u64, failure.timed_out.into());
-        let mut judge = self.shared.judge.lock();
+        let mut checker = self.shared.checker.lock();
         let message = &failure.message;
         if message.contains(GetError::LOST) {
-            judge.report_violation(now, "flight", format!("a Get of key-{key} at n{node}: {message}"));
+            checker.report_violation(now, "flight", format!("a Get of key-{key} at n{node}: {message}"));
         }
-        let calm = judge.calm_since.is_some_and(|since| since + AFTERMATH < self.called_at);
-        if before_deadline && !failure.timed_out && calm && self.at_member {
-            judge.report_violation(
+        let steady = checker.steady_since.is_some_and(|since| since + RECOVERY_TIME < self.called_at);
+        if before_deadline && !failure.timed_out && steady && self.at_member {
+            checker.report_violation(
                 now,
                 "calm",
                 format!("a Get of key-{key} at n{node} failed without a fault: {message}"),
@@ -252,15 +252,15 @@ impl Call {
         }
     }
 
-    async fn change(mut self, client: &impl Client, deadline: Instant) {
-        let Some(mut change) = self.change.take() else { return };
-        let (key, counter) = change.record.keys[0];
-        let keys = || change.record.keys.iter().map(|(key, _)| self.shared.keys[*key].clone());
+    async fn write(mut self, client: &impl Client, deadline: Instant) {
+        let Some(mut write) = self.write.take() else { return };
+        let (key, counter) = write.record.keys[0];
+        let keys = || write.record.keys.iter().map(|(key, _)| self.shared.keys[*key].clone());
         let result = match self.spec.operation {
             Operation::Flush => client.flush(deadline).await,
             Operation::Set => {
                 // Recorded here and not in `begin`: a frozen node receives the Set only now.
-                self.shared.judge.lock().record_set(key, counter);
+                self.shared.checker.lock().record_set(key, counter);
                 let value = Bytes::copy_from_slice(&counter.to_le_bytes());
                 client.set(self.shared.keys[key].clone(), value, deadline).await
             }
@@ -272,7 +272,7 @@ impl Call {
         self.shared.note(event, self.spec.node, key as u64, counter);
         self.check_deadline("Remove", deadline);
         if !matches!(&result, Err(failure) if failure.may_still_run) {
-            change.end(result.is_ok());
+            write.end(result.is_ok());
         }
     }
 
@@ -282,7 +282,7 @@ impl Call {
         let late = Instant::now().saturating_duration_since(deadline).as_millis();
         if self.shared.interrupted(self.spec.node) < self.called_at {
             let late = u64::try_from(late).unwrap_or(u64::MAX);
-            self.shared.judge.lock().check_deadline(self.shared.now(), operation, self.spec.node, late);
+            self.shared.checker.lock().check_deadline(self.shared.now(), operation, self.spec.node, late);
         }
     }
 }
@@ -297,14 +297,14 @@ struct PendingGet {
 
 impl PendingGet {
     fn begin(shared: &Arc<Shared>, key: usize) -> Self {
-        let floor = shared.judge.lock().begin_get(key);
+        let floor = shared.checker.lock().begin_get(key);
         PendingGet { shared: Arc::clone(shared), key, floor }
     }
 }
 
 impl Drop for PendingGet {
     fn drop(&mut self) {
-        self.shared.judge.lock().end_get(self.key);
+        self.shared.checker.lock().end_get(self.key);
     }
 }
 
@@ -317,57 +317,57 @@ pub struct FillGuard {
 
 impl Drop for FillGuard {
     fn drop(&mut self) {
-        self.shared.judge.lock().registers.end_fill(self.key);
+        self.shared.checker.lock().registers.end_fill(self.key);
     }
 }
 
-/// A Remove, Set or Flush without a known result. If it is dropped before [`PendingChange::end`], its result stays
+/// A Remove, Set or Flush without a known result. If it is dropped before [`PendingWrite::end`], its result stays
 /// unknown.
 #[derive(Debug)]
-struct PendingChange {
+struct PendingWrite {
     shared: Arc<Shared>,
-    record: ChangeRecord,
+    record: WriteRecord,
     timeout: u64,
     ended: bool,
 }
 
-impl PendingChange {
+impl PendingWrite {
     fn begin(shared: &Arc<Shared>, spec: &CallSpec, enough_time: bool, majority: bool) -> Self {
-        let mut truth = shared.truth.lock();
-        let keys: Vec<(usize, u64)> = spec.keys.iter().map(|key| (*key, truth.bump(*key))).collect();
-        drop(truth);
+        let mut database = shared.database.lock();
+        let keys: Vec<(usize, u64)> = spec.keys.iter().map(|key| (*key, database.bump(*key))).collect();
+        drop(database);
         shared.note("removes", spec.node, keys[0].0 as u64, keys[0].1);
         let (now, removes) = (shared.now(), spec.operation != Operation::Set);
         let ends_by = now + spec.timeout + shared.plan.window * 2;
         for (key, counter) in &keys {
-            shared.judge.lock().registers.begin_change(*key, *counter, removes, (now, ends_by));
+            shared.checker.lock().registers.begin_write(*key, *counter, removes, (now, ends_by));
         }
-        let record = shared.judge.lock().begin_change(keys, enough_time, majority);
-        shared.running_changes.fetch_add(1, Ordering::Relaxed);
-        PendingChange { shared: Arc::clone(shared), record, timeout: spec.timeout, ended: false }
+        let record = shared.checker.lock().begin_write(keys, enough_time, majority);
+        shared.running_writes.fetch_add(1, Ordering::Relaxed);
+        PendingWrite { shared: Arc::clone(shared), record, timeout: spec.timeout, ended: false }
     }
 
     fn end(&mut self, succeeded: bool) {
         self.ended = true;
         let now = self.shared.now();
-        let mut judge = self.shared.judge.lock();
+        let mut checker = self.shared.checker.lock();
         for (key, counter) in &self.record.keys {
-            judge.registers.end_change(*key, *counter, succeeded, now);
+            checker.registers.end_write(*key, *counter, succeeded, now);
         }
-        judge.end_change(&self.record, Some(succeeded), now + self.shared.plan.window);
+        checker.end_write(&self.record, Some(succeeded), now + self.shared.plan.window);
     }
 }
 
-impl Drop for PendingChange {
+impl Drop for PendingWrite {
     fn drop(&mut self) {
-        self.shared.running_changes.fetch_sub(1, Ordering::Relaxed);
+        self.shared.running_writes.fetch_sub(1, Ordering::Relaxed);
         if !self.ended {
             // The node may go on after its caller has left, until the deadline. Without faults its purges end within
             // one window.
             let window = self.shared.plan.window;
-            let mut judge = self.shared.judge.lock();
-            let timeout = if judge.calm_since.is_some() { window } else { self.timeout };
-            judge.end_change(&self.record, None, self.shared.now() + timeout + window);
+            let mut checker = self.shared.checker.lock();
+            let timeout = if checker.steady_since.is_some() { window } else { self.timeout };
+            checker.end_write(&self.record, None, self.shared.now() + timeout + window);
         }
     }
 }

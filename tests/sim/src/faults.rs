@@ -1,8 +1,8 @@
 //! The faults of a run: which there are, how long they last, and their effect on links.
 
+use crate::database::SourceFault;
 use crate::plan::{MAX_NODES, OPERATOR, Plan};
 use crate::rng::SeededRng;
-use crate::truth::SourceFault;
 
 /// The state of a link from one node to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub enum Link {
     #[default]
     Open,
     /// Messages are lost without an error.
-    Silent,
+    Blackholed,
     /// Calls fail at once, as at a closed port.
     Refusing,
     /// Messages wait until the link is open again.
@@ -36,7 +36,7 @@ pub enum Fault {
     /// A process is stopped, and continues later.
     Frozen(usize),
     /// A machine sleeps.
-    Asleep(usize),
+    Suspended(usize),
     /// A process has crashed. It is started again with its disk.
     Crashed(usize),
     /// A pod and its disk are lost. A new pod replaces it.
@@ -64,7 +64,7 @@ impl Fault {
             Fault::SlowNode(..) => "slow nodes",
             Fault::MessageLoss(..) => "losses",
             Fault::Frozen(_) => "freezes",
-            Fault::Asleep(_) => "sleeps",
+            Fault::Suspended(_) => "sleeps",
             Fault::Crashed(_) => "crashes",
             Fault::PodLost(_) => "lost pods",
             Fault::Source(_) => "loader faults",
@@ -78,7 +78,7 @@ impl Fault {
     #[must_use]
     pub fn stopped_node(self) -> Option<usize> {
         match self {
-            Fault::Frozen(node) | Fault::Asleep(node) | Fault::Crashed(node) | Fault::PodLost(node) => {
+            Fault::Frozen(node) | Fault::Suspended(node) | Fault::Crashed(node) | Fault::PodLost(node) => {
                 Some(node)
             }
             _ => None,
@@ -92,14 +92,14 @@ impl Fault {
             Fault::Partition(mask)
                 if from != OPERATOR && to != OPERATOR && bit(mask, from) != bit(mask, to) =>
             {
-                Link::Silent
+                Link::Blackholed
             }
-            Fault::OneWayCut(one, other) if (from, to) == (one, other) => Link::Silent,
+            Fault::OneWayCut(one, other) if (from, to) == (one, other) => Link::Blackholed,
             Fault::CutOff(node, link) if from == node || to == node => link,
             Fault::HeldLink(one, other) if (from, to) == (one, other) || (to, from) == (one, other) => {
                 Link::Held
             }
-            Fault::OperatorCut(mask) if from == OPERATOR && bit(mask, to) => Link::Silent,
+            Fault::OperatorCut(mask) if from == OPERATOR && bit(mask, to) => Link::Blackholed,
             _ => Link::Open,
         }
     }
@@ -195,14 +195,15 @@ impl Faults {
         match rng.number(0, 100) {
             0..12 => Fault::Partition(if self.separates_one { 1 << node } else { mask }),
             12..18 => Fault::OneWayCut(node, other),
-            18..28 => {
-                Fault::CutOff(node, rng.one_of(&[Link::Silent, Link::Silent, Link::Held, Link::Refusing]))
-            }
+            18..28 => Fault::CutOff(
+                node,
+                rng.one_of(&[Link::Blackholed, Link::Blackholed, Link::Held, Link::Refusing]),
+            ),
             28..36 => Fault::HeldLink(node, other),
             36..42 => Fault::SlowNode(node, rng.one_of(&[20, 80, 200, 600])),
             42..48 => Fault::MessageLoss(node, rng.one_of(&[20, 100, 400])),
             48..57 => Fault::Frozen(node),
-            57..64 => Fault::Asleep(node),
+            57..64 => Fault::Suspended(node),
             64..75 => Fault::Crashed(node),
             75..80 => Fault::PodLost(node),
             80..86 => Fault::Source(rng.one_of(&[
@@ -232,7 +233,7 @@ impl Faults {
             Link::Open => 0,
             Link::Held => 1,
             Link::Refusing => 2,
-            Link::Silent => 3,
+            Link::Blackholed => 3,
         };
         self.present().map(|fault| fault.link(from, to)).max_by_key(severity).unwrap_or_default()
     }

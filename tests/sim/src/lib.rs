@@ -5,18 +5,19 @@
 //! [`wire`] runs their real transport.
 //!
 //! Start reading at [`world::run`]. [`network`] is the interface of both networks, [`operator`] publishes memberships,
-//! [`faults`] and [`callers`] draw the faults and the calls, [`calls`] runs a call and checks its result, [`judge`]
+//! [`faults`] and [`workload`] draw the faults and the calls, [`calls`] runs a call and checks its result, [`checker`]
 //! knows what was promised.
 //!
 //! P1 to P8 are the promises of `docs/reliability.md`. K4, G5 and similar names are rules of
 //! `crates/group/src/rules.rs`.
 
-pub mod callers;
 pub mod calls;
-pub mod departure;
+pub mod cancellation;
+pub mod checker;
+pub mod database;
 pub mod faults;
 pub mod journal;
-pub mod judge;
+pub mod loader;
 pub mod messages;
 pub mod mutations;
 pub mod network;
@@ -26,8 +27,7 @@ pub mod reasons;
 pub mod registers;
 pub mod rng;
 pub mod shared;
-pub mod source;
-pub mod tally;
-pub mod truth;
+pub mod stats;
 pub mod wire;
+pub mod workload;
 pub mod world;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use groupcache_sim::mutations::{self, MutationResult, OWNED_RULES, REPLICATED_RULES, RULES};
-use groupcache_sim::tally::Tally;
+use groupcache_sim::stats::RunStats;
 use groupcache_sim::world::{Options, Outcome, RunSeed};
 use groupcache_sim::{messages, wire};
 
@@ -67,12 +67,12 @@ fn main() -> ExitCode {
         (false, false) if arguments.owned => messages::run_owned,
         (false, false) => messages::run,
     };
-    let all_kept = if arguments.mutations {
+    let passed = if arguments.mutations {
         run_mutations(&arguments, run, jobs)
     } else {
         run_all(&arguments, run, jobs)
     };
-    if all_kept { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Runs the seeds; true if there was no violation.
@@ -83,23 +83,23 @@ fn run_all(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     let seeds = arguments.seeds.unwrap_or(if arguments.hours.is_some() { u64::MAX } else { default });
     let options = Options { rules_off: Vec::new(), keep_journal: arguments.journal };
     let (began, mut last_progress) = (Instant::now(), Instant::now());
-    let (mut sum, mut cpu_time, mut broken, mut digest) = (Tally::default(), Duration::ZERO, 0, 0);
+    let (mut sum, mut cpu_time, mut failed, mut digest) = (RunStats::default(), Duration::ZERO, 0, 0);
     let run_next = |index| {
         let more = index < seeds && simulated.load(Ordering::Relaxed) < enough;
         let outcome = more.then(|| run(arguments.seed + index, &options))?;
-        simulated.fetch_add(outcome.tally.simulated, Ordering::Relaxed);
+        simulated.fetch_add(outcome.stats.simulated, Ordering::Relaxed);
         Some(outcome)
     };
     run_on_threads(jobs, run_next, |outcome| {
-        sum.add(&outcome.tally);
+        sum.add(&outcome.stats);
         cpu_time += outcome.cpu_time;
         digest ^= outcome.digest;
-        broken += usize::from(!outcome.violations.is_empty());
+        failed += usize::from(!outcome.violations.is_empty());
         print_violations(&outcome, arguments);
         if last_progress.elapsed() > Duration::from_secs(1) {
             last_progress = Instant::now();
             progress(&format!(
-                "{} seeds, {:.2} cluster-hours, {} Removes checked, {broken} seeds broken, {:.0} s",
+                "{} seeds, {:.2} cluster-hours, {} Removes checked, {failed} seeds broken, {:.0} s",
                 sum.seeds,
                 sum.hours(),
                 sum.succeeded,
@@ -113,11 +113,11 @@ fn run_all(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
         "speed      {:.1} s with {jobs} threads, {:.1} s of processor time; {:.0} Removes across a fault or view change per minute of it",
         began.elapsed().as_secs_f64(),
         cpu_time.as_secs_f64(),
-        sum.changes_across_faults_per_minute(cpu_time)
+        sum.writes_across_faults_per_minute(cpu_time)
     );
     println!("digest     {digest:016x} of all seeds together");
-    println!("violations {broken} seeds");
-    broken == 0
+    println!("violations {failed} seeds");
+    failed == 0
 }
 
 /// Calls `work` with 0, 1, 2 and so on until it returns `None`, and `report` with each result as soon as it is there.
@@ -151,7 +151,7 @@ fn print_violations(outcome: &Outcome, arguments: &Arguments) {
             "  {:>7}.{:03} s {}: {}",
             violation.at / 1000,
             violation.at % 1000,
-            violation.promise,
+            violation.guarantee,
             violation.what
         );
     }
@@ -194,7 +194,7 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     run_on_threads(jobs, run_next, |(text, MutationResult { seeds, outcome })| {
         match outcome.as_ref().and_then(|outcome| outcome.violations.first()) {
             Some(violation) => {
-                println!("caught     {text}: seeds {seeds}, by {}: {}", violation.promise, violation.what);
+                println!("caught     {text}: seeds {seeds}, by {}: {}", violation.guarantee, violation.what);
             }
             None => {
                 all_caught = false;

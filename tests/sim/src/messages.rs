@@ -42,13 +42,13 @@ pub struct MessageNetwork {
 /// Runs one seed on messages, with a group without a loader.
 #[must_use]
 pub fn run_replicated(seed: u64, options: &Options) -> Outcome {
-    world::run_planned::<MessageNetwork>(Plan::without_loader(seed), options)
+    world::run_planned::<MessageNetwork>(Plan::key_value(seed), options)
 }
 
 /// Runs one seed on messages, with an Owned group without a loader.
 #[must_use]
 pub fn run_owned(seed: u64, options: &Options) -> Outcome {
-    world::run_planned::<MessageNetwork>(Plan::owned_without_loader(seed), options)
+    world::run_planned::<MessageNetwork>(Plan::owned_key_value(seed), options)
 }
 
 /// Runs one seed on messages.
@@ -107,7 +107,7 @@ impl Network for MessageNetwork {
             self.hosts[(first + at) % MAX_NODES].tick();
         }
         let sent = self.delivery.lock().sent();
-        self.shared.judge.lock().tally.messages = sent;
+        self.shared.checker.lock().stats.messages = sent;
         acks
     }
 

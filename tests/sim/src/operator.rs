@@ -144,21 +144,21 @@ impl Operator {
 
     /// Starts a new operator, which knows the ledger and the snapshots that reachable nodes use. Now and then the
     /// ledger was restored from an older copy before.
-    pub fn take_over(&mut self, in_force: impl Iterator<Item = Arc<Snapshot>>) {
+    pub fn take_over(&mut self, installed: impl Iterator<Item = Arc<Snapshot>>) {
         self.is_down = false;
         (self.known, self.settling, self.holds) = Default::default();
         self.reports.clear();
         self.pushes.clear();
-        let in_force: Vec<Arc<Snapshot>> = in_force.collect();
+        let installed: Vec<Arc<Snapshot>> = installed.collect();
         // A settled membership that no reachable node knows would be lost with the ledger, and no operator could
         // recover it. So the ledger is not restored then.
         let settled = self.newest().settled();
-        if in_force.iter().any(|node| node.version() >= settled) && self.backups.permille(500) {
+        if installed.iter().any(|node| node.version() >= settled) && self.backups.permille(500) {
             let kept = 1 + self.backups.index(self.ledger.len());
             self.ledger.truncate(kept);
         }
-        let in_force: Vec<_> = in_force.iter().map(|node| to_wire(node, &self.plan)).collect();
-        if let Some(found) = recovery::recovered(Some(self.current()), CLUSTER, &in_force) {
+        let installed: Vec<_> = installed.iter().map(|node| to_wire(node, &self.plan)).collect();
+        if let Some(found) = recovery::recovered(Some(self.current()), CLUSTER, &installed) {
             self.known.recovered = true;
             self.ledger.push(found);
         }

@@ -50,7 +50,7 @@ pub struct Plan {
     /// The most faults at a time.
     pub max_faults: usize,
     /// How long the cluster runs without faults, first and last.
-    pub calm_time: u64,
+    pub steady_time: u64,
     /// How long it runs with faults in between.
     pub fault_time: u64,
     /// Whether nodes that are cut off go on serving their copies.
@@ -88,7 +88,7 @@ impl Plan {
             removes: rng.number(8, 30),
             between_faults: rng.number(300, 3000),
             max_faults: rng.number(1, 4) as usize,
-            calm_time: 10_000,
+            steady_time: 10_000,
             fault_time: 40_000,
             serve_stale: rng.permille(250),
             late_purges: rng.one_of(&[0, 0, 150, 400]),
@@ -102,7 +102,7 @@ impl Plan {
     /// The plan for a group without a loader. Such a group is lost with a majority of the nodes, so there is one fault
     /// at a time, and enough time to copy all entries before the next.
     #[must_use]
-    pub fn without_loader(seed: u64) -> Self {
+    pub fn key_value(seed: u64) -> Self {
         let plan = Plan::of(seed);
         Plan {
             bound: plan.bound.min(2000),
@@ -124,8 +124,8 @@ impl Plan {
     /// The plan for an Owned group without a loader. Every fourth seed has one copy, which may be lost. Keys change
     /// less often, so that many keep their values through a fault or a change of the ring.
     #[must_use]
-    pub fn owned_without_loader(seed: u64) -> Self {
-        let plan = Plan::without_loader(seed);
+    pub fn owned_key_value(seed: u64) -> Self {
+        let plan = Plan::key_value(seed);
         let keys = plan.keys * if seed.is_multiple_of(2) { 12 } else { 2 };
         Plan { copies: Some(if seed.is_multiple_of(4) { 1 } else { 2 }), keys, ..plan }
     }

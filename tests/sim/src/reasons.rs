@@ -72,7 +72,7 @@ impl Reasons {
     }
 
     /// Records that a node's machine has slept.
-    pub fn record_sleep(&mut self, node: usize, milliseconds: u64) {
+    pub fn record_suspend(&mut self, node: usize, milliseconds: u64) {
         self.nodes[node].slept += milliseconds;
     }
 

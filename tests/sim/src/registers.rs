@@ -6,7 +6,7 @@
 
 /// A Set or Remove of one key.
 #[derive(Clone, Copy, Debug)]
-struct Change {
+struct Write {
     counter: u64,
     removes: bool,
     called_at: u64,
@@ -19,7 +19,7 @@ struct Change {
 /// All changes, by key.
 #[derive(Clone, Debug)]
 pub struct Registers {
-    changes: Vec<Vec<Change>>,
+    writes: Vec<Vec<Write>>,
     /// By key: the number of callers that fill it in at this moment.
     fills: Vec<u64>,
 }
@@ -28,20 +28,20 @@ impl Registers {
     /// Registers for so many keys, none of which exists.
     #[must_use]
     pub fn new(keys: usize) -> Self {
-        let initial = Change { counter: 0, removes: true, called_at: 0, ended_by: 0, succeeded_at: Some(0) };
-        Registers { changes: vec![vec![initial]; keys], fills: vec![0; keys] }
+        let initial = Write { counter: 0, removes: true, called_at: 0, ended_by: 0, succeeded_at: Some(0) };
+        Registers { writes: vec![vec![initial]; keys], fills: vec![0; keys] }
     }
 
     /// Records that a change is called. It ends by `ended_by`, whatever its result is.
-    pub fn begin_change(&mut self, key: usize, counter: u64, removes: bool, (now, ended_by): (u64, u64)) {
-        self.changes[key].push(Change { counter, removes, called_at: now, ended_by, succeeded_at: None });
+    pub fn begin_write(&mut self, key: usize, counter: u64, removes: bool, (now, ended_by): (u64, u64)) {
+        self.writes[key].push(Write { counter, removes, called_at: now, ended_by, succeeded_at: None });
     }
 
     /// Records the result of a change.
-    pub fn end_change(&mut self, key: usize, counter: u64, succeeded: bool, now: u64) {
-        if let Some(change) = self.changes[key].iter_mut().find(|change| change.counter == counter) {
-            change.ended_by = now;
-            change.succeeded_at = succeeded.then_some(now);
+    pub fn end_write(&mut self, key: usize, counter: u64, succeeded: bool, now: u64) {
+        if let Some(write) = self.writes[key].iter_mut().find(|write| write.counter == counter) {
+            write.ended_by = now;
+            write.succeeded_at = succeeded.then_some(now);
         }
     }
 
@@ -49,26 +49,26 @@ impl Registers {
     /// of a Set, or `None` for "no such key".
     #[must_use]
     pub fn violation(&self, key: usize, value: Option<u64>, called_at: u64) -> Option<String> {
-        let changes = &self.changes[key];
-        let explains_answer = |change: &&Change| match value {
-            Some(counter) => !change.removes && change.counter == counter,
-            None => change.removes,
+        let writes = &self.writes[key];
+        let explains_answer = |write: &&Write| match value {
+            Some(counter) => !write.removes && write.counter == counter,
+            None => write.removes,
         };
-        let replaced_by = |change: &Change| {
-            let is_later = |other: &&Change| {
-                other.called_at > change.ended_by && other.succeeded_at.is_some_and(|at| at < called_at)
+        let replaced_by = |write: &Write| {
+            let is_later = |other: &&Write| {
+                other.called_at > write.ended_by && other.succeeded_at.is_some_and(|at| at < called_at)
             };
-            changes.iter().rev().find(is_later).copied()
+            writes.iter().rev().find(is_later).copied()
         };
         let mut replaced = None;
-        for change in changes.iter().filter(explains_answer) {
-            match replaced_by(change) {
+        for write in writes.iter().filter(explains_answer) {
+            match replaced_by(write) {
                 None => return None,
-                Some(later) => replaced = Some((*change, later)),
+                Some(later) => replaced = Some((*write, later)),
             }
         }
         Some(match replaced {
-            Some((change, later)) => format!("{change:?} was followed by {later:?}"),
+            Some((write, later)) => format!("{write:?} was followed by {later:?}"),
             None => "this value was never Set".to_owned(),
         })
     }
@@ -90,22 +90,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_must_not_have_been_replaced_by_a_later_successful_change() {
+    fn an_answer_must_not_have_been_replaced_by_a_later_successful_write() {
         let mut registers = Registers::new(1);
         assert!(registers.violation(0, None, 5).is_none() && registers.violation(0, Some(1), 5).is_some());
-        registers.begin_change(0, 1, false, (10, 100));
-        registers.end_change(0, 1, true, 20);
+        registers.begin_write(0, 1, false, (10, 100));
+        registers.end_write(0, 1, true, 20);
         assert!(registers.violation(0, None, 15).is_none(), "the Get and the Set are concurrent");
         assert!(registers.violation(0, None, 25).is_some() && registers.violation(0, Some(1), 25).is_none());
-        registers.begin_change(0, 2, true, (30, 130));
+        registers.begin_write(0, 2, true, (30, 130));
         assert!(registers.violation(0, None, 35).is_none() && registers.violation(0, Some(1), 35).is_none());
-        registers.end_change(0, 2, false, 40);
+        registers.end_write(0, 2, false, 40);
         assert!(
             registers.violation(0, None, 45).is_none() && registers.violation(0, Some(1), 45).is_none(),
             "a failed Remove may have an effect"
         );
-        registers.begin_change(0, 3, false, (50, 150));
-        registers.end_change(0, 3, true, 60);
+        registers.begin_write(0, 3, false, (50, 150));
+        registers.end_write(0, 3, true, 60);
         assert!(registers.violation(0, None, 65).is_some() && registers.violation(0, Some(1), 65).is_some());
     }
 }

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use groupcache_group::value::Key;
 use parking_lot::Mutex;
 
+use crate::checker::Checker;
+use crate::database::Database;
 use crate::journal::Journal;
-use crate::judge::Judge;
 use crate::plan::{MAX_NODES, Plan};
-use crate::truth::Truth;
 
 /// The environment of the nodes. None of its locks is held across an await, or while another one is taken, except the
 /// journal's, which may be taken last.
@@ -22,11 +22,11 @@ pub struct Shared {
     now: AtomicU64,
     interrupted: [AtomicU64; MAX_NODES],
     /// The number of Removes, Sets and Flushes whose callers wait.
-    pub running_changes: AtomicUsize,
+    pub running_writes: AtomicUsize,
     /// The source of truth, which loads read.
-    pub truth: Mutex<Truth>,
+    pub database: Mutex<Database>,
     /// The judge.
-    pub judge: Mutex<Judge>,
+    pub checker: Mutex<Checker>,
     journal: Mutex<Journal>,
 }
 
@@ -38,9 +38,9 @@ impl Shared {
         Arc::new(Shared {
             now: AtomicU64::new(0),
             interrupted: Default::default(),
-            running_changes: AtomicUsize::new(0),
-            truth: Mutex::new(Truth::new(&plan)),
-            judge: Mutex::new(Judge::new(&plan)),
+            running_writes: AtomicUsize::new(0),
+            database: Mutex::new(Database::new(&plan)),
+            checker: Mutex::new(Checker::new(&plan)),
             journal: Mutex::new(Journal::new(keep_journal)),
             keys,
             plan,

@@ -17,7 +17,7 @@ use crate::network::{Network, Pod, ProcessState, Push, PushAck};
 use crate::plan::Plan;
 use crate::shared::{Shared, name};
 use crate::wire::links::{Links, NORMAL_LATENCY, OPERATOR_HOST};
-use crate::wire::process::Machine;
+use crate::wire::process::WireHost;
 use crate::wire::snapshot::TRAVEL_TIME;
 use crate::world::{self, Options, Outcome};
 
@@ -44,7 +44,7 @@ pub struct WireNetwork {
     net: Sim<'static>,
     links: Links,
     /// All machines that were ever started.
-    machines: BTreeMap<usize, Arc<Mutex<Machine>>>,
+    hosts: BTreeMap<usize, Arc<Mutex<WireHost>>>,
     calls: mpsc::UnboundedSender<Call>,
     pushes: mpsc::UnboundedSender<Push>,
     acks: mpsc::UnboundedReceiver<PushAck>,
@@ -69,7 +69,7 @@ impl Network for WireNetwork {
             // calm must be longer than its aftermath of four seconds.
             gets: plan.gets / 4,
             removes: plan.removes * 2 / 3,
-            calm_time: 8000,
+            steady_time: 8000,
             fault_time: 12_000,
             // The checks cannot see from outside which node is cut off.
             serve_stale: false,
@@ -92,21 +92,21 @@ impl Network for WireNetwork {
         let (acks_sender, acks) = mpsc::unbounded_channel();
         net.client(OPERATOR_HOST, apply::run(Arc::clone(shared), pushes_receiver, acks_sender));
         net.client("applications", client::run(calls_receiver));
-        let (shared, links, machines) = (Arc::clone(shared), Links::default(), BTreeMap::new());
-        WireNetwork { shared, net, links, machines, calls, pushes, acks }
+        let (shared, links, hosts) = (Arc::clone(shared), Links::default(), BTreeMap::new());
+        WireNetwork { shared, net, links, hosts, calls, pushes, acks }
     }
 
     fn start(&mut self, pod: &Pod) {
-        if let Some(machine) = self.machines.get(&pod.slot) {
-            machine.lock().restart(pod);
+        if let Some(host) = self.hosts.get(&pod.slot) {
+            host.lock().restart(pod);
             self.net.bounce(name(pod.slot));
             return;
         }
-        let machine = Arc::new(Mutex::new(Machine::new(pod)));
-        self.machines.insert(pod.slot, Arc::clone(&machine));
+        let host = Arc::new(Mutex::new(WireHost::new(pod)));
+        self.hosts.insert(pod.slot, Arc::clone(&host));
         let shared = Arc::clone(&self.shared);
-        self.net.host(name(pod.slot), move || process::run(Arc::clone(&shared), Arc::clone(&machine)));
-        self.links.add_machine(pod.slot);
+        self.net.host(name(pod.slot), move || process::run(Arc::clone(&shared), Arc::clone(&host)));
+        self.links.add_host(pod.slot);
     }
 
     fn crash(&mut self, slot: usize) {
@@ -131,6 +131,6 @@ impl Network for WireNetwork {
     }
 
     fn process(&self, slot: usize) -> ProcessState {
-        self.machines.get(&slot).map(|machine| machine.lock().state).unwrap_or_default()
+        self.hosts.get(&slot).map(|host| host.lock().state).unwrap_or_default()
     }
 }

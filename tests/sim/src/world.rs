@@ -8,16 +8,16 @@ use groupcache_group::simulation::{self, Rule};
 use groupcache_group::stats::Sizes;
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::callers::{CallSpec, Callers, Operation};
 use crate::calls::Call;
-use crate::departure::Departure;
+use crate::cancellation::Cancellation;
+use crate::checker::Violation;
 use crate::faults::{Fault, Faults};
-use crate::judge::Violation;
 use crate::network::{Network, Pod, ProcessState};
 use crate::operator::Operator;
 use crate::plan::Plan;
 use crate::shared::{Shared, name};
-use crate::tally::Tally;
+use crate::stats::RunStats;
+use crate::workload::{CallSpec, Operation, Workload};
 
 mod faults;
 
@@ -26,13 +26,13 @@ const CHECK_INTERVAL: u64 = 50;
 
 /// Calm begins so many milliseconds after the last fault or adopted view. By then broken connections are noticed, which
 /// takes up to 4 s, and circuit breakers are closed.
-const CALM_AFTER_FAULT: u64 = 6000;
+const STEADY_AFTER_FAULT: u64 = 6000;
 
 /// The same for a cluster that has just started.
-const CALM_AFTER_START: u64 = 1000;
+const STEADY_AFTER_START: u64 = 1000;
 
 /// The time limit for starting and for healing, in milliseconds.
-const CALM_LIMIT: u64 = 90_000;
+const STEADY_LIMIT: u64 = 90_000;
 
 /// The time after the last call by which nothing may be left of it, in milliseconds: longer than any deadline.
 const IDLE_LIMIT: u64 = 40_000;
@@ -62,7 +62,7 @@ pub struct Outcome {
     /// The seed.
     pub seed: u64,
     /// The counts of the run.
-    pub tally: Tally,
+    pub stats: RunStats,
     /// The promises that were not kept.
     pub violations: Vec<Violation>,
     /// A hash of all events: runs with the same events have the same digest.
@@ -106,20 +106,20 @@ struct World<N> {
     running: Vec<usize>,
     operator: Operator,
     faults: Faults,
-    callers: Callers,
+    workload: Workload,
     /// The callers that will leave before their calls have ended.
-    departures: Vec<Departure>,
+    cancellations: Vec<Cancellation>,
     /// When draining members leave, and their slots.
     leaving: Vec<(u64, usize)>,
     /// How long there must have been no fault before calm begins.
-    calm_after: u64,
+    steady_after: u64,
 }
 
 impl<N: Network> World<N> {
     fn new(plan: Plan, keep_journal: bool) -> Self {
         let pods: Vec<Pod> = (0..plan.slots).map(|slot| Pod::new(slot, 0)).collect();
         let operator = Operator::new(&plan, &pods[..plan.nodes]);
-        let (faults, callers) = (Faults::new(&plan), Callers::new(&plan));
+        let (faults, workload) = (Faults::new(&plan), Workload::new(&plan));
         let shared = Shared::new(plan, keep_journal);
         let network = N::new(&shared);
         let pods = pods.into_iter().map(|pod| (pod, 0)).collect();
@@ -130,10 +130,10 @@ impl<N: Network> World<N> {
             running: Vec::new(),
             operator,
             faults,
-            callers,
-            departures: Vec::new(),
+            workload,
+            cancellations: Vec::new(),
             leaving: Vec::new(),
-            calm_after: CALM_AFTER_START,
+            steady_after: STEADY_AFTER_START,
         };
         for slot in 0..world.shared.plan.nodes {
             world.start(slot);
@@ -142,16 +142,16 @@ impl<N: Network> World<N> {
     }
 
     fn run_phases(&mut self) {
-        let (calm_time, fault_time) = (self.shared.plan.calm_time, self.shared.plan.fault_time);
-        if !self.wait_until_calm("starting") {
+        let (steady_time, fault_time) = (self.shared.plan.steady_time, self.shared.plan.fault_time);
+        if !self.wait_until_steady("starting") {
             return;
         }
-        self.calm_after = CALM_AFTER_FAULT;
-        if !self.run_for(calm_time, false) || !self.run_for(fault_time, true) {
+        self.steady_after = STEADY_AFTER_FAULT;
+        if !self.run_for(steady_time, false) || !self.run_for(fault_time, true) {
             return;
         }
         self.heal();
-        if self.wait_until_calm("healing") && self.run_for(calm_time, false) {
+        if self.wait_until_steady("healing") && self.run_for(steady_time, false) {
             self.check_leftovers();
         }
     }
@@ -165,13 +165,13 @@ impl<N: Network> World<N> {
     }
 
     fn has_violation(&self) -> bool {
-        !self.shared.judge.lock().violations.is_empty()
+        !self.shared.checker.lock().violations.is_empty()
     }
 
     /// Simulates one millisecond.
     fn step(&mut self, with_faults: bool, with_calls: bool) {
         let now = self.shared.advance();
-        self.shared.judge.lock().set_time(now);
+        self.shared.checker.lock().set_time(now);
         if with_faults {
             self.update_faults(now);
         }
@@ -182,11 +182,11 @@ impl<N: Network> World<N> {
             }
         }
         if with_calls {
-            for spec in self.callers.step(now, &self.running) {
+            for spec in self.workload.step(now, &self.running) {
                 self.call(spec);
             }
         }
-        self.let_callers_leave(now);
+        self.cancel_due_calls(now);
         for ack in self.network.advance() {
             self.operator.acknowledged(ack);
         }
@@ -198,16 +198,17 @@ impl<N: Network> World<N> {
     fn call(&mut self, spec: CallSpec) {
         let ProcessState { member, serves, .. } = self.network.process(spec.node);
         let call = Call::begin(&self.shared, spec, member, serves);
-        self.departures.extend(call.departure());
+        self.cancellations.extend(call.cancellation());
         self.network.call(call);
     }
 
     /// Ends the patience of callers. Some make the same change at another node.
-    fn let_callers_leave(&mut self, now: u64) {
-        self.departures.retain(|departure| !departure.is_obsolete());
-        let due: Vec<Departure> = self.departures.extract_if(.., |departure| departure.at <= now).collect();
-        for departure in due {
-            let Some(spec) = departure.leave(&self.shared) else { continue };
+    fn cancel_due_calls(&mut self, now: u64) {
+        self.cancellations.retain(|cancellation| !cancellation.is_obsolete());
+        let due: Vec<Cancellation> =
+            self.cancellations.extract_if(.., |cancellation| cancellation.at <= now).collect();
+        for cancellation in due {
+            let Some(spec) = cancellation.cancel(&self.shared) else { continue };
             let others = self.running.iter().copied().filter(|node| *node != spec.node);
             // The next slot, so that all nodes get such calls.
             let next = others.clone().find(|node| *node > spec.node).or_else(|| others.clone().next());
@@ -227,7 +228,7 @@ impl<N: Network> World<N> {
     fn crash(&mut self, slot: usize) {
         self.shared.note("crashes", slot, 0, 0);
         self.shared.interrupt(slot);
-        self.shared.judge.lock().tally.fenced += self.network.process(slot).fenced;
+        self.shared.checker.lock().stats.fenced += self.network.process(slot).fenced;
         self.network.crash(slot);
         self.running.retain(|running| *running != slot);
     }
@@ -245,34 +246,34 @@ impl<N: Network> World<N> {
             let entries = process.sizes.main_entries + process.sizes.hot_entries;
             if !process.member && entries > 0 {
                 let what = format!("n{slot} is Joining or no member, and keeps {entries} entries");
-                self.shared.judge.lock().report_violation(now, "G6", what);
+                self.shared.checker.lock().report_violation(now, "G6", what);
             }
             let member = newest.member(&name(slot)).is_some();
             undisturbed &= process.version == newest.version() && (process.serves || !member);
         }
-        self.shared.judge.lock().update_calm(now, undisturbed, self.calm_after);
+        self.shared.checker.lock().update_steady(now, undisturbed, self.steady_after);
     }
 
     /// Waits until there is calm; false if there is a violation or if it takes too long, which is a violation, too.
-    fn wait_until_calm(&mut self, phase: &str) -> bool {
-        for _ in 0..CALM_LIMIT {
+    fn wait_until_steady(&mut self, phase: &str) -> bool {
+        for _ in 0..STEADY_LIMIT {
             self.step(false, true);
             if self.has_violation() {
                 return false;
             }
-            if self.shared.judge.lock().calm_since.is_some() {
+            if self.shared.checker.lock().steady_since.is_some() {
                 return true;
             }
         }
         let (newest, processes) = (self.operator.newest(), self.processes());
-        let what = format!("{phase} took longer than {CALM_LIMIT} ms; newest {newest:?}; {processes:?}");
-        self.shared.judge.lock().report_violation(self.shared.now(), "liveness", what);
+        let what = format!("{phase} took longer than {STEADY_LIMIT} ms; newest {newest:?}; {processes:?}");
+        self.shared.checker.lock().report_violation(self.shared.now(), "liveness", what);
         false
     }
 
     /// After the last call: checks that no flight and no task is left, and no entry once all keys are removed.
     fn check_leftovers(&mut self) {
-        if self.shared.plan.is_key_value && !self.crash_during_changes() {
+        if self.shared.plan.is_key_value && !self.crash_during_writes() {
             return;
         }
         let tasks = IDLE_TASKS + if self.shared.plan.is_key_value { REPLICATION_TASKS } else { 0 };
@@ -285,14 +286,14 @@ impl<N: Network> World<N> {
         if let Some((node, _)) = self.processes().into_iter().find(|(_, process)| process.member) {
             let keys = (0..self.shared.plan.keys).collect();
             let (operation, timeout) = (Operation::Remove, IDLE_LIMIT / 2);
-            self.call(CallSpec { operation, keys, node, timeout, leaves_after: None, repeats: false });
+            self.call(CallSpec { operation, keys, node, timeout, cancels_after: None, retries: false });
             self.wait_until_idle("after all keys were removed", |process| process.sizes == Sizes::default());
         }
     }
 
     /// Sets all keys at one node and crashes it meanwhile: other nodes must finish its changes. Returns false if calm
     /// does not return.
-    fn crash_during_changes(&mut self) -> bool {
+    fn crash_during_writes(&mut self) -> bool {
         let member = self.processes().into_iter().find(|(_, process)| process.member && process.serves);
         let Some((node, _)) = member else { return false };
         for key in 0..self.shared.plan.keys {
@@ -302,8 +303,8 @@ impl<N: Network> World<N> {
                 keys: vec![key],
                 node,
                 timeout,
-                leaves_after: None,
-                repeats: false,
+                cancels_after: None,
+                retries: false,
             });
         }
         // The last messages of the crashed node to one other node are lost.
@@ -316,13 +317,13 @@ impl<N: Network> World<N> {
             self.faults.add(fault);
             self.begin_fault(fault);
         }
-        for _ in 0..CALM_AFTER_FAULT {
+        for _ in 0..STEADY_AFTER_FAULT {
             self.step(false, false);
         }
         self.heal();
-        (0..CALM_LIMIT).any(|_| {
+        (0..STEADY_LIMIT).any(|_| {
             self.step(false, false);
-            self.shared.judge.lock().calm_since.is_some()
+            self.shared.checker.lock().steady_since.is_some()
         })
     }
 
@@ -348,7 +349,7 @@ impl<N: Network> World<N> {
             self.step(false, false);
         }
         let what = format!("{IDLE_LIMIT} ms after the last call nodes hold different values: {values:?}");
-        self.shared.judge.lock().report_violation(self.shared.now(), "alike", what);
+        self.shared.checker.lock().report_violation(self.shared.now(), "alike", what);
         false
     }
 
@@ -359,13 +360,13 @@ impl<N: Network> World<N> {
             self.step(false, false);
             // Changes must have ended, too: a running Set may still store a value.
             let running =
-                self.shared.truth.lock().running() + self.shared.running_changes.load(Ordering::Relaxed);
+                self.shared.database.lock().running() + self.shared.running_writes.load(Ordering::Relaxed);
             if running == 0 && self.processes().iter().all(|(_, process)| is_idle(process)) {
                 return true;
             }
         }
         let what = format!("{IDLE_LIMIT} ms {when} nodes are not idle: {:?}", self.processes());
-        self.shared.judge.lock().report_violation(self.shared.now(), "base line", what);
+        self.shared.checker.lock().report_violation(self.shared.now(), "base line", what);
         false
     }
 
@@ -375,20 +376,20 @@ impl<N: Network> World<N> {
         }
         // Calls that the network still holds report their end to the judge.
         drop(self.network);
-        let judge = self.shared.judge.lock();
-        let mut tally = judge.tally.clone();
-        tally.simulated = self.shared.now();
-        tally.loads = self.shared.truth.lock().loads();
+        let checker = self.shared.checker.lock();
+        let mut stats = checker.stats.clone();
+        stats.simulated = self.shared.now();
+        stats.loads = self.shared.database.lock().loads();
         let journal = self.shared.journal();
-        tally.events = journal.count();
-        let since = judge.violations.first().map_or(0, |first| first.at.saturating_sub(JOURNAL_BEFORE));
+        stats.events = journal.count();
+        let since = checker.violations.first().map_or(0, |first| first.at.saturating_sub(JOURNAL_BEFORE));
         Outcome {
             seed: self.shared.plan.seed,
-            violations: judge.violations.clone(),
+            violations: checker.violations.clone(),
             digest: journal.digest(),
             journal: journal.tail(since),
             cpu_time: thread_cpu_time().saturating_sub(began),
-            tally,
+            stats,
         }
     }
 }

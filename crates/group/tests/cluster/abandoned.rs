@@ -27,7 +27,7 @@ async fn finish_keeps_the_value_of_an_abandoned_load() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cancel_stops_a_load_when_its_last_caller_leaves() {
+async fn cancel_stops_a_load_when_its_last_caller_cancels() {
     let cluster = with_abandoned_load(AbandonedLoads::Cancel).await;
     eventually(|| cluster.group(0).sizes().flights == 0).await;
     cluster.source.hold_answers(false);

@@ -65,7 +65,7 @@ async fn k1_a_purge_during_a_batch_affects_only_its_own_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_outlasts_its_caller_goes_on_and_is_kept() {
+async fn a_batch_that_outlasts_its_caller_continues_and_is_cached() {
     let cluster = Cluster::start(2).await;
     cluster.source.set_max_keys(100);
     let keys = [cluster.keys_owned_by(&[0], 5), cluster.keys_owned_by(&[1], 5)].concat();
@@ -199,7 +199,7 @@ async fn one_call_of_the_loader_has_at_most_a_mebibyte_of_keys() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_goes_on_for_other_callers_when_its_first_one_leaves() {
+async fn a_batch_continues_for_other_callers_when_its_first_one_cancels() {
     let cluster = Cluster::start(2).await;
     cluster.source.set_max_keys(100);
     cluster.source.hold_answers(true);
@@ -218,7 +218,7 @@ async fn a_batch_goes_on_for_other_callers_when_its_first_one_leaves() {
 
 /// Fails if a whole batch waits for one of its keys that another Get is already loading.
 #[tokio::test(start_paused = true)]
-async fn without_grants_a_slow_key_does_not_delay_its_batch() {
+async fn without_a_lease_a_slow_key_does_not_delay_its_batch() {
     let cluster = Cluster::just_started(1, &settings());
     cluster.source.set_max_keys(100);
     cluster.source.hold_answers(true);

@@ -22,7 +22,7 @@ async fn a_thousand_gets_of_an_uncached_key_at_three_nodes_cause_one_load() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_without_grants_load_a_key_once_at_a_time() {
+async fn nodes_without_a_lease_load_a_key_once_at_a_time() {
     let cluster = Cluster::just_started(3, &settings());
     let key = key("cold");
     cluster.source.hold_answers(true);
@@ -50,7 +50,7 @@ async fn nodes_without_grants_load_a_key_once_at_a_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_load_is_finished_and_kept_after_its_caller_has_left() {
+async fn a_load_is_finished_and_kept_after_its_caller_has_cancelled() {
     let cluster = Cluster::start(1).await;
     let key = key("slow");
     cluster.source.hold_answers(true);
@@ -131,7 +131,7 @@ async fn two_nodes_that_each_see_only_the_other_as_a_member_do_not_hang() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_members_that_take_each_other_for_the_owner_do_not_hang() {
+async fn two_members_that_each_consider_the_other_the_owner_do_not_hang() {
     let cluster = Cluster::start(2).await;
     let (a, b) = (&cluster.members[0], &cluster.members[1]);
     let draining = |m: &groupcache_ring::Member| groupcache_ring::Member {

@@ -32,7 +32,7 @@ async fn the_second_get_of_another_owners_key_makes_a_hot_copy() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_text_is_a_key_too_unless_it_is_empty_or_too_long() {
+async fn a_string_is_a_valid_key_unless_it_is_empty_or_too_long() {
     let cluster = Cluster::start(1).await;
     let (group, soon) = (cluster.group(0), Instant::now() + MINUTE);
     let loaded = group.get("k", Origin::Client, soon).await.unwrap();
@@ -161,7 +161,7 @@ async fn missing_keys_are_cached_only_with_a_negative_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_settings_and_loaders_apply_at_once_and_only_a_new_budget_empties_the_cache() {
+async fn new_settings_and_loaders_apply_immediately_and_only_a_new_budget_empties_the_cache() {
     let cluster = Cluster::start(1).await;
     let group = cluster.group(0);
     cluster.get(0, &key("old")).await.unwrap();

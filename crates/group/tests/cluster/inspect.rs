@@ -75,7 +75,7 @@ async fn owners_copies_waiting_gets_and_the_last_load_are_explained() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_reason_is_told_why_a_result_was_not_kept() {
+async fn inspection_explains_why_a_result_was_not_kept() {
     let cluster = Cluster::with_settings(1, Settings { max_value_bytes: 6 << 20, ..settings() }).await;
     for (response, reason) in [
         (Response::Failure, NotCached::LoadFailed),
@@ -92,7 +92,7 @@ async fn the_reason_is_told_why_a_result_was_not_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_reason_is_told_why_an_entry_is_gone() {
+async fn inspection_explains_why_an_entry_is_gone() {
     let ttl = Duration::from_secs(5);
     let cluster =
         Cluster::with_settings(1, Settings { ttl: Some(ttl), max_keys: Some(1), ..settings() }).await;

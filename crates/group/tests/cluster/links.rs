@@ -14,7 +14,7 @@ use groupcache_group::view::View;
 use groupcache_ring::Member;
 
 use crate::network::{Cluster, Message, Network, view};
-use crate::shares::WITHOUT_LOADER;
+use crate::partitioned::KEY_VALUE_ALIAS;
 
 /// Calls other nodes on behalf of the node `me`.
 struct NetworkPeers {
@@ -89,7 +89,7 @@ impl Cluster {
         let groups = Arc::new(Groups::new(Arc::new(peers), Leases::new(self.network.clock(&me))));
         groups.leases().set_bounds(bound, bound);
         self.heartbeats.insert(at, tokio::spawn(heartbeats::renew_forever(groups.clone())).abort_handle());
-        let has_none = settings.mode == Mode::Replicated || settings.aliases == [WITHOUT_LOADER];
+        let has_none = settings.mode == Mode::Replicated || settings.aliases == [KEY_VALUE_ALIAS];
         let loader: Arc<dyn Loader> = if has_none { Arc::new(NoLoader) } else { self.source.clone() };
         groups.configure(vec![(settings.clone(), loader)]);
         self.network.nodes.lock().insert(me, groups.clone());

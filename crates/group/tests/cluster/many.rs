@@ -96,9 +96,9 @@ async fn a_missing_or_failing_key_does_not_affect_the_others() {
     }
     assert_eq!(results[1].as_ref().unwrap().entry.outcome, Outcome::NotFound);
     assert_eq!(results[3], Err(GetError::Load(unavailable())));
-    let (asker, owner) = (cluster.group(0).stats(), cluster.group(1).stats());
+    let (requester, owner) = (cluster.group(0).stats(), cluster.group(1).stats());
     assert_eq!((owner.load_manys, owner.loads, owner.load_failures), (1, 4, 1));
-    assert_eq!((asker.fetches, asker.failed, asker.not_found), (4, 1, 1));
+    assert_eq!((requester.fetches, requester.failed, requester.not_found), (4, 1, 1));
     assert_eq!(cluster.source.loads(), 5, "the failed key is not loaded again");
 }
 

@@ -134,7 +134,7 @@ fn add_joining_member(cluster: &mut Cluster, sequence: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_change_of_the_membership_a_get_waits_briefly_for_grants_instead_of_loading() {
+async fn after_a_change_of_the_membership_a_get_waits_briefly_for_a_lease_instead_of_loading() {
     let mut cluster = Cluster::start(3).await;
     let key = cluster.key_owned_by(&[2]);
     cluster.get(2, &key).await.unwrap();
@@ -159,7 +159,7 @@ async fn after_a_change_of_the_membership_a_get_waits_briefly_for_grants_instead
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_get_waits_for_missing_grants_only_once_and_only_briefly() {
+async fn a_get_waits_for_a_missing_lease_only_once_and_only_briefly() {
     let mut cluster = Cluster::start(3).await;
     let key = cluster.key_owned_by(&[2]);
     cluster.get(2, &key).await.unwrap();

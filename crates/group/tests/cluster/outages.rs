@@ -22,7 +22,7 @@ fn failed_nodes(result: Result<(), RemoveError>) -> Vec<(String, String)> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_remove_succeeds_once_an_unreachable_node_has_lost_its_grants() {
+async fn a_remove_succeeds_once_an_unreachable_node_has_lost_its_lease() {
     let cluster = Cluster::start(4).await;
     let key = cluster.key_owned_by(&[2]);
     assert_eq!(counter(&cluster.get(2, &key).await.unwrap()), 0);
@@ -43,7 +43,7 @@ async fn a_remove_succeeds_once_an_unreachable_node_has_lost_its_grants() {
 
 /// Catches: a fixed membership in which every Set and Remove waits for a member that has ended.
 #[tokio::test(start_paused = true)]
-async fn only_the_first_remove_waits_for_a_silent_node() {
+async fn only_the_first_remove_waits_for_an_unresponsive_node() {
     for is_frozen in [false, true] {
         let (cluster, key) = (Cluster::start(3).await, key("k"));
         cluster.network.isolate("n2");
@@ -121,7 +121,7 @@ async fn a_remove_ends_by_its_deadline_and_asks_for_more_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_isolated_node_serves_copies_until_its_grants_run_out() {
+async fn an_isolated_node_serves_copies_until_its_lease_expires() {
     let cluster = Cluster::start(3).await;
     let key = cluster.key_owned_by(&[2]);
     cluster.get(2, &key).await.unwrap();
@@ -170,7 +170,7 @@ async fn keys_of_an_isolated_owner_are_loaded_once_even_if_the_ring_changes() {
 
 /// Fails if a grantor goes on granting to a node after a Remove has waited until that node's grants had run out.
 #[tokio::test(start_paused = true)]
-async fn a_paused_machine_serves_removed_values_only_until_its_next_heartbeat() {
+async fn a_paused_host_serves_removed_values_only_until_its_next_heartbeat() {
     let cluster = Cluster::start(3).await;
     let key = cluster.key_owned_by(&[2]);
     cluster.get(2, &key).await.unwrap();
@@ -189,7 +189,7 @@ async fn a_paused_machine_serves_removed_values_only_until_its_next_heartbeat() 
 
 /// Fails if a node still counts the grants of grantors that have barred it since.
 #[tokio::test(start_paused = true)]
-async fn a_barred_node_stops_serving_copies_but_does_not_drop_them_at_once() {
+async fn a_fenced_node_stops_serving_copies_but_does_not_drop_them_immediately() {
     let cluster = Cluster::start(3).await;
     let key = cluster.key_owned_by(&[2]);
     cluster.get(2, &key).await.unwrap();

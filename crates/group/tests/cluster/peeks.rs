@@ -29,7 +29,7 @@ pub(crate) fn four_active_members() -> Vec<Member> {
 }
 
 /// Prevents nodes from listing their keys to others, so that no entries are taken over.
-pub(crate) fn prevent_take_over(cluster: &Cluster) {
+pub(crate) fn prevent_handoff(cluster: &Cluster) {
     for node in ["n0", "n1", "n2", "n3"] {
         cluster.network.block(Message::Keys, node);
     }
@@ -49,7 +49,7 @@ pub(crate) fn keys_that_move(count: usize) -> Vec<Key> {
 pub(crate) async fn with_moved_keys(count: usize, loaded: usize) -> (Cluster, Vec<Key>) {
     let mut cluster = three_active_and_one_joining(settings()).await;
     let keys = keys_that_move(count);
-    prevent_take_over(&cluster);
+    prevent_handoff(&cluster);
     for key in &keys[..loaded] {
         cluster.get(0, key).await.unwrap();
     }
@@ -59,11 +59,11 @@ pub(crate) async fn with_moved_keys(count: usize, loaded: usize) -> (Cluster, Ve
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_that_the_former_owner_holds_is_not_loaded_again() {
+async fn a_key_that_the_previous_owner_holds_is_not_loaded_again() {
     let mut cluster =
         three_active_and_one_joining(Settings { ttl: Some(Duration::from_secs(300)), ..settings() }).await;
     let key = &keys_that_move(1)[0];
-    prevent_take_over(&cluster);
+    prevent_handoff(&cluster);
     let loaded = cluster.get(0, key).await.unwrap().entry;
     cluster.adopt(4, four_active_members());
     cluster.wait_until_serving().await;
@@ -79,7 +79,7 @@ async fn a_key_that_the_former_owner_holds_is_not_loaded_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_new_owner_answers_other_nodes_with_the_former_owners_entry() {
+async fn the_new_owner_answers_other_nodes_with_the_previous_owners_entry() {
     let (cluster, keys) = with_moved_keys(1, 1).await;
     let key = &keys[0];
     let fetched = cluster.get(1, key).await.unwrap();
@@ -101,7 +101,7 @@ async fn a_key_without_an_entry_is_loaded_and_peeks_end_after_a_minute() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_former_owner_delays_one_get_and_is_not_asked_for_a_second() {
+async fn an_unresponsive_previous_owner_delays_one_get_and_is_not_asked_for_a_second() {
     let (cluster, keys) = with_moved_keys(30, 0).await;
     // The former owner accepts calls but never answers.
     cluster.network.hold(Message::Peek, "n0");
@@ -119,7 +119,7 @@ async fn a_silent_former_owner_delays_one_get_and_is_not_asked_for_a_second() {
 
 /// Fails if a peer is not asked any more as soon as one peek had no answer in time.
 #[tokio::test(start_paused = true)]
-async fn a_former_owner_that_is_slow_only_once_is_asked_again() {
+async fn a_previous_owner_that_is_slow_only_once_is_asked_again() {
     let (cluster, keys) = with_moved_keys(3, 3).await;
     assert_eq!(cluster.get(3, &keys[0]).await.unwrap().source, Source::Peer);
     cluster.network.hold(Message::Peek, "n0");
@@ -168,7 +168,7 @@ async fn k2_no_node_peeks_for_a_key_inside_its_window() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn k3_a_node_without_grants_does_not_peek() {
+async fn k3_a_node_without_a_lease_does_not_peek() {
     let mut cluster = three_active_and_one_joining(settings()).await;
     let key = &keys_that_move(1)[0];
     cluster.get(0, key).await.unwrap();
@@ -179,7 +179,7 @@ async fn k3_a_node_without_grants_does_not_peek() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_grants_answers_no_peek() {
+async fn a_node_without_a_lease_answers_no_peek() {
     let mut cluster = Cluster::start(3).await;
     let key = cluster.key_owned_by(&[0]);
     cluster.get(0, &key).await.unwrap();
@@ -196,10 +196,10 @@ async fn a_node_without_grants_answers_no_peek() {
 /// Other Gets may join a load of a node without grants until it calls the loader. They must not get an entry from
 /// before their own call.
 #[tokio::test(start_paused = true)]
-async fn k3_a_load_that_was_queued_without_grants_does_not_peek_when_they_arrive() {
+async fn k3_a_load_that_was_queued_without_a_lease_does_not_peek_when_it_arrives() {
     let mut cluster = three_active_and_one_joining(settings()).await;
     let key = &keys_that_move(1)[0];
-    prevent_take_over(&cluster);
+    prevent_handoff(&cluster);
     cluster.get(0, key).await.unwrap();
     cluster.network.hold_heartbeats();
     cluster.adopt(4, four_active_members());
@@ -219,7 +219,7 @@ async fn k3_a_load_that_was_queued_without_grants_does_not_peek_when_they_arrive
 }
 
 #[tokio::test(start_paused = true)]
-async fn k3_a_load_that_was_queued_with_grants_does_not_peek_once_they_are_lost() {
+async fn k3_a_load_that_was_queued_with_a_lease_does_not_peek_once_it_is_lost() {
     let (mut cluster, keys) = with_moved_keys(1, 1).await;
     let key = &keys[0];
     let group = cluster.group(3);
@@ -238,7 +238,7 @@ async fn peeks_bring_no_older_value(first_get: impl AsyncFn(&Cluster, &Key)) {
     let short = Settings { negative_ttl: Some(Duration::from_secs(5)), ..settings() };
     let mut cluster = three_active_and_one_joining(short).await;
     let key = &keys_that_move(1)[0];
-    prevent_take_over(&cluster);
+    prevent_handoff(&cluster);
     assert_eq!(counter(&cluster.get(0, key).await.unwrap()), 0);
     cluster.source.bump(key);
     cluster.adopt(4, four_active_members());

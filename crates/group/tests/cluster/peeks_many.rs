@@ -42,7 +42,7 @@ async fn keys_that_do_not_fit_into_one_peek_are_sent_in_concurrent_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_former_owner_delays_only_the_first_get_many() {
+async fn an_unresponsive_previous_owner_delays_only_the_first_get_many() {
     let (cluster, keys) = with_moved_keys(40, 0).await;
     cluster.network.hold(Message::PeekMany, "n0");
     let started = Instant::now();
@@ -93,19 +93,19 @@ fn adopt(groups: &Groups, sequence: u64, names: &[&str]) {
     groups.adopt(Arc::new(View::new("a", Arc::new(snapshot))));
 }
 
-fn lease(groups: &Groups) {
+fn grant_lease(groups: &Groups) {
     let term = groups.leases().heartbeat_plan().unwrap().term;
     groups.granted("a", term, Instant::now(), Duration::from_secs(5));
 }
 
 /// Catches: an answer at once, which is a refusal while a new view waits for its grants.
 #[tokio::test(start_paused = true)]
-async fn a_peek_at_many_keys_waits_briefly_for_the_grants_under_a_new_view() {
+async fn a_peek_at_many_keys_waits_briefly_for_the_lease_under_a_new_view() {
     let groups = Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime()));
     let loader = FnLoader::new("source", |_| async { Ok(Loaded::value("v")) });
     groups.configure(vec![(settings(), Arc::new(loader))]);
     adopt(&groups, 1, &["a"]);
-    lease(&groups);
+    grant_lease(&groups);
     let group = groups.get(GROUP).unwrap();
     assert!(group.get(key("k"), Origin::Client, default_deadline()).await.unwrap().keep);
 
@@ -117,7 +117,7 @@ async fn a_peek_at_many_keys_waits_briefly_for_the_grants_under_a_new_view() {
     adopt(&groups, 2, &["a", "b"]);
     let mut waits = Box::pin(peek());
     assert!(futures::poll!(&mut waits).is_pending());
-    lease(&groups);
+    grant_lease(&groups);
     let entries = PeekManyRequest::answer(waits.await.unwrap().answer).unwrap();
     assert!(entries[0].is_some());
 

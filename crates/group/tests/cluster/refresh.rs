@@ -117,7 +117,7 @@ async fn a_thousand_keys_written_together_do_not_expire_together() {
 
 /// Fails if a refresh peeks at the former owner as other loads do.
 #[tokio::test(start_paused = true)]
-async fn a_refresh_asks_the_source_and_not_the_former_owner() {
+async fn a_refresh_asks_the_source_and_not_the_previous_owner() {
     let settings = Settings { ttl: Some(MINUTE), early_refresh_percent: 50, ..settings() };
     let mut cluster = three_active_and_one_joining(settings).await;
     let key = &keys_that_move(1)[0];

@@ -174,7 +174,7 @@ async fn an_acknowledgement_that_is_read_after_the_window_does_not_count() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_remove_is_finished_after_its_caller_has_left() {
+async fn a_remove_is_finished_after_its_caller_has_cancelled() {
     let cluster = Cluster::start(2).await;
     let key = cluster.key_owned_by(&[1]);
     cluster.get(1, &key).await.unwrap();
@@ -271,7 +271,7 @@ async fn r1_without_the_newer_membership_a_remove_fails_and_names_a_node_that_ha
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_not_a_member_refuses_removes() {
+async fn a_node_that_is_not_a_member_rejects_removes() {
     let cluster = Cluster::start(2).await;
     let others: Vec<_> = vec![member(1, State::Active)];
     cluster.network.hold_heartbeats();

@@ -99,7 +99,7 @@ async fn once_all_nodes_have_the_new_names_a_remove_takes_one_round() {
 
 /// The node is asked again, and the Remove does not wait for its grants to run out.
 #[tokio::test(start_paused = true)]
-async fn a_node_that_gets_the_new_names_a_moment_later_is_not_barred() {
+async fn a_node_that_gets_the_new_names_a_moment_later_is_not_fenced() {
     let cluster = Cluster::start(3).await;
     configure(&cluster, 0, RENAMED.1);
     let key = cluster.key_owned_by(&[1]);

@@ -44,7 +44,7 @@ async fn a_set_that_needs_a_second_round_only_purges() {
 
 /// On a machine that slept for an hour, the clock of the entries is an hour ahead of the runtime's clock.
 #[tokio::test(start_paused = true)]
-async fn after_a_sleep_of_the_machine_entries_still_live_for_their_ttl() {
+async fn after_a_host_suspend_entries_still_live_for_their_ttl() {
     let clock = Clock::new(|| Instant::now() + Duration::from_secs(3600));
     let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::new(clock.clone())));
     tokio::spawn(heartbeats::renew_forever(groups.clone()));
@@ -90,7 +90,7 @@ async fn a_set_with_an_older_version_than_the_last_remove_fails() {
 
 /// Fails if a Set succeeds although the cache has no room for the value.
 #[tokio::test(start_paused = true)]
-async fn a_small_cache_keeps_values_up_to_the_limit_and_refuses_larger_ones() {
+async fn a_small_cache_keeps_values_up_to_the_limit_and_rejects_larger_ones() {
     let small = Settings { max_bytes: 4 << 20, ..settings() };
     let cluster = Cluster::with_settings(2, small.clone()).await;
     let key = cluster.key_owned_by(&[1]);

@@ -10,9 +10,9 @@ use groupcache_group::value::{Key, Outcome};
 use tokio::time::Instant;
 
 use crate::callers::assert_all_gets_ended;
+use crate::handoff::wait_for_handoff;
 use crate::network::{Cluster, Message, advance_in_steps, eventually, key, settings};
 use crate::source::{Response, counter};
-use crate::take_over::wait_until_taken_over;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -43,7 +43,7 @@ async fn fill_all_nodes(cluster: &Cluster, key: &Key) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_nodes_return_a_stale_value_at_once_and_only_the_owner_refreshes_it() {
+async fn all_nodes_return_a_stale_value_immediately_and_only_the_owner_refreshes_it() {
     let cluster = Cluster::with_settings(3, stale(MINUTE, Duration::ZERO)).await;
     let key = cluster.key_owned_by(&[1]);
     fill_all_nodes(&cluster, &key).await;
@@ -318,7 +318,7 @@ async fn a_stale_value_is_refreshed_by_the_new_owner() {
     let draining = groupcache_ring::Member { state: groupcache_ring::State::Draining, ..members[1].clone() };
     cluster.adopt(2, vec![members[0].clone(), draining]);
     // A thread lists the entries to take over. It does not follow the test's clock.
-    wait_until_taken_over(&cluster, 0, 1).await;
+    wait_for_handoff(&cluster, 0, 1).await;
     advance_in_steps(MINUTE).await;
     // The new owner answers it stale, and refreshes it.
     assert_eq!(get(&cluster, 1, &key).await.0, Source::Stale);
@@ -340,7 +340,7 @@ async fn a_value_that_was_loaded_in_place_of_its_owners_is_never_served_stale() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_limits_for_stale_values_apply_at_once() {
+async fn new_limits_for_stale_values_apply_immediately() {
     let cluster = Cluster::with_settings(1, stale(MINUTE, Duration::ZERO)).await;
     cluster.get(0, &key("k")).await.unwrap();
     advance_in_steps(MINUTE).await;

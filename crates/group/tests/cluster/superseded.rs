@@ -120,7 +120,7 @@ async fn a_newer_answer_of_the_owner_ends_the_hot_copy() {
 
 /// Fails if a node without grants drops every entry that it loads again.
 #[tokio::test(start_paused = true)]
-async fn a_node_without_grants_drops_only_entries_that_have_changed() {
+async fn a_node_without_a_lease_drops_only_entries_that_have_changed() {
     let mut cluster = Cluster::start(3).await;
     let keys = cluster.keys_owned_by(&[0], 2);
     for key in &keys {

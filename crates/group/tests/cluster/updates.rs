@@ -11,9 +11,9 @@ use groupcache_group::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline, key};
+use crate::partitioned::owned;
 use crate::random::{random_below, seed_random};
-use crate::shares::owned;
-use crate::whole::{replicated, wait_until_whole};
+use crate::replicated::{replicated, wait_until_in_sync};
 
 fn text(entry: Option<&Entry>) -> String {
     match entry.map(|entry| &entry.outcome) {
@@ -45,14 +45,14 @@ impl Cluster {
 }
 
 #[tokio::test(start_paused = true)]
-async fn updates_at_all_nodes_are_made_once_each() {
+async fn updates_at_all_nodes_are_applied_exactly_once() {
     for settings in [replicated(), owned(1), owned(2)] {
-        make_updates(settings).await;
+        apply_updates(settings).await;
     }
 }
 
-async fn make_updates(settings: Settings) {
-    let cluster = Cluster::without_loader(3, settings).await;
+async fn apply_updates(settings: Settings) {
+    let cluster = Cluster::key_value_cluster(3, settings).await;
     cluster.network.random_delays.store(true, Ordering::Relaxed);
     let keys = [key("a"), key("b")];
     let words: Vec<String> = (0..60).map(|n| n.to_string()).collect();
@@ -68,14 +68,14 @@ async fn make_updates(settings: Settings) {
 
 /// Catches: a Set that is acknowledged, and neither contained in a later update nor after it.
 #[tokio::test(start_paused = true)]
-async fn an_update_and_a_set_of_a_key_come_one_after_the_other() {
+async fn an_update_and_a_set_of_a_key_are_serialized() {
     for settings in [replicated(), owned(1), owned(2)] {
         update_and_set(settings).await;
     }
 }
 
 async fn update_and_set(settings: Settings) {
-    let cluster = Cluster::without_loader(3, settings).await;
+    let cluster = Cluster::key_value_cluster(3, settings).await;
     cluster.network.delay_up_to(Message::Purge, 50);
     for round in 0..40 {
         let key = key(&format!("key-{}", round % 3));
@@ -104,7 +104,7 @@ async fn update_and_set(settings: Settings) {
 async fn the_value_of_a_set_is_taken_at_most_once() {
     for (seed, settings) in (0..9).zip([replicated(), owned(1), owned(2)].into_iter().cycle()) {
         seed_random(seed);
-        let (cluster, key) = (&Cluster::without_loader(3, settings).await, &key("taken"));
+        let (cluster, key) = (&Cluster::key_value_cluster(3, settings).await, &key("taken"));
         cluster.network.delay_up_to(Message::Purge, 20);
         let sets = async |at: usize| {
             for number in 0..300 {
@@ -136,8 +136,8 @@ async fn the_value_of_a_set_is_taken_at_most_once() {
 
 /// Catches: a value that comes back with its frozen owner, because it was missing when it was to be taken.
 #[tokio::test(start_paused = true)]
-async fn a_key_that_is_taken_while_its_only_holder_is_away_stays_removed() {
-    let cluster = Cluster::without_loader(3, owned(1)).await;
+async fn a_key_that_is_taken_while_its_only_replica_is_away_stays_removed() {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let (key, take) = (cluster.key_owned_by(&[2]), Operation::from(Action::Remove));
     assert!(cluster.put(0, &key, "old").await);
     cluster.network.isolate("n2");
@@ -146,20 +146,20 @@ async fn a_key_that_is_taken_while_its_only_holder_is_away_stays_removed() {
     assert_eq!(taken.unwrap().unwrap().former, None);
     cluster.network.rejoin("n2");
     cluster.wait_until_serving().await;
-    wait_until_whole(&cluster, 2).await;
+    wait_until_in_sync(&cluster, 2).await;
     assert_eq!(cluster.words(&key).await, Vec::<String>::new());
 }
 
 /// Catches: an update that is lost or made twice because the coordinator, or the owner that gives the turns, is lost.
 #[tokio::test(start_paused = true)]
-async fn updates_go_on_while_one_node_after_the_other_is_lost() {
+async fn updates_continue_while_nodes_are_lost_one_by_one() {
     for settings in [replicated(), owned(2)] {
         update_while_nodes_are_lost(settings).await;
     }
 }
 
 async fn update_while_nodes_are_lost(settings: Settings) {
-    let cluster = Cluster::without_loader(3, settings).await;
+    let cluster = Cluster::key_value_cluster(3, settings).await;
     cluster.network.random_delays.store(true, Ordering::Relaxed);
     let key = key("counter");
     let (mut made, mut unknown) = (Vec::new(), Vec::new());
@@ -183,7 +183,7 @@ async fn update_while_nodes_are_lost(settings: Settings) {
         cluster.network.rejoin(&lost);
         cluster.wait_until_serving().await;
         for at in 0..3 {
-            wait_until_whole(&cluster, at).await;
+            wait_until_in_sync(&cluster, at).await;
         }
     }
     // Longer than the nodes wait before they complete a change of a lost coordinator.

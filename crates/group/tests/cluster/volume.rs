@@ -21,7 +21,7 @@ const SETS: usize = 20_000;
 const ROUND: usize = 100_000;
 
 /// Sets that run at the same time: as many as a node coordinates.
-const AT_ONCE: usize = 1_000;
+const CONCURRENCY: usize = 1_000;
 
 /// Windows that stay open for the whole test, so that all purges need room.
 fn settings_with_long_windows() -> Settings {
@@ -83,12 +83,12 @@ async fn set_and_count_missing(cluster: &Cluster, round: usize, keys: usize) -> 
     let caller = |first: usize| {
         let group = cluster.group(first % nodes);
         tokio::spawn(async move {
-            for n in (first..keys).step_by(AT_ONCE) {
+            for n in (first..keys).step_by(CONCURRENCY) {
                 group.set(name(n), "value".into(), None, None, long_deadline()).await.unwrap();
             }
         })
     };
-    for caller in join_all((0..AT_ONCE).map(caller)).await {
+    for caller in join_all((0..CONCURRENCY).map(caller)).await {
         caller.unwrap();
     }
     let is_held =

@@ -15,7 +15,7 @@ use groupcache_proto::cache::get_response::Outcome;
 use tokio::runtime::Runtime;
 use tonic::transport::Endpoint;
 
-use crate::contestant::{Round, timed};
+use crate::driver::{Round, timed};
 use crate::keys;
 
 /// Concurrent callers that share a client and its thread.

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
 use crate::compare::protocol::Protocol;
-use crate::contestant::{Round, timed};
+use crate::driver::{Round, timed};
 
 /// The number of different requests, which are repeated.
 pub(super) const REQUESTS: usize = 20_000;

@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
 
-use crate::contestant::{Ready, Round};
+use crate::driver::{Ready, Round};
 
 /// How long a server may take to start.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,13 +24,13 @@ const SERVER_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 1);
 
 /// A process that is killed when this is dropped.
 #[derive(Debug)]
-pub(super) struct Program(Child);
+pub(super) struct ChildProcess(Child);
 
-impl Program {
+impl ChildProcess {
     /// Starts a process.
     pub(super) fn start(command: &mut Command) -> anyhow::Result<Self> {
         let child = command.spawn();
-        Ok(Program(child.with_context(|| format!("starting {}", command.get_program().display()))?))
+        Ok(ChildProcess(child.with_context(|| format!("starting {}", command.get_program().display()))?))
     }
 
     /// Starts a server and waits until it listens at the address.
@@ -49,7 +49,7 @@ impl Program {
     }
 
     /// The processor time that the process has used, in seconds.
-    pub(super) fn processor_time(&self) -> anyhow::Result<f64> {
+    pub(super) fn cpu_time(&self) -> anyhow::Result<f64> {
         let stat =
             std::fs::read_to_string(format!("/proc/{}/stat", self.0.id())).context("a process has ended")?;
         // The name of the program is in brackets, and may contain spaces.
@@ -60,7 +60,7 @@ impl Program {
     }
 }
 
-impl Drop for Program {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         // Killing fails if the process has already ended.
         let _ = self.0.kill();
@@ -68,11 +68,11 @@ impl Drop for Program {
     }
 }
 
-/// A contestant in its own process, which runs a round on request; see [`crate::contestant`].
+/// A contestant in its own process, which runs a round on request; see [`crate::driver`].
 #[derive(Debug)]
 pub(super) struct Process {
     /// The process.
-    pub(super) program: Program,
+    pub(super) program: ChildProcess,
     /// The first line of its output.
     pub(super) ready: Ready,
     input: ChildStdin,
@@ -82,7 +82,7 @@ pub(super) struct Process {
 impl Process {
     /// Starts a contestant and waits until it is ready.
     pub(super) fn start(command: &mut Command) -> anyhow::Result<Self> {
-        let mut program = Program::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        let mut program = ChildProcess::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let pipes = program.0.stdin.take().zip(program.0.stdout.take());
         let (input, output) = pipes.context("a process has no pipes")?;
         let mut output = BufReader::new(output);
@@ -105,9 +105,9 @@ fn read_line<T: serde::de::DeserializeOwned>(output: &mut impl BufRead) -> anyho
 }
 
 /// The command of a contestant written in Rust, which is part of this program.
-pub(super) fn rust_contestant() -> anyhow::Result<Command> {
+pub(super) fn rust_driver() -> anyhow::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg("contestant");
+    command.arg("driver");
     Ok(command)
 }
 
@@ -122,7 +122,7 @@ pub(super) enum GoLibrary {
 
 /// The parts that a process with a Go library can take, with their names as arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum GoPart {
+pub(super) enum GoRole {
     /// Gets cached keys.
     Hits,
     /// Owns all keys.
@@ -132,10 +132,10 @@ pub(super) enum GoPart {
 }
 
 /// The command of a contestant written in Go.
-pub(super) fn go_contestant(program: &Path, part: GoPart, library: GoLibrary, keys: usize) -> Command {
+pub(super) fn go_driver(program: &Path, role: GoRole, library: GoLibrary, keys: usize) -> Command {
     let mut command = Command::new(program);
     command.args(
-        [part.to_possible_value(), library.to_possible_value()].iter().flatten().map(PossibleValue::get_name),
+        [role.to_possible_value(), library.to_possible_value()].iter().flatten().map(PossibleValue::get_name),
     );
     command.arg(keys.to_string());
     command

@@ -18,7 +18,7 @@ pub(super) enum Protocol {
     Redis,
     /// Changes in the protocol of Redis, whose replies are one line. With `waits`, each is followed by a `WAIT` for one
     /// replica.
-    RedisChanges { waits: bool },
+    RedisWrites { waits: bool },
     /// The text protocol of memcached.
     Memcached,
 }
@@ -37,7 +37,7 @@ impl Protocol {
                 Protocol::Http(path) => {
                     format!("GET {path}{} HTTP/1.1\r\nHost: localhost\r\n\r\n", keys::name(index))
                 }
-                Protocol::Redis | Protocol::RedisChanges { .. } => command(&["GET", &redis_key(index)]),
+                Protocol::Redis | Protocol::RedisWrites { .. } => command(&["GET", &redis_key(index)]),
                 Protocol::Memcached => format!("get {}\r\n", keys::name(index)),
             }
         };
@@ -55,7 +55,7 @@ impl Protocol {
     pub(super) fn set(self, index: usize) -> anyhow::Result<(Vec<u8>, &'static [u8])> {
         let (head, response): (String, &[u8]) = match self {
             Protocol::Http(_) => bail!("HTTP servers load their values, and do not store any"),
-            Protocol::Redis | Protocol::RedisChanges { .. } => {
+            Protocol::Redis | Protocol::RedisWrites { .. } => {
                 let key = redis_key(index);
                 let head =
                     format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${}\r\n", key.len(), keys::VALUE_BYTES);
@@ -74,7 +74,7 @@ impl Protocol {
         match self {
             Protocol::Http(_) => http(arrived),
             Protocol::Redis => redis(arrived),
-            Protocol::RedisChanges { waits } => redis_change(arrived, waits),
+            Protocol::RedisWrites { waits } => redis_write(arrived, waits),
             Protocol::Memcached => memcached(arrived),
         }
     }
@@ -82,7 +82,7 @@ impl Protocol {
     /// Whether this is a right value, or reply, for the key with this index.
     pub(super) fn is_right(self, value: &[u8], index: usize) -> bool {
         match self {
-            Protocol::RedisChanges { .. } => value == b"+OK" || value.starts_with(b":") || value == b"$-1",
+            Protocol::RedisWrites { .. } => value == b"+OK" || value.starts_with(b":") || value == b"$-1",
             _ => keys::is_value_of(value, index),
         }
     }
@@ -128,7 +128,7 @@ fn redis(arrived: &[u8]) -> anyhow::Result<Option<(Range<usize>, usize)>> {
     Ok(complete_value(arrived, end + 2, number(length)?, b"\r\n"))
 }
 
-fn redis_change(arrived: &[u8], waits: bool) -> anyhow::Result<Option<(Range<usize>, usize)>> {
+fn redis_write(arrived: &[u8], waits: bool) -> anyhow::Result<Option<(Range<usize>, usize)>> {
     let Some(reply) = line_end(arrived, 0) else { return Ok(None) };
     let Some(end) = (if waits { line_end(arrived, reply + 2) } else { Some(reply) }) else { return Ok(None) };
     ensure!(!waits || matches!(&arrived[reply + 2..end], b":1" | b":2"), "no replica has a change");

@@ -17,27 +17,27 @@ pub struct Reading {
 }
 
 /// A cache or server that is compared with others.
-pub struct Contestant<'a> {
+pub struct SystemUnderTest<'a> {
     /// The name in the table.
     pub name: String,
     /// Runs a round of a given length.
     pub round: Box<dyn FnMut(Duration) -> anyhow::Result<Reading> + 'a>,
 }
 
-impl Contestant<'_> {
+impl SystemUnderTest<'_> {
     /// The same contestant, compared by the processor time of its server.
     #[must_use]
     pub fn by_server_time(self) -> Self {
-        let Contestant { name, mut round } = self;
+        let SystemUnderTest { name, mut round } = self;
         let round = move |length| {
             let reading = round(length)?;
             Ok(Reading { value: reading.server.unwrap_or(f64::NAN), server: None, ..reading })
         };
-        Contestant { name, round: Box::new(round) }
+        SystemUnderTest { name, round: Box::new(round) }
     }
 }
 
-impl std::fmt::Debug for Contestant<'_> {
+impl std::fmt::Debug for SystemUnderTest<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Contestant").field("name", &self.name).finish_non_exhaustive()
     }
@@ -51,12 +51,13 @@ pub struct Workload {
     /// The unit of the medians.
     pub unit: &'static str,
     /// The results of the contestants, in the order in which they took turns.
-    pub contestants: Vec<Figure>,
+    #[serde(rename = "contestants")]
+    pub systems: Vec<SystemResult>,
 }
 
 /// The result of a contestant.
 #[derive(Clone, Debug, Serialize)]
-pub struct Figure {
+pub struct SystemResult {
     /// The name of the contestant.
     pub name: String,
     /// The median of the ratios between the contestant and the reference in the same round.
@@ -92,26 +93,26 @@ pub struct Rounds {
 pub fn measure(
     name: &str,
     unit: &'static str,
-    contestants: &mut [Contestant<'_>],
+    systems: &mut [SystemUnderTest<'_>],
     references: &[&str],
     rounds: Rounds,
 ) -> anyhow::Result<Workload> {
-    let mut readings: Vec<Vec<Reading>> = vec![Vec::new(); contestants.len()];
+    let mut readings: Vec<Vec<Reading>> = vec![Vec::new(); systems.len()];
     for round in 0..rounds.discarded + rounds.count {
-        for (contestant, readings) in contestants.iter_mut().zip(&mut readings) {
-            let reading = (contestant.round)(rounds.length).with_context(|| contestant.name.clone())?;
+        for (system, readings) in systems.iter_mut().zip(&mut readings) {
+            let reading = (system.round)(rounds.length).with_context(|| system.name.clone())?;
             if round >= rounds.discarded {
                 readings.push(reading);
             }
         }
     }
     let values = |at: usize| readings[at].iter().map(|reading| reading.value);
-    let reference = (0..contestants.len())
-        .filter(|at| references.contains(&contestants[*at].name.as_str()))
+    let reference = (0..systems.len())
+        .filter(|at| references.contains(&systems[*at].name.as_str()))
         .max_by(|a, b| median(values(*a)).total_cmp(&median(values(*b))))
         .unwrap_or_default();
-    let figure = |(at, contestant): (usize, &Contestant<'_>)| Figure {
-        name: contestant.name.clone(),
+    let result = |(at, system): (usize, &SystemUnderTest<'_>)| SystemResult {
+        name: system.name.clone(),
         ratio: median(values(at).zip(values(reference)).map(|(value, reference)| value / reference)),
         is_reference: at == reference,
         median: median(values(at)),
@@ -119,8 +120,8 @@ pub fn measure(
         server_us: median_of_some(readings[at].iter().map(|reading| reading.server)),
         client_us: median_of_some(readings[at].iter().map(|reading| reading.client)),
     };
-    let contestants = contestants.iter().enumerate().map(figure).collect();
-    Ok(Workload { name: name.to_owned(), unit, contestants })
+    let systems = systems.iter().enumerate().map(result).collect();
+    Ok(Workload { name: name.to_owned(), unit, systems })
 }
 
 fn median(values: impl Iterator<Item = f64>) -> f64 {
@@ -138,22 +139,22 @@ mod tests {
     use super::*;
 
     /// A contestant with these values; the first one is discarded.
-    fn contestant(name: &str, values: [f64; 4]) -> Contestant<'static> {
+    fn system(name: &str, values: [f64; 4]) -> SystemUnderTest<'static> {
         let mut values = values.into_iter();
         let round = move |_| Ok(Reading { value: values.next().unwrap(), ..Reading::default() });
-        Contestant { name: name.to_owned(), round: Box::new(round) }
+        SystemUnderTest { name: name.to_owned(), round: Box::new(round) }
     }
 
     #[test]
     fn ratios_compare_with_the_best_reference_in_the_same_round() {
-        let mut contestants = [
-            contestant("ours", [0.0, 20.0, 60.0, 10.0]),
-            contestant("slow", [900.0, 1.0, 1.0, 1.0]),
-            contestant("fast", [0.0, 10.0, 20.0, 10.0]),
+        let mut systems = [
+            system("ours", [0.0, 20.0, 60.0, 10.0]),
+            system("slow", [900.0, 1.0, 1.0, 1.0]),
+            system("fast", [0.0, 10.0, 20.0, 10.0]),
         ];
         let rounds = Rounds { count: 3, discarded: 1, length: Duration::ZERO };
-        let workload = measure("w", "Gets/s", &mut contestants, &["slow", "fast"], rounds).unwrap();
-        let [ours, slow, fast] = &workload.contestants[..] else { panic!("there are not three results") };
+        let workload = measure("w", "Gets/s", &mut systems, &["slow", "fast"], rounds).unwrap();
+        let [ours, slow, fast] = &workload.systems[..] else { panic!("there are not three results") };
         assert_eq!((ours.ratio, ours.median, ours.spread), (2.0, 20.0, (10.0, 60.0)));
         assert_eq!((slow.ratio, fast.ratio, fast.is_reference), (0.1, 1.0, true));
     }

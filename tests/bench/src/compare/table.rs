@@ -1,6 +1,6 @@
 //! Formats the figures as a Markdown table.
 
-use crate::compare::rounds::{Figure, Workload};
+use crate::compare::rounds::{SystemResult, Workload};
 
 const HEADER: [&str; 7] =
     ["work", "contestant", "server µs", "ratio", "median", "lowest-highest", "client µs"];
@@ -10,8 +10,8 @@ const HEADER: [&str; 7] =
 pub(super) fn table(workloads: &[Workload]) -> String {
     let mut rows = vec![HEADER.map(str::to_owned)];
     for workload in workloads {
-        let lines = workload.contestants.iter().enumerate();
-        rows.extend(lines.map(|(at, figure)| row(workload, figure, at == 0)));
+        let lines = workload.systems.iter().enumerate();
+        rows.extend(lines.map(|(at, result)| row(workload, result, at == 0)));
     }
     let widths: Vec<usize> = (0..HEADER.len())
         .map(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0))
@@ -30,18 +30,18 @@ pub(super) fn table(workloads: &[Workload]) -> String {
     rows.iter().map(line).collect()
 }
 
-fn row(workload: &Workload, figure: &Figure, is_first: bool) -> [String; 7] {
-    let is_ours = figure.name.starts_with("this cache");
+fn row(workload: &Workload, result: &SystemResult, is_first: bool) -> [String; 7] {
+    let is_ours = result.name.starts_with("this cache");
     let bold = |text: String| if is_ours { format!("**{text}**") } else { text };
     let micros = |time: Option<f64>| time.map(|time| format!("{time:.1}")).unwrap_or_default();
     [
         if is_first { workload.name.clone() } else { String::new() },
-        figure.name.clone(),
-        micros(figure.server_us),
-        if figure.is_reference { "1".to_owned() } else { bold(format!("{:.2}", figure.ratio)) },
-        format!("{} {}", short(figure.median), workload.unit),
-        format!("{}-{}", short(figure.spread.0), short(figure.spread.1)),
-        micros(figure.client_us),
+        result.name.clone(),
+        micros(result.server_us),
+        if result.is_reference { "1".to_owned() } else { bold(format!("{:.2}", result.ratio)) },
+        format!("{} {}", short(result.median), workload.unit),
+        format!("{}-{}", short(result.spread.0), short(result.spread.1)),
+        micros(result.client_us),
     ]
 }
 
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_workload_is_named_once_and_the_ratio_of_its_reference_is_one() {
-        let figure = |name: &str, ratio, is_reference| Figure {
+        let result = |name: &str, ratio, is_reference| SystemResult {
             name: name.to_owned(),
             ratio,
             is_reference,
@@ -72,8 +72,8 @@ mod tests {
             server_us: Some(1.25),
             client_us: None,
         };
-        let contestants = vec![figure("this cache", 1.5, false), figure("other", 1.0, true)];
-        let table = table(&[Workload { name: "Get".to_owned(), unit: "Gets/s", contestants }]);
+        let systems = vec![result("this cache", 1.5, false), result("other", 1.0, true)];
+        let table = table(&[Workload { name: "Get".to_owned(), unit: "Gets/s", systems }]);
         let cells: Vec<Vec<&str>> =
             table.lines().map(|line| line.split('|').map(str::trim).collect()).collect();
         assert_eq!(

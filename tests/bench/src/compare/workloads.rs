@@ -6,22 +6,22 @@ use std::process::Command;
 use anyhow::Context;
 use clap::ValueEnum;
 
-use crate::compare::process::{self, GoLibrary, GoPart, Process};
-use crate::compare::rounds::{self, Contestant, Reading, Rounds, Workload};
+use crate::compare::process::{self, GoLibrary, GoRole, Process};
+use crate::compare::rounds::{self, Reading, Rounds, SystemUnderTest, Workload};
 use crate::compare::{Bench, Row};
-use crate::contestant::Round;
-use crate::contestant::hits::Store;
+use crate::driver::Round;
+use crate::driver::hits::Store;
 use crate::keys;
 
-mod changes;
 mod languages;
 mod owner;
 mod shared;
 mod traces;
 mod wire;
+mod writes;
 
 /// The Go libraries of the groupcache family, with their names in the table.
-const FAMILY: [(GoLibrary, &str); 3] = [
+const GO_GROUPCACHES: [(GoLibrary, &str); 3] = [
     (GoLibrary::Golang, GOLANG),
     (GoLibrary::Mailgun, "mailgun/groupcache v2"),
     (GoLibrary::GroupcacheGo, "groupcache-go v3"),
@@ -55,7 +55,7 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Traces => traces::measure(bench).map(done),
         Row::Owner => owner::gets(bench, done),
         Row::Cluster => owner::clusters(bench).map(done),
-        Row::Changes => changes::measure(bench, done),
+        Row::Changes => writes::measure(bench, done),
     }
 }
 
@@ -63,19 +63,19 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
 fn embedded(bench: &Bench, count: usize) -> anyhow::Result<Vec<(&'static str, Command)>> {
     let order = bench.order_file();
     let rust = |name, store: Store| {
-        let mut command = process::rust_contestant()?;
+        let mut command = process::rust_driver()?;
         let store = store.to_possible_value().context("a store without a name")?;
         command.args(["hits", store.get_name(), &count.to_string()]).arg(&order);
         anyhow::Ok((name, command))
     };
     let go = |go: &Path, name, library| {
-        let mut command = process::go_contestant(go, GoPart::Hits, library, count);
+        let mut command = process::go_driver(go, GoRole::Hits, library, count);
         command.arg(&order);
         (name, command)
     };
     let mut all = vec![rust("this cache, Group::get", Store::Get)?, rust(CACHED, Store::Cached)?];
     if let Some(program) = &bench.settings.go {
-        all.extend(FAMILY.map(|(library, name)| go(program, name, library)));
+        all.extend(GO_GROUPCACHES.map(|(library, name)| go(program, name, library)));
     }
     all.push(rust("groupcache for Rust", Store::Groupcache)?);
     all.push(rust("quick_cache, a store alone", Store::QuickCache)?);
@@ -92,19 +92,19 @@ fn hit(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
         .map(|(name, mut command)| Ok((name, Process::start(&mut command)?)));
     let mut processes = processes.collect::<anyhow::Result<Vec<_>>>()?;
     let mut measure = |name, unit, callers, value: fn(Round) -> f64| {
-        let contestants = processes.iter_mut().map(|(name, process)| Contestant {
+        let systems = processes.iter_mut().map(|(name, process)| SystemUnderTest {
             name: (*name).to_owned(),
             round: Box::new(move |length| {
                 Ok(Reading { value: value(process.round(callers, length)?), ..Reading::default() })
             }),
         });
-        let mut contestants: Vec<_> = contestants.collect();
-        done(rounds::measure(name, unit, &mut contestants, &[GOLANG], bench.rounds())?);
+        let mut systems: Vec<_> = systems.collect();
+        done(rounds::measure(name, unit, &mut systems, &[GOLANG], bench.rounds())?);
         anyhow::Ok(())
     };
     // Processor time, because it does not depend on other programs on the machine.
     measure("Get in the process, 1 thread (less is better)", "ns", 1, |round| {
-        round.processor * 1e9 / round.operations as f64
+        round.cpu_seconds * 1e9 / round.operations as f64
     })?;
     // Gets per second, because threads that wait for a lock use no processor time.
     measure("Get in the process, 2 threads", "Gets/s", 2, per_second)
@@ -116,8 +116,8 @@ fn per_second(round: Round) -> f64 {
 
 fn memory(bench: &Bench) -> anyhow::Result<Workload> {
     let entries = bench.settings.keys * MEMORY_KEYS_FACTOR;
-    let contestants = embedded(bench, entries)?.into_iter().filter(|(name, _)| *name != CACHED);
-    let contestants = contestants.map(|(name, mut command)| Contestant {
+    let systems = embedded(bench, entries)?.into_iter().filter(|(name, _)| *name != CACHED);
+    let systems = systems.map(|(name, mut command)| SystemUnderTest {
         name: name.split(", Group").next().unwrap_or(name).to_owned(),
         round: Box::new(move |_| {
             let entry_bytes = Process::start(&mut command)?.ready.bytes as f64 / entries as f64;
@@ -130,7 +130,7 @@ fn memory(bench: &Bench) -> anyhow::Result<Workload> {
         ..bench.rounds()
     };
     let name = "Memory of an entry beyond key and value (less is better)";
-    rounds::measure(name, "bytes", &mut contestants.collect::<Vec<_>>(), &[GOLANG], rounds)
+    rounds::measure(name, "bytes", &mut systems.collect::<Vec<_>>(), &[GOLANG], rounds)
 }
 
 impl Bench {

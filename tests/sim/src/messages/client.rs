@@ -9,7 +9,7 @@ use groupcache_group::loader::Loaded;
 use groupcache_group::value::Key;
 use tokio::time::{Instant, sleep};
 
-use crate::calls::{Answer, Client, Failure, FillGuard, GetResult};
+use crate::calls::{Client, Failure, FillGuard, GetAnswer, GetResult};
 use crate::messages::exemption::Exemption;
 use crate::messages::node::Node;
 
@@ -34,7 +34,7 @@ impl EmbeddedClient {
 
     fn result(&self, answer: Result<group::Answer, GetError>) -> GetResult {
         let group::Answer { entry, source, .. } = answer.map_err(|error| failure(&error))?;
-        Ok(Answer { outcome: entry.outcome, source, may_be_stale: self.exemption.applies(&self.node) })
+        Ok(GetAnswer { outcome: entry.outcome, source, may_be_stale: self.exemption.applies(&self.node) })
     }
 }
 

@@ -188,7 +188,7 @@ impl Delivery {
     pub fn send(&mut self, call: u64, from: usize, to: usize, body: Body) {
         let message = Message { call, from, to, process: self.processes[to], body };
         match self.links[from][to] {
-            Link::Silent => {}
+            Link::Blackholed => {}
             Link::Refusing => self.refuse(&message),
             Link::Held => self.held.push(message),
             Link::Open => {
@@ -233,7 +233,7 @@ impl Delivery {
     pub fn take_arrived(&mut self) -> Vec<Message> {
         let later = self.in_flight.split_off(&(self.shared.now() + 1, 0));
         let due = std::mem::replace(&mut self.in_flight, later).into_values();
-        let not_lost = due.filter(|message| self.links[message.from][message.to] != Link::Silent);
+        let not_lost = due.filter(|message| self.links[message.from][message.to] != Link::Blackholed);
         let process_runs =
             |message: &Message| message.process != 0 && message.process == self.processes[message.to];
         let (arrived, late): (Vec<Message>, Vec<Message>) = not_lost.partition(process_runs);
@@ -279,7 +279,7 @@ impl Delivery {
             match self.links[message.from][message.to] {
                 Link::Held => self.held.push(message),
                 Link::Open => self.post(message),
-                Link::Silent | Link::Refusing => {}
+                Link::Blackholed | Link::Refusing => {}
             }
         }
     }

@@ -8,9 +8,9 @@ pub struct Exemption {
     /// True if it served stale copies.
     stale: bool,
     /// True if its grants had run out, but it had not noticed yet.
-    lapsing: bool,
+    expiring: bool,
     /// How often it had lost its grants and got new ones.
-    lapses: u64,
+    expiries: u64,
     called: u64,
 }
 
@@ -19,8 +19,8 @@ impl Exemption {
     #[must_use]
     pub fn at_call(node: &Node) -> Self {
         let covered = node.groups.leases().covered_until();
-        let lapsing = covered.is_some_and(|until| until <= node.clock.now());
-        Exemption { stale: serves_stale(node), lapsing, lapses: lapses(node), called: node.shared.now() }
+        let expiring = covered.is_some_and(|until| until <= node.clock.now());
+        Exemption { stale: serves_stale(node), expiring, expiries: expiries(node), called: node.shared.now() }
     }
 
     /// True if a Get that was called in this state and is answered now may return a stale value.
@@ -28,8 +28,8 @@ impl Exemption {
     pub fn applies(self, node: &Node) -> bool {
         // A node that was frozen during the call notices only afterwards that its grants had run out, and may have new
         // ones by now.
-        let unaware = self.lapsing || node.shared.interrupted(node.me) >= self.called;
-        self.stale || (unaware && (serves_stale(node) || lapses(node) > self.lapses))
+        let unaware = self.expiring || node.shared.interrupted(node.me) >= self.called;
+        self.stale || (unaware && (serves_stale(node) || expiries(node) > self.expiries))
     }
 }
 
@@ -38,6 +38,6 @@ fn serves_stale(node: &Node) -> bool {
 }
 
 /// 0 if nodes that are cut off serve nothing stale.
-fn lapses(node: &Node) -> u64 {
+fn expiries(node: &Node) -> u64 {
     node.group().filter(|_| node.shared.plan.serve_stale).map_or(0, |group| group.stats().lapses)
 }

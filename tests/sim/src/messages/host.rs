@@ -24,7 +24,7 @@ pub enum HostState {
     /// The process has been stopped for so many milliseconds. Its clocks go on.
     Frozen(u64),
     /// The machine has slept for so many milliseconds. Only its boot-time clock goes on.
-    Asleep(u64),
+    Suspended(u64),
     /// There is no process.
     Down,
 }
@@ -92,7 +92,7 @@ impl Host {
     pub fn tick(&mut self) {
         match &mut self.state {
             HostState::Down => {}
-            HostState::Frozen(passed) | HostState::Asleep(passed) => *passed += 1,
+            HostState::Frozen(passed) | HostState::Suspended(passed) => *passed += 1,
             HostState::Running => self.run(1, false),
         }
     }
@@ -101,12 +101,12 @@ impl Host {
     pub fn apply_faults(&mut self, shared: &Shared, faults: &Faults) {
         let stopped = faults.present().find_map(|fault| match fault {
             Fault::Frozen(slot) if slot == self.slot => Some(HostState::Frozen(0)),
-            Fault::Asleep(slot) if slot == self.slot => Some(HostState::Asleep(0)),
+            Fault::Suspended(slot) if slot == self.slot => Some(HostState::Suspended(0)),
             _ => None,
         });
         match (self.state, stopped) {
             (HostState::Running, Some(stopped)) => self.state = stopped,
-            (HostState::Frozen(_) | HostState::Asleep(_), None) => self.resume(shared),
+            (HostState::Frozen(_) | HostState::Suspended(_), None) => self.resume(shared),
             _ => {}
         }
     }
@@ -116,11 +116,11 @@ impl Host {
         shared.interrupt(self.slot);
         match std::mem::replace(&mut self.state, HostState::Running) {
             HostState::Frozen(passed) => {
-                shared.judge.lock().reasons().record_freeze(shared.now(), self.slot, passed);
+                shared.checker.lock().reasons().record_freeze(shared.now(), self.slot, passed);
                 self.run(passed, true);
             }
-            HostState::Asleep(passed) => {
-                shared.judge.lock().reasons().record_sleep(self.slot, passed);
+            HostState::Suspended(passed) => {
+                shared.checker.lock().reasons().record_suspend(self.slot, passed);
                 self.slept.fetch_add(passed, Ordering::Relaxed);
             }
             HostState::Running | HostState::Down => {}

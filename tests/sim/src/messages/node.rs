@@ -16,12 +16,12 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
 
+use crate::loader::SourceLoader;
 use crate::messages::delivery::{Delivery, Reply, Request};
 use crate::messages::peers::{MessagePeers, PeerCall};
 use crate::network::Pod;
 use crate::plan::GROUP;
 use crate::shared::{Shared, name};
-use crate::source::SourceLoader;
 
 /// The number of announced versions that may wait to be fetched.
 const ANNOUNCEMENTS: usize = 64;
@@ -59,7 +59,7 @@ impl Node {
         clock: Clock,
     ) -> Arc<Self> {
         let me = pod.slot;
-        shared.judge.lock().reasons().process_starts(me);
+        shared.checker.lock().reasons().process_starts(me);
         let (announcements, receiver) = mpsc::channel(ANNOUNCEMENTS);
         let leases = Leases::new(clock.clone());
         leases.set_bounds(shared.plan.staleness(), shared.plan.staleness());
@@ -78,7 +78,7 @@ impl Node {
         // K4: a process starts with the last view of its pod.
         let last = node.pod.disk.lock().clone();
         if let Some(snapshot) = last {
-            node.put_in_force(&snapshot);
+            node.install(&snapshot);
         }
         tokio::spawn(heartbeats::renew_forever(node.groups.clone()));
         tokio::spawn(node.clone().catch_up_with(receiver));
@@ -104,14 +104,14 @@ impl Node {
         }
         // K4: the snapshot must be on disk before a peer can learn of it.
         *self.pod.disk.lock() = Some(snapshot.clone());
-        self.put_in_force(snapshot);
+        self.install(snapshot);
         self.shared.note("adopts", self.me, snapshot.version().epoch, snapshot.version().sequence);
-        self.shared.judge.lock().view_changed();
+        self.shared.checker.lock().view_changed();
     }
 
-    fn put_in_force(&self, snapshot: &Arc<Snapshot>) {
+    fn install(&self, snapshot: &Arc<Snapshot>) {
         let view = Arc::new(View::of_pod(name(self.me), &self.pod.uid, snapshot.clone()));
-        self.shared.judge.lock().reasons().record_view(self.shared.now(), self.me, view.clone());
+        self.shared.checker.lock().reasons().record_view(self.shared.now(), self.me, view.clone());
         self.groups.adopt(view);
     }
 

@@ -16,8 +16,8 @@ use crate::messages::delivery::{Delivery, Reply, Request, Sent};
 use crate::shared::{Shared, node_of};
 
 /// The time limit for the first sign of life of an owner, and for each further one.
-const FIRST_SIGN: Duration = Duration::from_millis(150);
-const NEXT_SIGN: Duration = Duration::from_millis(1500);
+const FIRST_KEEPALIVE: Duration = Duration::from_millis(150);
+const NEXT_KEEPALIVE: Duration = Duration::from_millis(1500);
 
 /// A call that waits for replies. If it is dropped, the call is cancelled.
 #[derive(Debug)]
@@ -82,19 +82,20 @@ impl MessagePeers {
     async fn send(&self, peer: &Member, call: Call) -> Result<peer::Reply, PeerError> {
         let (to, version, deadline) = (node_of(&peer.name), call.version, call.deadline);
         let is_fetch = matches!(call.request, peer::Request::Fetch(_));
-        let mut next_sign_by = if is_fetch { Instant::now() + FIRST_SIGN } else { deadline };
+        let mut next_keepalive_by = if is_fetch { Instant::now() + FIRST_KEEPALIVE } else { deadline };
         let left = deadline.saturating_duration_since(Instant::now());
         let sent = Box::new(Sent { content: call, at: self.clock.now() });
         let request = Request::Peer(sent, left);
         let mut call = PeerCall::send(&self.delivery, self.me, to, version, request);
         loop {
-            let Ok(reply) = timeout_at(next_sign_by.min(deadline), call.answer()).await else {
+            let Ok(reply) = timeout_at(next_keepalive_by.min(deadline), call.answer()).await else {
                 let late = Instant::now() >= deadline;
-                let silent = || PeerError::Unreachable(format!("no sign of life from {}", peer.name).into());
-                return Err(if late { PeerError::DeadlineExceeded } else { silent() });
+                let timed_out =
+                    || PeerError::Unreachable(format!("no sign of life from {}", peer.name).into());
+                return Err(if late { PeerError::DeadlineExceeded } else { timed_out() });
             };
             match reply {
-                Some(Reply::Pending) => next_sign_by = Instant::now() + NEXT_SIGN,
+                Some(Reply::Pending) => next_keepalive_by = Instant::now() + NEXT_KEEPALIVE,
                 Some(Reply::Peer(sent)) => {
                     let reply = Sent { content: sent.content?, at: sent.at };
                     let reply = reply.received(self.clock.now(), |reply| reply.answer.entries_mut());
@@ -114,19 +115,19 @@ impl MessagePeers {
             return;
         }
         let (now, at) = (self.shared.now(), self.shared.key_index(key));
-        let mut judge = self.shared.judge.lock();
-        if let Some(view) = judge.reasons().view_of(self.me, version) {
-            judge.check_fetch(now, self.me, &peer.name, at, key, &view);
+        let mut checker = self.shared.checker.lock();
+        if let Some(view) = checker.reasons().view_of(self.me, version) {
+            checker.check_fetch(now, self.me, &peer.name, at, key, &view);
         }
     }
 
     /// Records that a peer could not be reached for these keys, which justifies a load.
     fn record_failure(&self, peer: &Member, keys: &[Key], error: &PeerError) {
         if matches!(error, PeerError::Unreachable(_) | PeerError::Refused(_)) {
-            let mut judge = self.shared.judge.lock();
+            let mut checker = self.shared.checker.lock();
             for key in keys {
                 let at = self.shared.key_index(key);
-                judge.reasons().record_unreachable(self.shared.now(), self.me, &peer.name, at);
+                checker.reasons().record_unreachable(self.shared.now(), self.me, &peer.name, at);
             }
         }
     }

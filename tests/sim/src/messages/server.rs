@@ -16,8 +16,8 @@ use crate::network::PushAck;
 use crate::shared::{Shared, name};
 
 /// A fetch without an answer sends a sign of life after the first of these times, and again each time after the second.
-const FIRST_SIGN: Duration = Duration::from_millis(50);
-const NEXT_SIGN: Duration = Duration::from_secs(1);
+const FIRST_KEEPALIVE: Duration = Duration::from_millis(50);
+const NEXT_KEEPALIVE: Duration = Duration::from_secs(1);
 
 /// The time limit for fetching the newer membership of a caller.
 const CATCH_UP: Duration = Duration::from_millis(500);
@@ -85,7 +85,7 @@ async fn fetch(
     let _get = PeerGet::begin(node, key);
     // Without a loader a node searches other nodes instead, which answer at once.
     let has_loader = !node.shared.plan.is_key_value;
-    let mut next_sign = Instant::now() + FIRST_SIGN;
+    let mut next_keepalive = Instant::now() + FIRST_KEEPALIVE;
     let mut idle = 0;
     let owner_before = foreign_owner(node, key);
     loop {
@@ -99,9 +99,9 @@ async fn fetch(
                 }
                 return answer;
             }
-            () = sleep_until(next_sign) => {
+            () = sleep_until(next_keepalive) => {
                 send_pending();
-                next_sign = Instant::now() + NEXT_SIGN;
+                next_keepalive = Instant::now() + NEXT_KEEPALIVE;
                 idle = if has_loader { check_progress(node, key, idle) } else { 0 };
             }
         }
@@ -118,7 +118,7 @@ struct PeerGet {
 impl PeerGet {
     fn begin(node: &Node, key: &Key) -> Self {
         let get = PeerGet { shared: node.shared.clone(), node: node.me, key: node.shared.key_index(key) };
-        get.shared.judge.lock().reasons().begin_peer_get(get.node, get.key);
+        get.shared.checker.lock().reasons().begin_peer_get(get.node, get.key);
         get
     }
 }
@@ -126,7 +126,7 @@ impl PeerGet {
 impl Drop for PeerGet {
     fn drop(&mut self) {
         let now = self.shared.now();
-        self.shared.judge.lock().reasons().end_peer_get(now, self.node, self.key);
+        self.shared.checker.lock().reasons().end_peer_get(now, self.node, self.key);
     }
 }
 
@@ -142,7 +142,7 @@ fn check_source(node: &Node, key: &Key, source: Source, owner_before: Option<Ver
         source == Source::Peer && owner_before.is_some() && owner_before == foreign_owner(node, key);
     if source == Source::Hot || further {
         let what = format!("n{} answered a peer's {key:?} from {source:?}", node.me);
-        node.shared.judge.lock().report_violation(node.shared.now(), "K6", what);
+        node.shared.checker.lock().report_violation(node.shared.now(), "K6", what);
     }
 }
 
@@ -150,13 +150,13 @@ fn check_source(node: &Node, key: &Key, source: Source, owner_before: Option<Ver
 /// is no load for a moment between two loads, so it is a violation only if there is none at two checks in a row.
 /// Returns the number of such checks so far.
 fn check_progress(node: &Node, key: &Key, idle: u32) -> u32 {
-    if node.shared.truth.lock().is_loading(node.shared.key_index(key), node.me) {
+    if node.shared.database.lock().is_loading(node.shared.key_index(key), node.me) {
         return 0;
     }
     if idle > 0 {
         let flights = node.group().map_or(0, |group| group.sizes().flights);
         let what = format!("n{} waits for {key:?} and loads nothing ({flights} flights)", node.me);
-        node.shared.judge.lock().report_violation(node.shared.now(), "circle", what);
+        node.shared.checker.lock().report_violation(node.shared.now(), "circle", what);
     }
     idle + 1
 }

@@ -54,7 +54,7 @@ async fn apply(shared: &Shared, Push { slot, uid, snapshot }: Push) -> Option<Pu
     if answer.outcome() == ApplyOutcome::Refused {
         if answer.faults.iter().any(is_unexpected) {
             let what = format!("n{slot} refused a snapshot: {:?}", answer.faults);
-            shared.judge.lock().report_violation(shared.now(), "adopt", what);
+            shared.checker.lock().report_violation(shared.now(), "adopt", what);
         }
         return None;
     }

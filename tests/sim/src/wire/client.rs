@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Request, Response, Status};
 
-use crate::calls::{Answer, Call, Client, Failure, GetResult};
+use crate::calls::{Call, Client, Failure, GetAnswer, GetResult};
 use crate::plan::GROUP;
 use crate::shared::name;
 use crate::wire::connection::{self, Connection};
@@ -157,5 +157,5 @@ fn get_result(response: &GetResponse) -> GetResult {
         cache::Source::Loader => Source::Loader,
         cache::Source::Stale | cache::Source::Unspecified => Source::Stale,
     };
-    Ok(Answer { outcome, source, may_be_stale: false })
+    Ok(GetAnswer { outcome, source, may_be_stale: false })
 }

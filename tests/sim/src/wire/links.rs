@@ -22,15 +22,15 @@ enum LinkState {
     /// Messages wait until the link is open again.
     Held,
     /// Messages from the first machine are lost.
-    FirstSilent,
+    FirstBlackholed,
     /// Messages from the second machine are lost.
-    SecondSilent,
+    SecondBlackholed,
     Cut,
 }
 
 /// A link with its present settings.
 #[derive(Debug)]
-struct MachineLink {
+struct HostLink {
     one: usize,
     other: usize,
     state: LinkState,
@@ -41,14 +41,14 @@ struct MachineLink {
 
 /// All links with their present settings.
 #[derive(Debug, Default)]
-pub struct Links(Vec<MachineLink>);
+pub struct Links(Vec<HostLink>);
 
 impl Links {
     /// Adds a machine, with links to all others and to the operator.
-    pub fn add_machine(&mut self, slot: usize) {
+    pub fn add_host(&mut self, slot: usize) {
         let operators = self.0.iter().filter(|link| link.other == OPERATOR);
         let others: Vec<usize> = operators.map(|link| link.one).chain([OPERATOR]).collect();
-        let link = |other| MachineLink {
+        let link = |other| HostLink {
             one: slot,
             other,
             state: LinkState::Open,
@@ -93,14 +93,14 @@ fn link_state(faults: &Faults, one: usize, other: usize) -> LinkState {
     // turmoil cannot stop a process. Holding its links looks the same from outside: it answers nothing, and later
     // everything.
     let stopped = faults.present().any(|fault| match fault {
-        Fault::Frozen(node) | Fault::Asleep(node) => node == one || node == other,
+        Fault::Frozen(node) | Fault::Suspended(node) => node == one || node == other,
         _ => false,
     });
-    let silent = |state| matches!(state, Link::Silent | Link::Refusing);
+    let drops = |state| matches!(state, Link::Blackholed | Link::Refusing);
     match (faults.link(one, other), faults.link(other, one)) {
-        (there, back) if silent(there) && silent(back) => LinkState::Cut,
-        (there, _) if silent(there) => LinkState::FirstSilent,
-        (_, back) if silent(back) => LinkState::SecondSilent,
+        (there, back) if drops(there) && drops(back) => LinkState::Cut,
+        (there, _) if drops(there) => LinkState::FirstBlackholed,
+        (_, back) if drops(back) => LinkState::SecondBlackholed,
         (there, back) if there == Link::Held || back == Link::Held || stopped => LinkState::Held,
         _ => LinkState::Open,
     }
@@ -110,13 +110,13 @@ fn change(net: &Sim<'_>, (one, from): (&str, LinkState), (other, to): (&str, Lin
     match from {
         LinkState::Open => {}
         LinkState::Held => net.release(one, other),
-        LinkState::FirstSilent | LinkState::SecondSilent | LinkState::Cut => net.repair(one, other),
+        LinkState::FirstBlackholed | LinkState::SecondBlackholed | LinkState::Cut => net.repair(one, other),
     }
     match to {
         LinkState::Open => {}
         LinkState::Held => net.hold(one, other),
-        LinkState::FirstSilent => net.partition_oneway(one, other),
-        LinkState::SecondSilent => net.partition_oneway(other, one),
+        LinkState::FirstBlackholed => net.partition_oneway(one, other),
+        LinkState::SecondBlackholed => net.partition_oneway(other, one),
         LinkState::Cut => net.partition(one, other),
     }
 }

@@ -27,9 +27,9 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+use crate::loader::SourceLoader;
 use crate::network::{Pod, ProcessState};
 use crate::shared::{Shared, name};
-use crate::source::SourceLoader;
 use crate::wire::ports::{CLUSTER_PORT, DATA_PORT, Port, dialer};
 use crate::wire::snapshot::to_wire;
 
@@ -42,12 +42,12 @@ const BYTES: u64 = 64 << 20;
 /// The limit of connections and streams per port: more than a run needs.
 const MAX_CONNECTIONS: usize = 1024;
 
-/// The time between two updates of [`Machine::state`].
+/// The time between two updates of [`WireHost::state`].
 const STATE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The pod of a machine, and the state of its process.
 #[derive(Clone, Debug)]
-pub struct Machine {
+pub struct WireHost {
     pod: Pod,
     /// A number that identifies the process; never 0.
     boot: u64,
@@ -55,16 +55,16 @@ pub struct Machine {
     pub state: ProcessState,
 }
 
-impl Machine {
+impl WireHost {
     /// The machine for the first process of a node.
     #[must_use]
     pub fn new(pod: &Pod) -> Self {
-        Machine { pod: pod.clone(), boot: (pod.slot as u64 + 1) << 32, state: ProcessState::default() }
+        WireHost { pod: pod.clone(), boot: (pod.slot as u64 + 1) << 32, state: ProcessState::default() }
     }
 
     /// Prepares the start of another process.
     pub fn restart(&mut self, pod: &Pod) {
-        *self = Machine { pod: pod.clone(), boot: self.boot + 1, state: ProcessState::default() };
+        *self = WireHost { pod: pod.clone(), boot: self.boot + 1, state: ProcessState::default() };
     }
 }
 
@@ -72,8 +72,8 @@ impl Machine {
 ///
 /// # Errors
 /// If a port is open already.
-pub async fn run(shared: Arc<Shared>, machine: Arc<Mutex<Machine>>) -> turmoil::Result {
-    let Machine { pod, boot, .. } = machine.lock().clone();
+pub async fn run(shared: Arc<Shared>, host: Arc<Mutex<WireHost>>) -> turmoil::Result {
+    let WireHost { pod, boot, .. } = host.lock().clone();
     let me = ThisProcess { name: Arc::from(name(pod.slot)), pod_uid: pod.uid.clone(), boot };
     let metrics = MemberMetrics::default();
     let (announcements, receiver) = mpsc::channel(ANNOUNCEMENTS);
@@ -125,7 +125,7 @@ pub async fn run(shared: Arc<Shared>, machine: Arc<Mutex<Machine>>) -> turmoil::
     tokio::spawn(heartbeats::renew_forever(Arc::clone(&groups)));
     tokio::spawn(save_memberships(shared, pod, membership));
     loop {
-        machine.lock().state = ProcessState::of(&groups);
+        host.lock().state = ProcessState::of(&groups);
         sleep(STATE_INTERVAL).await;
     }
 }
@@ -164,16 +164,16 @@ fn install(groups: &Arc<Groups>, peers: &Arc<TonicPeers>, shared: &Arc<Shared>, 
 
 /// Writes every adopted snapshot to the disk, and reports it to the judge.
 async fn save_memberships(shared: Arc<Shared>, pod: Pod, membership: Arc<Membership>) {
-    let mut in_force = membership.subscribe();
+    let mut installed = membership.subscribe();
     loop {
-        let now = in_force.borrow_and_update().clone();
+        let now = installed.borrow_and_update().clone();
         if let Some(now) = now {
             *pod.disk.lock() = Some(Arc::new(now.view.snapshot().clone()));
             let version = now.view.version();
             shared.note("adopts", pod.slot, version.epoch, version.sequence);
-            shared.judge.lock().view_changed();
+            shared.checker.lock().view_changed();
         }
-        if in_force.changed().await.is_err() {
+        if installed.changed().await.is_err() {
             return;
         }
     }

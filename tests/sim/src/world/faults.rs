@@ -1,10 +1,10 @@
 //! Begins and ends the faults of a run, and changes its membership.
 
+use crate::database::SourceFault;
 use crate::faults::Fault;
 use crate::network::{Network, Pod};
 use crate::plan::OPERATOR;
 use crate::shared::name;
-use crate::truth::SourceFault;
 use crate::world::World;
 
 /// A membership that has only so many members is not made smaller.
@@ -29,7 +29,7 @@ impl<N: Network> World<N> {
     }
 
     pub(super) fn begin_fault(&mut self, fault: Fault) {
-        self.shared.judge.lock().fault_begins(fault.kind());
+        self.shared.checker.lock().fault_begins(fault.kind());
         self.shared.note(fault.kind(), fault.stopped_node().unwrap_or(OPERATOR), 1, 0);
         match fault {
             Fault::Crashed(slot) | Fault::PodLost(slot) => self.crash(slot),
@@ -40,7 +40,7 @@ impl<N: Network> World<N> {
     }
 
     fn end_fault(&mut self, fault: Fault) {
-        self.shared.judge.lock().fault_ends();
+        self.shared.checker.lock().fault_ends();
         self.shared.note(fault.kind(), fault.stopped_node().unwrap_or(OPERATOR), 0, 0);
         match fault {
             Fault::Crashed(slot) => self.start(slot),
@@ -48,8 +48,8 @@ impl<N: Network> World<N> {
             Fault::NoOperator => {
                 let is_reachable = |slot: &&usize| self.faults.operator_reaches(**slot);
                 let reachable = self.running.iter().filter(is_reachable);
-                let in_force = reachable.filter_map(|slot| self.pods[*slot].0.disk.lock().clone());
-                self.operator.take_over(in_force);
+                let installed = reachable.filter_map(|slot| self.pods[*slot].0.disk.lock().clone());
+                self.operator.take_over(installed);
             }
             _ => {}
         }
@@ -63,7 +63,7 @@ impl<N: Network> World<N> {
             Fault::Source(fault) => Some(fault),
             _ => None,
         });
-        self.shared.truth.lock().fault = source_faults.last().unwrap_or(SourceFault::None);
+        self.shared.database.lock().fault = source_faults.last().unwrap_or(SourceFault::None);
     }
 
     /// Replaces the pod in a slot by a new one with an empty disk.
@@ -104,9 +104,9 @@ impl<N: Network> World<N> {
             }
             _ => return,
         };
-        *self.shared.judge.lock().tally.faults.entry(kind).or_default() += 1;
+        *self.shared.checker.lock().stats.faults.entry(kind).or_default() += 1;
         self.shared.note(kind, slot, 0, 0);
-        self.callers.membership_changes(now);
+        self.workload.membership_changes(now);
     }
 
     /// Removes members whose time to drain is over.

@@ -20,7 +20,7 @@ fn membership(voter: &str, sequence: u64) -> Arc<Snapshot> {
 
 /// Catches: every node without grants.
 #[test]
-fn only_a_node_whose_grants_have_run_out_may_serve_stale_copies() {
+fn only_a_node_whose_lease_has_expired_may_serve_stale_copies() {
     let plan = Plan { serve_stale: true, ..Plan::of(1) };
     let (shared, mut host, pod) = (Shared::new(plan, false), Host::new(0, 0, 0), Pod::new(0, 0));
     *pod.disk.lock() = Some(membership("n0", 1));

@@ -17,14 +17,14 @@ fn run(seed: u64) -> Outcome {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let runs = [11, 11, 12].map(run);
-    assert!(runs[0].tally.events > 10_000);
+    assert!(runs[0].stats.events > 10_000);
     assert_eq!(runs[0].digest, runs[1].digest);
-    assert_eq!(runs[0].tally, runs[1].tally);
+    assert_eq!(runs[0].stats, runs[1].stats);
     assert_ne!(runs[0].digest, runs[2].digest);
 }
 
 #[test]
-fn earlier_runs_in_the_same_program_do_not_change_a_run() {
+fn earlier_runs_in_the_same_process_do_not_change_a_run() {
     // In this run pods are lost and processes crash while calls are running.
     let seed = 13;
     let first = run(seed);
@@ -38,20 +38,20 @@ fn earlier_runs_in_the_same_program_do_not_change_a_run() {
 }
 
 #[test]
-fn every_promise_is_kept_with_and_without_faults() {
+fn every_guarantee_holds_with_and_without_faults() {
     for seed in SEEDS {
         let outcome = run(seed);
         assert!(outcome.violations.is_empty(), "seed {seed}: {:?}", outcome.violations);
-        let tally = outcome.tally;
-        assert!(tally.succeeded > 100 && tally.hot_hits > 100 && tally.across > 20, "{tally}");
-        assert_eq!(tally.calm.0, tally.calm.1, "a Remove failed without a fault");
-        assert!(tally.faults.values().sum::<u64>() > 2, "{tally}");
+        let stats = outcome.stats;
+        assert!(stats.succeeded > 100 && stats.hot_hits > 100 && stats.across > 20, "{stats}");
+        assert_eq!(stats.steady.0, stats.steady.1, "a Remove failed without a fault");
+        assert!(stats.faults.values().sum::<u64>() > 2, "{stats}");
     }
 }
 
 #[test]
-fn a_rule_that_is_switched_off_breaks_its_promise() {
-    for (rule, promise) in [
+fn disabling_a_rule_violates_its_guarantee() {
+    for (rule, guarantee) in [
         (Rule::GenerationCheck, "P1"),
         (Rule::HotIsALeaf, "K6"),
         (Rule::OwnDeadline, "flight"),
@@ -59,7 +59,7 @@ fn a_rule_that_is_switched_off_breaks_its_promise() {
         (Rule::SecondOwner, "P4"),
     ] {
         let result = mutations::run_without(messages::run, rule, 1, 10);
-        let broken_promise = result.outcome.map(|outcome| outcome.violations[0].promise);
-        assert_eq!(broken_promise, Some(promise), "{rule:?}");
+        let violated = result.outcome.map(|outcome| outcome.violations[0].guarantee);
+        assert_eq!(violated, Some(guarantee), "{rule:?}");
     }
 }

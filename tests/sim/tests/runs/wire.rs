@@ -14,20 +14,20 @@ const REPEATS: usize = 3;
 const MAX_SEEDS: u64 = 5;
 
 #[test]
-fn a_seed_keeps_every_promise_over_the_wire_and_gives_the_same_run_again() {
+fn a_run_over_the_wire_has_no_violation_and_is_reproducible() {
     let run = || wire::run(SEED, &Options::default());
     let first = run();
-    let tally = &first.tally;
+    let stats = &first.stats;
     assert!(first.violations.is_empty(), "{:?}", first.violations);
-    assert!(tally.events > 1000 && tally.succeeded > 100 && tally.hot_hits > 100, "{tally}");
-    assert_eq!(tally.calm.0, tally.calm.1, "a Remove failed without a fault");
+    assert!(stats.events > 1000 && stats.succeeded > 100 && stats.hot_hits > 100, "{stats}");
+    assert_eq!(stats.steady.0, stats.steady.1, "a Remove failed without a fault");
     // On a very busy machine a run may differ, because the HTTP/2 library also uses the real clock.
     let again = (0..REPEATS).map(|_| run()).find(|again| again.digest == first.digest);
-    assert_eq!(again.map(|again| again.tally), Some(first.tally));
+    assert_eq!(again.map(|again| again.stats), Some(first.stats));
 }
 
 #[test]
-fn a_purge_of_the_owner_alone_breaks_the_promise_of_removes_over_the_wire() {
+fn purging_only_the_owner_violates_p1_over_the_wire() {
     let result = mutations::run_without(wire::run, Rule::PurgeAll, 1, MAX_SEEDS);
-    assert_eq!(result.outcome.map(|outcome| outcome.violations[0].promise), Some("P1"));
+    assert_eq!(result.outcome.map(|outcome| outcome.violations[0].guarantee), Some("P1"));
 }

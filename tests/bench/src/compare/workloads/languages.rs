@@ -10,8 +10,8 @@ use anyhow::Context;
 use crate::compare::Bench;
 use crate::compare::process::Process;
 use crate::compare::rounds::{self, Workload};
-use crate::compare::workloads::wire::{CLIENTS, server_contestant, start_alone, start_node};
-use crate::contestant::alone::Library;
+use crate::compare::workloads::wire::{CLIENTS, server_system, start_alone, start_node};
+use crate::driver::alone::Library;
 
 /// The rounds by which a warm-up is longer than others: Java compiles its code only after thousands of calls.
 const WARM_UP_ROUNDS: u32 = 16;
@@ -47,12 +47,12 @@ pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::
     };
     let both = clients(bench, libraries, data).into_iter().zip(clients(bench, libraries, tonic_address));
     for ((name, at_node), (_, at_tonic)) in both {
-        let mut contestants = [
-            server_contestant("this cache", &node.program, start(at_node)?),
-            server_contestant(TONIC, &tonic.program, start(at_tonic)?),
+        let mut systems = [
+            server_system("this cache", &node.program, start(at_node)?),
+            server_system(TONIC, &tonic.program, start(at_tonic)?),
         ];
         let name = format!("Get over gRPC by {name}, {CLIENTS} callers on one connection");
-        done(rounds::measure(&name, "Gets/s", &mut contestants, &[TONIC], bench.rounds())?);
+        done(rounds::measure(&name, "Gets/s", &mut systems, &[TONIC], bench.rounds())?);
     }
     Ok(())
 }

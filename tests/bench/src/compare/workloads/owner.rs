@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use crate::compare::Bench;
 use crate::compare::connections::{Connections, requests};
-use crate::compare::process::{self, GoLibrary, GoPart, Process, free_ports};
+use crate::compare::process::{self, GoLibrary, GoRole, Process, free_ports};
 use crate::compare::protocol::Protocol;
-use crate::compare::rounds::{self, Contestant, Reading, Workload};
-use crate::compare::workloads::wire::{redis_contestant, server_contestant, start_redis};
-use crate::compare::workloads::{FAMILY, per_second};
-use crate::contestant::nodes;
+use crate::compare::rounds::{self, Reading, SystemUnderTest, Workload};
+use crate::compare::workloads::wire::{redis_system, server_system, start_redis};
+use crate::compare::workloads::{GO_GROUPCACHES, per_second};
+use crate::driver::nodes;
 use crate::keys;
 
 /// The numbers of concurrent callers, each a workload.
@@ -32,13 +32,13 @@ const WARM_UP_GETS: u64 = 3;
 /// A process that gets keys, and the process that owns them.
 struct Pair {
     name: &'static str,
-    asker: Process,
+    requester: Process,
     _owner: Process,
 }
 
 /// Starts `count` of the members, beginning with `first`, in one process.
 fn start_members(keys: usize, first: usize, count: usize, members: &[SocketAddr]) -> anyhow::Result<Process> {
-    let mut command = process::rust_contestant()?;
+    let mut command = process::rust_driver()?;
     command.args(["nodes", &keys.to_string(), &first.to_string(), &count.to_string()]);
     Process::start(command.args(members.iter().map(ToString::to_string)))
 }
@@ -50,12 +50,16 @@ fn start_go_pair(
     library: GoLibrary,
     name: &'static str,
 ) -> anyhow::Result<Pair> {
-    let [owner, asker] = free_ports(2)?[..] else { anyhow::bail!("two ports were not found") };
-    let start = |part, addresses: &[SocketAddr]| {
-        let mut command = process::go_contestant(program, part, library, keys);
+    let [owner, requester] = free_ports(2)?[..] else { anyhow::bail!("two ports were not found") };
+    let start = |role, addresses: &[SocketAddr]| {
+        let mut command = process::go_driver(program, role, library, keys);
         Process::start(command.args(addresses.iter().map(ToString::to_string)))
     };
-    Ok(Pair { name, _owner: start(GoPart::Owner, &[owner])?, asker: start(GoPart::Asker, &[asker, owner])? })
+    Ok(Pair {
+        name,
+        _owner: start(GoRole::Owner, &[owner])?,
+        requester: start(GoRole::Asker, &[requester, owner])?,
+    })
 }
 
 /// One process gets keys that another process owns.
@@ -63,27 +67,27 @@ pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Res
     let (addresses, count) = (free_ports(2)?, bench.settings.keys);
     let owner = start_members(count, 0, 1, &addresses)?;
     let mut pairs =
-        vec![Pair { name: "this cache", asker: start_members(count, 1, 1, &addresses)?, _owner: owner }];
-    for (library, name) in FAMILY {
+        vec![Pair { name: "this cache", requester: start_members(count, 1, 1, &addresses)?, _owner: owner }];
+    for (library, name) in GO_GROUPCACHES {
         if let Some(program) = &bench.settings.go {
             pairs.push(start_go_pair(count, program, library, name)?);
         }
     }
     let redis = start_redis(bench)?;
     for callers in CALLERS {
-        let contestants = pairs.iter_mut().map(|Pair { name, asker, .. }| Contestant {
+        let systems = pairs.iter_mut().map(|Pair { name, requester, .. }| SystemUnderTest {
             name: (*name).to_owned(),
             round: Box::new(move |length| {
-                Ok(Reading { value: per_second(asker.round(callers, length)?), ..Reading::default() })
+                Ok(Reading { value: per_second(requester.round(callers, length)?), ..Reading::default() })
             }),
         });
         let name = format!("Get of a key that another process owns, {callers} callers");
-        let references = FAMILY.map(|(_, name)| name);
-        let mut contestants: Vec<_> = contestants.collect();
+        let references = GO_GROUPCACHES.map(|(_, name)| name);
+        let mut systems: Vec<_> = systems.collect();
         // For one caller it shows what a round trip on this machine takes.
         let redis = redis.as_ref().filter(|_| callers == 1);
-        contestants.extend(redis.map(|redis| redis_contestant(bench, redis, callers)).transpose()?);
-        done(rounds::measure(&name, "Gets/s", &mut contestants, &references, bench.rounds())?);
+        systems.extend(redis.map(|redis| redis_system(bench, redis, callers)).transpose()?);
+        done(rounds::measure(&name, "Gets/s", &mut systems, &references, bench.rounds())?);
     }
     Ok(())
 }
@@ -119,11 +123,11 @@ pub(super) fn clusters(bench: &Bench) -> anyhow::Result<Workload> {
         anyhow::Ok((count, cluster, connections))
     });
     let mut clusters = clusters.collect::<anyhow::Result<Vec<_>>>()?;
-    let contestants = clusters.iter_mut().map(|(count, cluster, connections)| {
-        server_contestant(&format!("{count} nodes"), &cluster.program, |length| connections.round(length))
+    let systems = clusters.iter_mut().map(|(count, cluster, connections)| {
+        server_system(&format!("{count} nodes"), &cluster.program, |length| connections.round(length))
             .by_server_time()
     });
     let name = "Processor time of a Get whose key another node owns, all nodes (less is better)";
-    let mut contestants: Vec<_> = contestants.collect();
-    rounds::measure(name, "µs", &mut contestants, &["3 nodes"], bench.rounds())
+    let mut systems: Vec<_> = systems.collect();
+    rounds::measure(name, "µs", &mut systems, &["3 nodes"], bench.rounds())
 }

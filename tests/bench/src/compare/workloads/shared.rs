@@ -9,9 +9,9 @@ use anyhow::ensure;
 use crate::compare::Bench;
 use crate::compare::protocol::{Protocol, command};
 use crate::compare::rounds::{self, Workload};
-use crate::compare::workloads::wire::{server_contestant, start_node};
-use crate::contestant::loader::{SLOW_LOAD, SLOW_PREFIX};
-use crate::contestant::timed;
+use crate::compare::workloads::wire::{server_system, start_node};
+use crate::driver::loader::{SLOW_LOAD, SLOW_PREFIX};
+use crate::driver::timed;
 use crate::keys;
 
 /// Each caller sends its next Get when it has the reply to the last one.
@@ -22,16 +22,16 @@ const MISS_EVERY: usize = 100;
 
 pub(super) fn measure(bench: &Bench) -> anyhow::Result<Workload> {
     let (node, _, address) = start_node(bench.settings.keys, &[])?;
-    let contestant = |(name, misses)| {
+    let system = |(name, misses)| {
         let mut stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         let round = move |length| timed(length, |stop| call(&mut stream, &bench.order, misses, stop));
-        anyhow::Ok(server_contestant(name, &node.program, round))
+        anyhow::Ok(server_system(name, &node.program, round))
     };
     let (hits, misses) = ("only hits", format!("1 % misses of {} ms", SLOW_LOAD.as_millis()));
-    let mut contestants = [contestant((&*misses, true))?, contestant((hits, false))?];
+    let mut systems = [system((&*misses, true))?, system((hits, false))?];
     let name = format!("Get over the protocol of Redis, {CALLERS} callers on one connection");
-    rounds::measure(&name, "Gets/s", &mut contestants, &[hits], bench.rounds())
+    rounds::measure(&name, "Gets/s", &mut systems, &[hits], bench.rounds())
 }
 
 /// Gets keys until the time is over, and waits for the last replies. Returns their number.

@@ -19,7 +19,7 @@ use crate::compare::Bench;
 use crate::compare::connections::requests;
 use crate::compare::protocol::Protocol;
 use crate::compare::rounds::{self, Workload};
-use crate::compare::workloads::wire::{protocol_contestant, start_node};
+use crate::compare::workloads::wire::{protocol_system, start_node};
 
 /// Every request has a `traceparent`. One of so many is sampled.
 const SAMPLE_EVERY: u64 = 100;
@@ -42,12 +42,12 @@ pub(super) fn measure(bench: &Bench) -> anyhow::Result<Workload> {
     let (on, on_address, _) =
         start_node(bench.settings.keys, &["--otlp-endpoint", &format!("http://{collector}")])?;
     let (off, off_address, _) = start_node(bench.settings.keys, &[])?;
-    let mut contestants = [
-        protocol_contestant("1 % sampled", (&on.program, on_address), protocol, &requests)?.by_server_time(),
-        protocol_contestant(OFF, (&off.program, off_address), protocol, &requests)?.by_server_time(),
+    let mut systems = [
+        protocol_system("1 % sampled", (&on.program, on_address), protocol, &requests)?.by_server_time(),
+        protocol_system(OFF, (&off.program, off_address), protocol, &requests)?.by_server_time(),
     ];
     let name = "Processor time of a hit over HTTP with traces (less is better)";
-    let workload = rounds::measure(name, "µs", &mut contestants, &[OFF], bench.rounds())?;
+    let workload = rounds::measure(name, "µs", &mut systems, &[OFF], bench.rounds())?;
     // Short runs end before the first batch is due.
     ensure!(bench.settings.rounds < 9 || batches.load(Ordering::Relaxed) > 0, "the node has sent no spans");
     Ok(workload)

@@ -11,12 +11,12 @@ use clap::ValueEnum;
 use crate::compare::Bench;
 use crate::compare::calls::Callers;
 use crate::compare::connections::{self, Connections, Request, requests};
-use crate::compare::process::{self, GoLibrary, GoPart, Process, Program, free_ports};
+use crate::compare::process::{self, ChildProcess, GoLibrary, GoRole, Process, free_ports};
 use crate::compare::protocol::Protocol;
-use crate::compare::rounds::{self, Contestant, Reading, Workload};
+use crate::compare::rounds::{self, Reading, SystemUnderTest, Workload};
 use crate::compare::workloads::{GOLANG, per_second};
-use crate::contestant::Round;
-use crate::contestant::alone::Library;
+use crate::driver::Round;
+use crate::driver::alone::Library;
 
 /// The number of clients. Each waits for a response before it sends the next request.
 pub(super) const CLIENTS: usize = 64;
@@ -32,13 +32,13 @@ const MEMCACHED: &str = "memcached, its own protocol";
 
 /// A server and its address.
 pub(super) struct Server {
-    pub(super) program: Program,
+    pub(super) program: ChildProcess,
     pub(super) address: SocketAddr,
 }
 
 /// Starts a node. Returns the address of its data port, which serves HTTP and gRPC, and of its port for Redis.
 pub(super) fn start_node(keys: usize, flags: &[&str]) -> anyhow::Result<(Process, SocketAddr, SocketAddr)> {
-    let mut command = process::rust_contestant()?;
+    let mut command = process::rust_driver()?;
     command.args(["nodes", &keys.to_string(), "0", "1"]).arg(free_ports(1)?[0].to_string());
     let node = Process::start(command.args(flags))?;
     let (data, redis) = (node.ready.data[0], node.ready.redis[0]);
@@ -47,7 +47,7 @@ pub(super) fn start_node(keys: usize, flags: &[&str]) -> anyhow::Result<(Process
 
 /// Starts a server that consists only of a library that nodes use.
 pub(super) fn start_alone(library: Library, keys: usize) -> anyhow::Result<(Process, SocketAddr)> {
-    let mut command = process::rust_contestant()?;
+    let mut command = process::rust_driver()?;
     let name = library.to_possible_value().context("a library without a name")?;
     let server = Process::start(command.args(["alone", name.get_name(), &keys.to_string()]))?;
     let address = server.ready.data[0];
@@ -60,7 +60,7 @@ pub(super) fn start_empty_redis(arguments: &[&str]) -> anyhow::Result<Server> {
     let mut command = Command::new(REDIS);
     // Without saving to disk, as a cache.
     command.args(["--save", "", "--bind", &address.ip().to_string(), "--port", &address.port().to_string()]);
-    Ok(Server { program: Program::start_server(command.args(arguments), address)?, address })
+    Ok(Server { program: ChildProcess::start_server(command.args(arguments), address)?, address })
 }
 
 /// Starts a redis-server with all keys, unless other projects are left out.
@@ -74,14 +74,14 @@ pub(super) fn start_redis(bench: &Bench) -> anyhow::Result<Option<Server>> {
 }
 
 /// redis-server as a contestant, with so many clients that get single keys.
-pub(super) fn redis_contestant<'a>(
+pub(super) fn redis_system<'a>(
     bench: &Bench,
     redis: &'a Server,
     clients: usize,
-) -> anyhow::Result<Contestant<'a>> {
+) -> anyhow::Result<SystemUnderTest<'a>> {
     let requests = requests(&bench.order, 1, |indexes| Protocol::Redis.gets(indexes));
     let mut connections = Connections::connect(Protocol::Redis, vec![(redis.address, requests); clients])?;
-    Ok(server_contestant(REDIS, &redis.program, move |length| connections.round(length)))
+    Ok(server_system(REDIS, &redis.program, move |length| connections.round(length)))
 }
 
 fn start_memcached(keys: usize) -> anyhow::Result<Server> {
@@ -90,47 +90,47 @@ fn start_memcached(keys: usize) -> anyhow::Result<Server> {
     // As root, memcached needs the name of a user.
     command.args(["-m", "1024", "-u", "root", "-l", &address.ip().to_string(), "-p"]);
     command.arg(address.port().to_string());
-    let program = Program::start_server(&mut command, address)?;
+    let program = ChildProcess::start_server(&mut command, address)?;
     connections::store(Protocol::Memcached, address, keys)?;
     Ok(Server { program, address })
 }
 
 /// A contestant with a server. `round` sends the Gets.
-pub(super) fn server_contestant<'a>(
+pub(super) fn server_system<'a>(
     name: &str,
-    server: &'a Program,
+    server: &'a ChildProcess,
     round: impl FnMut(Duration) -> anyhow::Result<Round> + 'a,
-) -> Contestant<'a> {
-    servers_contestant(name, vec![server], round)
+) -> SystemUnderTest<'a> {
+    multi_server_system(name, vec![server], round)
 }
 
 /// The same with servers that work together.
-pub(super) fn servers_contestant<'a>(
+pub(super) fn multi_server_system<'a>(
     name: &str,
-    servers: Vec<&'a Program>,
+    servers: Vec<&'a ChildProcess>,
     mut round: impl FnMut(Duration) -> anyhow::Result<Round> + 'a,
-) -> Contestant<'a> {
+) -> SystemUnderTest<'a> {
     let round = move |length| {
-        let time = || servers.iter().map(|server| server.processor_time()).sum::<anyhow::Result<f64>>();
+        let time = || servers.iter().map(|server| server.cpu_time()).sum::<anyhow::Result<f64>>();
         let before = time()?;
         let round = round(length)?;
         let micros_per_key = |seconds: f64| Some(seconds * 1e6 / round.operations as f64);
         let server = micros_per_key(time()? - before);
-        Ok(Reading { value: per_second(round), server, client: micros_per_key(round.processor) })
+        Ok(Reading { value: per_second(round), server, client: micros_per_key(round.cpu_seconds) })
     };
-    Contestant { name: name.to_owned(), round: Box::new(round) }
+    SystemUnderTest { name: name.to_owned(), round: Box::new(round) }
 }
 
 /// A contestant with a server that gets its requests over [`Connections`].
-pub(super) fn protocol_contestant<'a>(
+pub(super) fn protocol_system<'a>(
     name: &str,
-    (server, address): (&'a Program, SocketAddr),
+    (server, address): (&'a ChildProcess, SocketAddr),
     protocol: Protocol,
     requests: &Arc<[Request]>,
-) -> anyhow::Result<Contestant<'a>> {
+) -> anyhow::Result<SystemUnderTest<'a>> {
     let targets = (0..CLIENTS).map(|_| (address, Arc::clone(requests)));
     let mut connections = Connections::connect(protocol, targets)?;
-    Ok(server_contestant(name, server, move |length| connections.round(length)))
+    Ok(server_system(name, server, move |length| connections.round(length)))
 }
 
 /// Gets of single keys.
@@ -144,38 +144,32 @@ pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Res
         let requests = |protocol: Protocol| requests(&bench.order, keys, |indexes| protocol.gets(indexes));
         let (redis_gets, memcached_gets) = (requests(Protocol::Redis), requests(Protocol::Memcached));
         let node_port = (&node.program, redis_port);
-        let mut contestants =
-            vec![protocol_contestant("this cache, port for Redis", node_port, Protocol::Redis, &redis_gets)?];
+        let mut systems =
+            vec![protocol_system("this cache, port for Redis", node_port, Protocol::Redis, &redis_gets)?];
         if let Some((redis, memcached)) = &stores {
-            contestants.push(protocol_contestant(
+            systems.push(protocol_system(
                 REDIS,
                 (&redis.program, redis.address),
                 Protocol::Redis,
                 &redis_gets,
             )?);
             let memcached = (&memcached.program, memcached.address);
-            contestants.push(protocol_contestant(
-                MEMCACHED,
-                memcached,
-                Protocol::Memcached,
-                &memcached_gets,
-            )?);
+            systems.push(protocol_system(MEMCACHED, memcached, Protocol::Memcached, &memcached_gets)?);
         }
         let name = format!("{name}, {CLIENTS} clients");
-        done(rounds::measure(&name, "Gets/s", &mut contestants, &[REDIS], bench.rounds())?);
+        done(rounds::measure(&name, "Gets/s", &mut systems, &[REDIS], bench.rounds())?);
     }
     Ok(())
 }
 
 fn over_http(
     bench: &Bench,
-    (node, data): (&Program, SocketAddr),
+    (node, data): (&ChildProcess, SocketAddr),
     redis: Option<&Server>,
 ) -> anyhow::Result<Workload> {
     let golang = bench.settings.go.as_ref().map(|program| {
         let address = free_ports(1)?[0];
-        let mut command =
-            process::go_contestant(program, GoPart::Owner, GoLibrary::Golang, bench.settings.keys);
+        let mut command = process::go_driver(program, GoRole::Owner, GoLibrary::Golang, bench.settings.keys);
         anyhow::Ok((Process::start(command.arg(address.to_string()))?, address))
     });
     let golang = golang.transpose()?;
@@ -186,22 +180,22 @@ fn over_http(
     let single_gets =
         |protocol: Protocol| (protocol, requests(&bench.order, 1, |indexes| protocol.gets(indexes)));
     let (protocol, requests) = single_gets(Protocol::Http("/v1/groups/bench/keys/"));
-    let mut contestants = vec![
-        protocol_contestant("this cache, HTTP", (node, data), protocol, &requests)?,
-        protocol_contestant("hyper alone, HTTP", (&hyper.program, hyper_address), protocol, &requests)?,
-        server_contestant("this cache, gRPC, one connection", node, |length| grpc.get(CLIENTS, length)),
-        server_contestant("tonic alone, gRPC, one connection", &tonic.program, |length| {
+    let mut systems = vec![
+        protocol_system("this cache, HTTP", (node, data), protocol, &requests)?,
+        protocol_system("hyper alone, HTTP", (&hyper.program, hyper_address), protocol, &requests)?,
+        server_system("this cache, gRPC, one connection", node, |length| grpc.get(CLIENTS, length)),
+        server_system("tonic alone, gRPC, one connection", &tonic.program, |length| {
             tonic_grpc.get(CLIENTS, length)
         }),
-        server_contestant("this cache, its Rust client", node, |length| client.get(CLIENTS, length)),
+        server_system("this cache, its Rust client", node, |length| client.get(CLIENTS, length)),
     ];
     if let Some((golang, address)) = &golang {
         let (protocol, requests) = single_gets(Protocol::Http("/_groupcache/bench/"));
-        contestants.push(protocol_contestant(GOLANG, (&golang.program, *address), protocol, &requests)?);
+        systems.push(protocol_system(GOLANG, (&golang.program, *address), protocol, &requests)?);
     }
-    contestants.extend(redis.map(|redis| redis_contestant(bench, redis, CLIENTS)).transpose()?);
+    systems.extend(redis.map(|redis| redis_system(bench, redis, CLIENTS)).transpose()?);
     let name = format!("Get from a node, {CLIENTS} clients");
-    rounds::measure(&name, "Gets/s", &mut contestants, &[GOLANG], bench.rounds())
+    rounds::measure(&name, "Gets/s", &mut systems, &[GOLANG], bench.rounds())
 }
 
 /// Gets of many keys at once.
@@ -210,16 +204,16 @@ pub(super) fn many(bench: &Bench) -> anyhow::Result<Workload> {
     let client = Callers::rust_client(data, &bench.order)?;
     let requests = requests(&bench.order, MANY, Protocol::redis_get_many);
     let redis = start_redis(bench)?;
-    let contestant = |name, server| protocol_contestant(name, server, Protocol::Redis, &requests);
-    let mut contestants = vec![
-        server_contestant("this cache, its Rust client", &node.program, |length| {
+    let system = |name, server| protocol_system(name, server, Protocol::Redis, &requests);
+    let mut systems = vec![
+        server_system("this cache, its Rust client", &node.program, |length| {
             client.get_many(CLIENTS, length, MANY)
         }),
-        contestant("this cache, MGET", (&node.program, redis_port))?,
+        system("this cache, MGET", (&node.program, redis_port))?,
     ];
     if let Some(redis) = &redis {
-        contestants.push(contestant("redis-server, MGET", (&redis.program, redis.address))?);
+        systems.push(system("redis-server, MGET", (&redis.program, redis.address))?);
     }
     let name = format!("Get of {MANY} keys at once, {CLIENTS} clients");
-    rounds::measure(&name, "keys/s", &mut contestants, &["redis-server, MGET"], bench.rounds())
+    rounds::measure(&name, "keys/s", &mut systems, &["redis-server, MGET"], bench.rounds())
 }

@@ -7,13 +7,13 @@ use groupcache_group::value::{Key, Outcome};
 use tokio::time::sleep;
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline, key, settings};
-use crate::whole::{replicated, replicated_cluster, wait_until_whole};
+use crate::replicated::{replicated, replicated_cluster, wait_until_in_sync};
 
 /// Longer than a change takes, and longer than other nodes wait before they finish a change of a dead coordinator.
 const LONG: Duration = Duration::from_secs(60);
 
 /// Calls a Set at n0, and leaves while its first messages are on their way.
-async fn set_and_leave(cluster: &Cluster, key: &Key) {
+async fn set_and_cancel(cluster: &Cluster, key: &Key) {
     let counts = ["n1", "n2"].map(|name| (name, cluster.network.count(Message::Purge, name)));
     counts.iter().for_each(|(name, _)| cluster.network.hold(Message::Purge, name));
     let (group, key) = (cluster.group(0), key.clone());
@@ -30,11 +30,11 @@ async fn set_and_leave(cluster: &Cluster, key: &Key) {
 
 /// Fails without rule W7: the caller may have Set a newer value at another node meanwhile.
 #[tokio::test(start_paused = true)]
-async fn a_set_whose_caller_leaves_before_all_nodes_know_of_it_stores_nothing() {
+async fn a_set_whose_caller_cancels_before_all_nodes_know_of_it_stores_nothing() {
     let cluster = replicated_cluster(3).await;
     let key = key("k");
     assert!(cluster.put(1, &key, "newer").await);
-    set_and_leave(&cluster, &key).await;
+    set_and_cancel(&cluster, &key).await;
     sleep(LONG).await;
     cluster.assert_value_everywhere(&key, Some("newer")).await;
     assert!(cluster.put(2, &key, "newest").await, "the abandoned change blocks no later one");
@@ -43,11 +43,11 @@ async fn a_set_whose_caller_leaves_before_all_nodes_know_of_it_stores_nothing() 
 
 /// The same in a group with a loader, where the Set has removed the former value already.
 #[tokio::test(start_paused = true)]
-async fn a_set_whose_caller_leaves_only_removes_the_key_from_a_group_with_a_loader() {
+async fn a_set_whose_caller_cancels_only_removes_the_key_from_a_read_through_group() {
     let cluster = Cluster::with_settings(3, Settings { ttl: None, ..settings() }).await;
     for owner in 0..3 {
         let key = cluster.key_owned_by(&[owner]);
-        set_and_leave(&cluster, &key).await;
+        set_and_cancel(&cluster, &key).await;
         sleep(LONG).await;
         for at in 0..3 {
             assert!(cluster.group(at).cached(key.as_bytes(), Origin::Client).is_none(), "n{at}");
@@ -57,7 +57,7 @@ async fn a_set_whose_caller_leaves_only_removes_the_key_from_a_group_with_a_load
 
 /// Fails if a node that is copying the group makes the others remove entries that it does not have yet.
 #[tokio::test(start_paused = true)]
-async fn acknowledged_values_stay_while_the_successor_of_their_coordinator_copies_the_group() {
+async fn acknowledged_values_stay_while_the_successor_of_their_coordinator_syncs() {
     let mut cluster = replicated_cluster(3).await;
     let keys: Vec<Key> = (0..50).map(|n| key(&format!("key-{n}"))).collect();
     for key in &keys {
@@ -83,7 +83,7 @@ async fn acknowledged_values_stay_while_the_successor_of_their_coordinator_copie
     for name in ["n1", "n2"] {
         cluster.network.release(Message::ReplicaRequest, name);
     }
-    wait_until_whole(&cluster, 0).await;
+    wait_until_in_sync(&cluster, 0).await;
     for key in &keys {
         cluster.assert_value_everywhere(key, Some("value")).await;
     }

@@ -29,7 +29,7 @@ pub struct Rules {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// W1: the node keeps the change with the higher number.
-    ByNumber,
+    ByVersion,
     /// The node keeps the change that arrives last.
     ByArrival,
     /// The node applies a change if no other change was announced since. In groups with a loader, the owner of a key
@@ -39,7 +39,7 @@ pub enum Decision {
 
 /// All rules in force.
 pub const ALL_RULES: Rules =
-    Rules { decision: Decision::ByNumber, announced: true, completed_by_others: true };
+    Rules { decision: Decision::ByVersion, announced: true, completed_by_others: true };
 
 /// A broken promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ struct Node {
     /// The change that the node has applied last, from 1; 0 for the first value.
     value: u8,
     /// The number of that change.
-    number: u8,
+    version: u8,
     /// The highest number that the node knows.
     highest: u8,
     /// The number of announcements that the node has received.
@@ -73,9 +73,9 @@ enum Phase {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Change {
+struct Write {
     phase: Phase,
-    number: u8,
+    version: u8,
     /// The nodes that have answered in this phase.
     answered: u8,
     /// Whether the coordinator has sent the change to the nodes, so that it may arrive.
@@ -91,7 +91,7 @@ struct Change {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct World {
     nodes: [Node; NODES],
-    changes: [Change; 2],
+    writes: [Write; 2],
 }
 
 impl World {
@@ -99,31 +99,31 @@ impl World {
     fn start() -> Self {
         let mut nodes = [Node::default(); NODES];
         nodes[0].highest = 4;
-        World { nodes, changes: [Change::default(); 2] }
+        World { nodes, writes: [Write::default(); 2] }
     }
 
     fn steps(&self, rules: Rules) -> Vec<World> {
         let mut next = Vec::new();
         for at in 0..2 {
-            let change = self.changes[at];
-            match change.phase {
+            let write = self.writes[at];
+            match write.phase {
                 Phase::NotCalled => next.push(self.call(at, rules)),
                 Phase::Announcing | Phase::Applying => {
                     let mut failed = *self;
-                    failed.changes[at].phase = Phase::Failed;
+                    failed.writes[at].phase = Phase::Failed;
                     next.push(failed);
-                    if change.answered == ALL {
+                    if write.answered == ALL {
                         next.push(self.next_phase(at));
                     }
                 }
                 Phase::Succeeded | Phase::Failed => {}
             }
             for node in 0..NODES {
-                if change.phase == Phase::Announcing && change.answered & (1 << node) == 0 {
+                if write.phase == Phase::Announcing && write.answered & (1 << node) == 0 {
                     next.push(self.announce(at, node));
                 }
                 // The change may also arrive late, or again, and other nodes may send it.
-                if change.sent {
+                if write.sent {
                     next.push(self.apply(at, node, rules));
                 }
             }
@@ -134,52 +134,52 @@ impl World {
     /// A client calls a change. The first node coordinates the first change, the second node the second.
     fn call(&self, at: usize, rules: Rules) -> World {
         let mut world = *self;
-        let other = self.changes[1 - at].phase;
-        let number = (self.nodes[at].highest / 2 + 1) * 2 + u8::try_from(at).unwrap_or(0);
-        world.nodes[at].highest = number;
+        let other = self.writes[1 - at].phase;
+        let version = (self.nodes[at].highest / 2 + 1) * 2 + u8::try_from(at).unwrap_or(0);
+        world.nodes[at].highest = version;
         let phase = if rules.announced { Phase::Announcing } else { Phase::Applying };
         let follows_other = matches!(other, Phase::Succeeded | Phase::Failed);
-        world.changes[at] =
-            Change { phase, number, sent: !rules.announced, follows_other, ..Change::default() };
+        world.writes[at] =
+            Write { phase, version, sent: !rules.announced, follows_other, ..Write::default() };
         world
     }
 
     fn next_phase(&self, at: usize) -> World {
         let mut world = *self;
-        let change = &mut world.changes[at];
-        if change.phase == Phase::Announcing {
-            (change.phase, change.answered, change.sent) = (Phase::Applying, 0, true);
+        let write = &mut world.writes[at];
+        if write.phase == Phase::Announcing {
+            (write.phase, write.answered, write.sent) = (Phase::Applying, 0, true);
         } else {
-            change.phase = Phase::Succeeded;
+            write.phase = Phase::Succeeded;
         }
         world
     }
 
     fn announce(&self, at: usize, node: usize) -> World {
         let mut world = *self;
-        let (change, state) = (&mut world.changes[at], &mut world.nodes[node]);
-        state.highest = state.highest.max(change.number);
+        let (write, state) = (&mut world.writes[at], &mut world.nodes[node]);
+        state.highest = state.highest.max(write.version);
         state.generation += 1;
-        change.generations[node] = state.generation;
-        change.answered |= 1 << node;
+        write.generations[node] = state.generation;
+        write.answered |= 1 << node;
         world
     }
 
     fn apply(&self, at: usize, node: usize, rules: Rules) -> World {
         let mut world = *self;
-        let (change, state) = (&mut world.changes[at], &mut world.nodes[node]);
+        let (write, state) = (&mut world.writes[at], &mut world.nodes[node]);
         let applies = match rules.decision {
-            Decision::ByNumber => change.number >= state.number,
+            Decision::ByVersion => write.version >= state.version,
             Decision::ByArrival => true,
-            Decision::ByGeneration => change.generations[node] == state.generation,
+            Decision::ByGeneration => write.generations[node] == state.generation,
         };
         if applies {
-            (state.value, state.number) = (u8::try_from(at + 1).unwrap_or(0), change.number);
+            (state.value, state.version) = (u8::try_from(at + 1).unwrap_or(0), write.version);
         }
-        state.highest = state.highest.max(change.number);
-        change.received |= 1 << node;
-        if change.phase == Phase::Applying {
-            change.answered |= 1 << node;
+        state.highest = state.highest.max(write.version);
+        write.received |= 1 << node;
+        if write.phase == Phase::Applying {
+            write.answered |= 1 << node;
         }
         world
     }
@@ -187,20 +187,20 @@ impl World {
     fn violation(&self, rules: Rules) -> Option<Violation> {
         let is_replaced = |value: u8| {
             (1..=2u8).any(|other| {
-                let change = self.changes[usize::from(other) - 1];
-                other != value && change.phase == Phase::Succeeded && (value == 0 || change.follows_other)
+                let write = self.writes[usize::from(other) - 1];
+                other != value && write.phase == Phase::Succeeded && (value == 0 || write.follows_other)
             })
         };
         if self.nodes.iter().any(|node| is_replaced(node.value)) {
             return Some(Violation::Stale);
         }
-        let is_over = |change: &Change| {
+        let is_over = |write: &Write| {
             // W3: a change that one node has received will reach all nodes.
-            let is_complete = change.received == 0 || change.received == ALL || !rules.completed_by_others;
-            matches!(change.phase, Phase::Succeeded | Phase::Failed) && is_complete
+            let is_complete = write.received == 0 || write.received == ALL || !rules.completed_by_others;
+            matches!(write.phase, Phase::Succeeded | Phase::Failed) && is_complete
         };
         let all_equal = self.nodes.iter().all(|node| node.value == self.nodes[0].value);
-        (!all_equal && self.changes.iter().all(is_over)).then_some(Violation::Diverged)
+        (!all_equal && self.writes.iter().all(is_over)).then_some(Violation::Diverged)
     }
 }
 

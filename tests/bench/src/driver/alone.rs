@@ -26,7 +26,7 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic_prost::ProstCodec;
 
-use crate::contestant::{Ready, serve};
+use crate::driver::{Ready, serve};
 use crate::keys;
 
 /// A library for servers.

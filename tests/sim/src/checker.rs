@@ -6,18 +6,18 @@ use groupcache_group::group::Source;
 use groupcache_group::value::Key;
 use groupcache_group::view::View;
 
+use crate::database::RunningLoad;
 use crate::plan::Plan;
 use crate::reasons::Reasons;
 use crate::registers::Registers;
-use crate::tally::Tally;
-use crate::truth::RunningLoad;
+use crate::stats::RunStats;
 
 /// How much later than its deadline a call may end, in milliseconds.
 const MAX_OVERRUN: u64 = 50;
 
 /// How long after the beginning of calm effects of earlier faults may still show, in milliseconds: longer than a load
 /// may take.
-pub const AFTERMATH: u64 = 4000;
+pub const RECOVERY_TIME: u64 = 4000;
 
 /// The most violations that a run reports.
 const MAX_VIOLATIONS: usize = 20;
@@ -28,7 +28,7 @@ pub struct Violation {
     /// When it was noticed.
     pub at: u64,
     /// The name of the promise.
-    pub promise: &'static str,
+    pub guarantee: &'static str,
     /// What happened.
     pub what: String,
 }
@@ -46,7 +46,7 @@ struct FaultHistory {
 
 /// A Remove, Set or Flush, with the state of the cluster when it was called.
 #[derive(Clone, Debug)]
-pub struct ChangeRecord {
+pub struct WriteRecord {
     /// The indexes of the keys with their counters: if the change succeeds, later Gets must return no older value.
     pub keys: Vec<(usize, u64)>,
     /// When it was called.
@@ -73,7 +73,7 @@ pub struct Floor {
 
 /// The judge of one run.
 #[derive(Debug)]
-pub struct Judge {
+pub struct Checker {
     bound: u64,
     window: u64,
     /// By key: the oldest value that a new Get may return.
@@ -81,53 +81,53 @@ pub struct Judge {
     /// By key: the number of running Gets.
     gets: Vec<u64>,
     /// By key: the number of running Removes, Sets and Flushes.
-    changes: Vec<u64>,
+    writes: Vec<u64>,
     /// By key: when the last successful Remove was called.
     removes_called: Vec<u64>,
     /// By key: the counters of Sets, and when each was called.
     sets: Vec<Vec<(u64, u64)>>,
     /// By key: the time from which no earlier change can have an effect.
-    changes_over: Vec<u64>,
+    writes_over: Vec<u64>,
     history: FaultHistory,
     /// Since when there is calm: no fault, and every member serves by the newest view. `None` if there is none.
-    pub calm_since: Option<u64>,
+    pub steady_since: Option<u64>,
     now: u64,
     reasons: Reasons,
     /// The changes of a group without a loader.
     pub registers: Registers,
     /// The counts of the run.
-    pub tally: Tally,
+    pub stats: RunStats,
     /// The first violations.
     pub violations: Vec<Violation>,
 }
 
-impl Judge {
+impl Checker {
     /// A judge for a new run.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
-        Judge {
+        Checker {
             bound: plan.bound,
             window: plan.window,
             floors: vec![0; plan.keys],
             gets: vec![0; plan.keys],
-            changes: vec![0; plan.keys],
+            writes: vec![0; plan.keys],
             removes_called: vec![0; plan.keys],
             sets: vec![Vec::new(); plan.keys],
-            changes_over: vec![0; plan.keys],
+            writes_over: vec![0; plan.keys],
             history: FaultHistory::default(),
-            calm_since: None,
+            steady_since: None,
             now: 0,
             reasons: Reasons::new(plan),
             registers: Registers::new(plan.keys),
-            tally: Tally { seeds: 1, ..Tally::default() },
+            stats: RunStats { seeds: 1, ..RunStats::default() },
             violations: Vec::new(),
         }
     }
 
     /// Records a violation, unless there are many already.
-    pub fn report_violation(&mut self, at: u64, promise: &'static str, what: String) {
+    pub fn report_violation(&mut self, at: u64, guarantee: &'static str, what: String) {
         if self.violations.len() < MAX_VIOLATIONS {
-            self.violations.push(Violation { at, promise, what });
+            self.violations.push(Violation { at, guarantee, what });
         }
     }
 
@@ -138,10 +138,10 @@ impl Judge {
 
     /// Records the beginning of a fault, and counts it under `kind`.
     pub fn fault_begins(&mut self, kind: &'static str) {
-        *self.tally.faults.entry(kind).or_default() += 1;
+        *self.stats.faults.entry(kind).or_default() += 1;
         self.history.faults += 1;
         self.record_disturbance();
-        self.calm_since = None;
+        self.steady_since = None;
     }
 
     /// Records the end of a fault.
@@ -153,16 +153,16 @@ impl Judge {
     /// Records that a node has adopted a view.
     pub fn view_changed(&mut self) {
         self.record_disturbance();
-        self.calm_since = None;
+        self.steady_since = None;
     }
 
     /// Begins or ends calm. `undisturbed` is true if every member serves by the newest view and there is no fault. Calm
-    /// begins `calm_after` milliseconds after the last fault or adopted view.
-    pub fn update_calm(&mut self, now: u64, undisturbed: bool, calm_after: u64) {
+    /// begins `steady_after` milliseconds after the last fault or adopted view.
+    pub fn update_steady(&mut self, now: u64, undisturbed: bool, steady_after: u64) {
         if !undisturbed || self.history.faults > 0 {
-            self.calm_since = None;
-        } else if self.calm_since.is_none() && now >= self.history.last + calm_after {
-            self.calm_since = Some(now);
+            self.steady_since = None;
+        } else if self.steady_since.is_none() && now >= self.history.last + steady_after {
+            self.steady_since = Some(now);
         }
     }
 
@@ -173,7 +173,7 @@ impl Judge {
 
     /// Records that a Get is called; returns the oldest value that it may return.
     pub fn begin_get(&mut self, key: usize) -> Floor {
-        self.tally.gets += 1;
+        self.stats.gets += 1;
         self.gets[key] += 1;
         Floor { value: self.floors[key], called_at: self.removes_called[key] }
     }
@@ -185,7 +185,7 @@ impl Judge {
 
     /// P1: checks the value that a Get has returned.
     pub fn check_get(&mut self, at: u64, node: usize, key: usize, value: u64, floor: Floor, source: Source) {
-        self.tally.answered += 1;
+        self.stats.answered += 1;
         if value >= floor.value {
             return;
         }
@@ -193,7 +193,7 @@ impl Judge {
         // concurrent and have no order.
         let set = self.sets[key].iter().find(|(counter, _)| *counter == value);
         if set.is_some_and(|(_, called_at)| floor.called_at <= called_at + self.window) {
-            self.tally.unordered += 1;
+            self.stats.unordered += 1;
             return;
         }
         let (Floor { value: oldest, .. }, set) = (floor, if set.is_some() { " (from a Set)" } else { "" });
@@ -205,8 +205,8 @@ impl Judge {
 
     /// Counts the answer of a node that may serve stale copies. P1 does not apply to it.
     pub fn count_exempt_get(&mut self, value: u64, floor: Floor) {
-        self.tally.answered += 1;
-        self.tally.stale += u64::from(value < floor.value);
+        self.stats.answered += 1;
+        self.stats.stale += u64::from(value < floor.value);
     }
 
     /// Records that a Set of this counter is called.
@@ -216,7 +216,7 @@ impl Judge {
 
     /// P5: checks how many milliseconds after its deadline a call has ended.
     pub fn check_deadline(&mut self, at: u64, operation: &'static str, node: usize, late: u64) {
-        self.tally.latest = self.tally.latest.max(late);
+        self.stats.latest = self.stats.latest.max(late);
         if late > MAX_OVERRUN {
             self.report_violation(
                 at,
@@ -227,18 +227,13 @@ impl Judge {
     }
 
     /// Records that a Remove, Set or Flush is called.
-    pub fn begin_change(
-        &mut self,
-        keys: Vec<(usize, u64)>,
-        enough_time: bool,
-        majority: bool,
-    ) -> ChangeRecord {
-        self.tally.removes += 1;
+    pub fn begin_write(&mut self, keys: Vec<(usize, u64)>, enough_time: bool, majority: bool) -> WriteRecord {
+        self.stats.removes += 1;
         for (key, _) in &keys {
-            self.changes[*key] += 1;
+            self.writes[*key] += 1;
         }
         let FaultHistory { faults, changes, last } = self.history;
-        ChangeRecord {
+        WriteRecord {
             with_get: keys.iter().any(|(key, _)| self.gets[*key] > 0),
             called_at: self.now,
             keys,
@@ -252,29 +247,29 @@ impl Judge {
 
     /// Records the result of a Remove, Set or Flush; `None` if it is unknown. The change may have effects until
     /// `until`.
-    pub fn end_change(&mut self, record: &ChangeRecord, succeeded: Option<bool>, until: u64) {
+    pub fn end_write(&mut self, record: &WriteRecord, succeeded: Option<bool>, until: u64) {
         for (key, counter) in &record.keys {
-            self.changes[*key] -= 1;
-            self.changes_over[*key] = self.changes_over[*key].max(until).max(self.now);
+            self.writes[*key] -= 1;
+            self.writes_over[*key] = self.writes_over[*key].max(until).max(self.now);
             if succeeded == Some(true) {
                 self.floors[*key] = self.floors[*key].max(*counter);
                 self.removes_called[*key] = self.removes_called[*key].max(record.called_at);
             }
         }
         let across = record.faults > 0 || self.history.changes != record.changes;
-        self.tally.called_across += u64::from(across);
+        self.stats.called_across += u64::from(across);
         let Some(succeeded) = succeeded else { return };
-        self.tally.succeeded += u64::from(succeeded);
-        self.tally.across += u64::from(succeeded && across);
-        self.tally.with_get += u64::from(succeeded && record.with_get);
+        self.stats.succeeded += u64::from(succeeded);
+        self.stats.across += u64::from(succeeded && across);
+        self.stats.with_get += u64::from(succeeded && record.with_get);
         let count = |share: &mut (u64, u64)| {
             share.0 += 1;
             share.1 += u64::from(succeeded);
         };
-        if record.enough_time && !across && self.calm_since.is_some_and(|since| since < record.called_at) {
-            count(&mut self.tally.calm);
+        if record.enough_time && !across && self.steady_since.is_some_and(|since| since < record.called_at) {
+            count(&mut self.stats.steady);
         } else if record.enough_time && record.faults > 0 && record.settled_before && record.majority {
-            count(&mut self.tally.with_faults);
+            count(&mut self.stats.with_faults);
         }
     }
 
@@ -295,12 +290,12 @@ impl Judge {
             );
             self.report_violation(now, "P4", what);
         }
-        let Some(since) = self.calm_since else { return };
-        if self.changes[key] > 0 {
+        let Some(since) = self.steady_since else { return };
+        if self.writes[key] > 0 {
             return;
         }
         // Loads that were queued while no node had grants are still sent one after the other.
-        let counts_from = (since + AFTERMATH).max(self.changes_over[key]);
+        let counts_from = (since + RECOVERY_TIME).max(self.writes_over[key]);
         if let Some(RunningLoad { node: other, started, .. }) =
             others.iter().find(|load| load.started > counts_from)
         {

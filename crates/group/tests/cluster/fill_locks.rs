@@ -11,27 +11,27 @@ use groupcache_group::value::{Key, Outcome};
 use tokio::time::{Instant, sleep};
 
 use crate::callers::{assert_all_gets_ended, long_deadline};
-use crate::copies::ask;
+use crate::full_sync::ask;
 use crate::network::{Cluster, Message, default_deadline, key};
+use crate::replicated::{replicated, replicated_cluster, wait_until_in_sync};
 use crate::source::unavailable;
-use crate::whole::{replicated, replicated_cluster, wait_until_whole};
 
 impl Cluster {
     async fn fill(
         &self,
         at: usize,
         key: &Key,
-        turn: &FillLock,
+        lock: &FillLock,
         value: &'static str,
     ) -> Result<(), FillError> {
-        let (token, outcome) = (turn.token.clone(), Some(Outcome::Value(value.into())));
+        let (token, outcome) = (lock.token.clone(), Some(Outcome::Value(value.into())));
         self.group(at).fill(Filling { key: key.clone(), token, outcome, ttl: None }, default_deadline()).await
     }
 
     /// Gets a missing key, and returns the right to fill it in.
-    async fn take_turn(&self, at: usize, key: &Key) -> FillLock {
+    async fn acquire_fill_lock(&self, at: usize, key: &Key) -> FillLock {
         match self.group(at).get_or_lock(key.clone(), default_deadline()).await.unwrap() {
-            GetOrLock::Turn(turn) => turn,
+            GetOrLock::Turn(lock) => lock,
             GetOrLock::Answer(answer) => panic!("{answer:?}"),
         }
     }
@@ -43,7 +43,7 @@ fn outcome(answer: Result<Answer, GetError>) -> Outcome {
 
 /// Fails without rule W6.
 #[tokio::test(start_paused = true)]
-async fn a_missing_key_is_filled_in_once_for_callers_at_all_nodes() {
+async fn a_missing_key_is_filled_once_for_callers_at_all_nodes() {
     let cluster = replicated_cluster(3).await;
     let fills = AtomicUsize::new(0);
     let load = || async {
@@ -66,14 +66,14 @@ async fn a_missing_key_is_filled_in_once_for_callers_at_all_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_set_or_remove_during_a_turn_prevails_over_its_fill() {
+async fn a_set_or_remove_during_a_fill_lock_prevails_over_its_fill() {
     let cluster = replicated_cluster(3).await;
     let (set, removed) = (key("set"), key("removed"));
-    let turns = [cluster.take_turn(0, &set).await, cluster.take_turn(1, &removed).await];
+    let locks = [cluster.acquire_fill_lock(0, &set).await, cluster.acquire_fill_lock(1, &removed).await];
     assert!(cluster.put(2, &set, "later").await);
     cluster.remove(2, &removed).await.unwrap();
-    cluster.fill(0, &set, &turns[0], "earlier").await.unwrap();
-    cluster.fill(1, &removed, &turns[1], "earlier").await.unwrap();
+    cluster.fill(0, &set, &locks[0], "earlier").await.unwrap();
+    cluster.fill(1, &removed, &locks[1], "earlier").await.unwrap();
     for at in 0..3 {
         assert_eq!(outcome(cluster.get(at, &set).await), Outcome::Value("later".into()));
         assert_eq!(outcome(cluster.get(at, &removed).await), Outcome::NotFound);
@@ -81,11 +81,11 @@ async fn a_set_or_remove_during_a_turn_prevails_over_its_fill() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_expired_turn_goes_to_the_next_caller() {
+async fn an_expired_fill_lock_passes_to_the_next_caller() {
     let cluster = replicated_cluster(3).await;
     let (key, other) = (key("k"), key("other"));
-    let (started, first) = (Instant::now(), cluster.take_turn(0, &key).await);
-    let second = cluster.take_turn(1, &key).await;
+    let (started, first) = (Instant::now(), cluster.acquire_fill_lock(0, &key).await);
+    let second = cluster.acquire_fill_lock(1, &key).await;
     assert!(started.elapsed() >= first.lapses);
     assert_eq!(cluster.fill(2, &other, &second, "of another key").await, Err(FillError::Foreign));
     let garbled = FillLock { token: "garbled".into(), ..second.clone() };
@@ -96,7 +96,7 @@ async fn an_expired_turn_goes_to_the_next_caller() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_fill_is_returned_to_its_caller_and_the_next_one_tries_at_once() {
+async fn a_failed_fill_is_returned_to_its_caller_and_the_next_one_tries_immediately() {
     let cluster = replicated_cluster(3).await;
     let (one, other) = (cluster.group(0), cluster.group(1));
     let down = LoadError::Failed { code: 14, message: "the source is down".into() };
@@ -114,8 +114,8 @@ async fn a_late_value_is_stored_unless_the_key_has_changed() {
     for is_changed in [false, true] {
         let cluster = replicated_cluster(3).await;
         let key = key("k");
-        let first = cluster.take_turn(0, &key).await;
-        let second = cluster.take_turn(1, &key).await;
+        let first = cluster.acquire_fill_lock(0, &key).await;
+        let second = cluster.acquire_fill_lock(1, &key).await;
         if is_changed {
             cluster.remove(2, &key).await.unwrap();
         }
@@ -140,7 +140,7 @@ async fn a_late_value_is_stored_unless_the_key_has_changed() {
 
 /// Catches: another caller computes the value, too, because the first one takes longer than a turn.
 #[tokio::test(start_paused = true)]
-async fn a_turn_lasts_as_long_as_its_caller_computes() {
+async fn a_fill_lock_lasts_as_long_as_its_caller_computes() {
     let cluster = replicated_cluster(3).await;
     let fills = AtomicUsize::new(0);
     let load = || async {
@@ -162,7 +162,7 @@ async fn a_turn_lasts_as_long_as_its_caller_computes() {
 async fn callers_that_wait_at_one_node_share_their_requests_to_the_owner() {
     let cluster = replicated_cluster(3).await;
     let key = cluster.key_owned_by(&[0]);
-    let turn = cluster.take_turn(2, &key).await;
+    let lock = cluster.acquire_fill_lock(2, &key).await;
     let before = cluster.network.count(Message::ReplicaRequest, "n0");
     let group = cluster.group(1);
     let get = || {
@@ -170,7 +170,7 @@ async fn callers_that_wait_at_one_node_share_their_requests_to_the_owner() {
     };
     let fill = async {
         sleep(Duration::from_secs(2)).await;
-        cluster.fill(2, &key, &turn, "computed").await.unwrap();
+        cluster.fill(2, &key, &lock, "computed").await.unwrap();
     };
     let (answers, ()) = futures::join!(join_all((0..500).map(|_| get())), fill);
     for answer in answers {
@@ -181,18 +181,18 @@ async fn callers_that_wait_at_one_node_share_their_requests_to_the_owner() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_owner_is_replaced_by_the_second() {
+async fn an_unresponsive_owner_is_replaced_by_the_second() {
     let cluster = replicated_cluster(3).await;
     let key = cluster.key_owned_by(&[0, 2]);
     cluster.network.hold(Message::ReplicaRequest, "n0");
     let soon = Instant::now() + Duration::from_secs(1);
-    let turn = cluster.group(1).get_or_lock(key.clone(), soon).await.unwrap();
-    assert!(matches!(turn, GetOrLock::Turn(_)), "the second owner gives the turn");
+    let lock = cluster.group(1).get_or_lock(key.clone(), soon).await.unwrap();
+    assert!(matches!(lock, GetOrLock::Turn(_)), "the second owner gives the turn");
 }
 
 /// Fails if a turn lasts longer than the call that has it.
 #[tokio::test(start_paused = true)]
-async fn the_turn_of_a_caller_that_leaves_goes_to_the_next_one() {
+async fn the_fill_lock_of_a_cancelled_caller_passes_to_the_next_one() {
     let cluster = replicated_cluster(3).await;
     let key = cluster.key_owned_by(&[0]);
     for at in 0..2 {
@@ -210,22 +210,22 @@ async fn the_turn_of_a_caller_that_leaves_goes_to_the_next_one() {
         assert!(fill.await.unwrap_err().is_cancelled());
     }
     let started = Instant::now();
-    cluster.take_turn(2, &key).await;
+    cluster.acquire_fill_lock(2, &key).await;
     assert!(started.elapsed() < Duration::from_secs(1));
 }
 
 /// Fails if a turn ends with the caller's Fill instead of with the change that it started.
 #[tokio::test(start_paused = true)]
-async fn a_fill_is_finished_after_its_caller_has_left() {
+async fn a_fill_is_finished_after_its_caller_has_cancelled() {
     let cluster = replicated_cluster(3).await;
     let key = cluster.key_owned_by(&[0]);
-    let turn = cluster.take_turn(0, &key).await;
+    let lock = cluster.acquire_fill_lock(0, &key).await;
     let count = cluster.network.count(Message::Purge, "n1");
     cluster.network.hold(Message::Purge, "n1");
     let group = cluster.group(0);
     let filling = Filling {
         key: key.clone(),
-        token: turn.token,
+        token: lock.token,
         outcome: Some(Outcome::Value("stored".into())),
         ttl: None,
     };
@@ -247,8 +247,8 @@ async fn a_fill_is_finished_after_its_caller_has_left() {
 async fn p2_an_isolated_node_returns_no_entries_to_other_nodes() {
     let settings = Settings { on_quorum_loss: QuorumLoss::ServeStale, ..replicated() };
     let cluster = Cluster::with_settings(3, settings).await;
-    wait_until_whole(&cluster, 0).await;
-    wait_until_whole(&cluster, 2).await;
+    wait_until_in_sync(&cluster, 0).await;
+    wait_until_in_sync(&cluster, 2).await;
     let key = key("removed");
     assert!(cluster.put(0, &key, "old").await);
     cluster.network.isolate("n2");
@@ -259,7 +259,7 @@ async fn p2_an_isolated_node_returns_no_entries_to_other_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn gets_that_may_fill_a_key_in_are_counted_with_one_result() {
+async fn gets_that_may_fill_a_key_are_counted_with_one_result() {
     let cluster = replicated_cluster(3).await;
     let group = cluster.group(0);
     let load = || async { Ok(Loaded::value("computed")) };
@@ -267,7 +267,7 @@ async fn gets_that_may_fill_a_key_in_are_counted_with_one_result() {
     assert!(join_all(gets).await.into_iter().all(|answer| answer.is_ok()));
     let fails = group.get_or_fill(key("fails"), || async { Err(unavailable()) }, default_deadline());
     assert_eq!(fails.await, Err(GetError::Load(unavailable())));
-    cluster.take_turn(0, &key("turn")).await;
+    cluster.acquire_fill_lock(0, &key("turn")).await;
     let stats = group.stats();
     assert_all_gets_ended(&stats);
     assert_eq!((stats.gets, stats.loaded, stats.failed, stats.abandoned), (12, 3, 1, 0));

@@ -17,20 +17,20 @@ use groupcache_process::telemetry::{self, LogFormat, TelemetryArgs};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 
-use crate::contestant::alone::Library;
-use crate::contestant::hits::Store;
+use crate::driver::alone::Library;
+use crate::driver::hits::Store;
 
 pub mod alone;
-mod family;
 pub mod hits;
 pub(crate) mod loader;
 pub mod nodes;
+mod rust_groupcache;
 mod sequence;
 mod stores;
 
 /// The kinds of contestants.
 #[derive(Clone, Debug, Subcommand)]
-pub enum Part {
+pub enum Role {
     /// Gets of cached keys.
     Hits {
         /// The cache.
@@ -97,23 +97,24 @@ pub struct Round {
     /// The length of the round.
     pub seconds: f64,
     /// The processor time of the contestant's whole process, in seconds.
-    pub processor: f64,
+    #[serde(rename = "processor")]
+    pub cpu_seconds: f64,
 }
 
 /// Runs a contestant until its input ends.
 ///
 /// # Errors
 /// If a Get is no hit, or its value is wrong.
-pub fn run(part: &Part) -> anyhow::Result<()> {
+pub fn run(role: &Role) -> anyhow::Result<()> {
     // As in a node. Without a log, each span of the libraries would be offered to the crate `log`.
     telemetry::init(&TelemetryArgs { filter: "error".to_owned(), format: LogFormat::Text })?;
-    match part {
-        Part::Hits { store, keys, order } => hits::run(*store, *keys, order),
-        Part::Alone { library, keys } => alone::run(*library, *keys),
-        Part::Nodes { keys, first, count, members, traces } => {
+    match role {
+        Role::Hits { store, keys, order } => hits::run(*store, *keys, order),
+        Role::Alone { library, keys } => alone::run(*library, *keys),
+        Role::Nodes { keys, first, count, members, traces } => {
             nodes::run(*keys, *first..*first + *count, members, traces)
         }
-        Part::WithoutLoader { copies, members } => nodes::run_without_loader(*copies, members),
+        Role::WithoutLoader { copies, members } => nodes::run_key_value(*copies, members),
     }
 }
 
@@ -128,8 +129,8 @@ fn serve(
         let line = line?;
         let (callers, milliseconds) =
             line.split_once(' ').context("expected a line with CALLERS MILLISECONDS")?;
-        let figures = round(callers.parse()?, Duration::from_millis(milliseconds.parse()?))?;
-        writeln!(output, "{}", serde_json::to_string(&figures)?)?;
+        let stats = round(callers.parse()?, Duration::from_millis(milliseconds.parse()?))?;
+        writeln!(output, "{}", serde_json::to_string(&stats)?)?;
     }
     Ok(())
 }
@@ -140,7 +141,7 @@ pub(crate) fn timed(
     work: impl FnOnce(&Arc<AtomicBool>) -> anyhow::Result<u64>,
 ) -> anyhow::Result<Round> {
     let stop = Arc::new(AtomicBool::new(false));
-    let (started, processor) = (Instant::now(), processor_time());
+    let (started, cpu_before) = (Instant::now(), cpu_time());
     let operations = std::thread::scope(|scope| {
         let clock = scope.spawn(|| {
             std::thread::park_timeout(length);
@@ -151,8 +152,8 @@ pub(crate) fn timed(
         clock.thread().unpark();
         operations
     })?;
-    let processor = (processor_time() - processor).as_secs_f64();
-    Ok(Round { operations, seconds: started.elapsed().as_secs_f64(), processor })
+    let cpu_seconds = (cpu_time() - cpu_before).as_secs_f64();
+    Ok(Round { operations, seconds: started.elapsed().as_secs_f64(), cpu_seconds })
 }
 
 /// The resident memory of this process, in bytes.
@@ -164,7 +165,7 @@ pub(crate) fn resident_bytes() -> anyhow::Result<u64> {
 }
 
 /// The processor time of this process.
-fn processor_time() -> Duration {
+fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     Duration::new(time.tv_sec.try_into().unwrap_or_default(), time.tv_nsec.try_into().unwrap_or_default())
 }

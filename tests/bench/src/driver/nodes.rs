@@ -30,8 +30,8 @@ use groupcache_ring::rendezvous::Ring;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::contestant::loader::BenchLoader;
-use crate::contestant::{Ready, serve, timed};
+use crate::driver::loader::BenchLoader;
+use crate::driver::{Ready, serve, timed};
 use crate::keys;
 
 /// The memory for the entries of each node.
@@ -100,7 +100,7 @@ pub(super) fn run(
 
 /// Runs all members, with a group that has no loader: Owned with `copies`, else Replicated.
 /// Other processes make the calls.
-pub(super) fn run_without_loader(copies: Option<usize>, members: &[SocketAddr]) -> anyhow::Result<()> {
+pub(super) fn run_key_value(copies: Option<usize>, members: &[SocketAddr]) -> anyhow::Result<()> {
     let runtime = runtime::build()?;
     let group = match copies {
         Some(copies) => json!({"name": keys::GROUP, "loader": "None", "copies": copies, "maxBytes": "64Mi"}),

@@ -11,8 +11,8 @@ use groupcache::{Groupcache, GroupcachePeer, ValueLoader};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 
-use crate::contestant::loader::BenchLoader;
-use crate::contestant::sequence::Gets;
+use crate::driver::loader::BenchLoader;
+use crate::driver::sequence::Gets;
 use crate::keys;
 
 /// A value that is shared and not copied when the cache returns it.

@@ -13,10 +13,10 @@ use groupcache_group::value::{Key, Outcome};
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
-use crate::contestant::loader::BenchLoader;
-use crate::contestant::sequence::{Gets, KeySequence};
-use crate::contestant::stores::{self, MAX_BYTES};
-use crate::contestant::{Ready, family, resident_bytes, serve, timed};
+use crate::driver::loader::BenchLoader;
+use crate::driver::sequence::{Gets, KeySequence};
+use crate::driver::stores::{self, MAX_BYTES};
+use crate::driver::{Ready, resident_bytes, rust_groupcache, serve, timed};
 use crate::keys;
 
 /// A cache in this process.
@@ -43,7 +43,7 @@ pub(super) fn run(store: Store, count: usize, order: &Path) -> anyhow::Result<()
     let fill: Fill = match store {
         Store::Get => get,
         Store::Cached => cached,
-        Store::Groupcache => family::fill,
+        Store::Groupcache => rust_groupcache::fill,
         Store::QuickCache => quick,
         Store::Moka => moka,
     };

@@ -16,8 +16,8 @@ const FILLS: u64 = 100;
 
 /// The share of changes, in a thousand, whose callers repeat them at another node if they take too long, and the
 /// longest time that these callers wait, in milliseconds.
-const IMPATIENT: u64 = 400;
-const PATIENCE: u64 = 3000;
+const RETRIED: u64 = 400;
+const MAX_RETRY_TIMEOUT: u64 = 3000;
 
 /// The milliseconds after a change of the membership in which additional Removes are called.
 const REMOVES_AFTER_CHANGE: u64 = 300;
@@ -49,17 +49,17 @@ pub struct CallSpec {
     /// The time until the deadline, in milliseconds.
     pub timeout: u64,
     /// The time after which the caller leaves, in milliseconds.
-    pub leaves_after: Option<u64>,
+    pub cancels_after: Option<u64>,
     /// Whether the caller then makes the same change at another node.
-    pub repeats: bool,
+    pub retries: bool,
 }
 
 /// Draws the calls of all applications.
 #[derive(Debug)]
-pub struct Callers {
+pub struct Workload {
     rng: SeededRng,
     /// For the callers that repeat their changes.
-    patience: SeededRng,
+    retry_rng: SeededRng,
     keys: usize,
     gets: u64,
     removes: u64,
@@ -71,16 +71,16 @@ pub struct Callers {
     extra_removes: Vec<u64>,
 }
 
-impl Callers {
+impl Workload {
     /// Callers as busy as planned.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
         let (keys, gets, removes) = (plan.keys, plan.gets, plan.removes);
-        let (rng, patience) = (SeededRng::new(plan.seed, 6), SeededRng::new(plan.seed, 8));
+        let (rng, retry_rng) = (SeededRng::new(plan.seed, 6), SeededRng::new(plan.seed, 8));
         let fills = if plan.is_key_value { FILLS } else { 0 };
-        Callers {
+        Workload {
             rng,
-            patience,
+            retry_rng,
             keys,
             gets,
             removes,
@@ -107,7 +107,7 @@ impl Callers {
         let extra = self.extra_removes.extract_if(.., |at| *at <= now).count();
         for _ in 0..extra + usize::from(self.rng.permille(self.removes)) {
             let node = self.rng.one_of(running);
-            let call = self.change(node);
+            let call = self.write(node);
             // Applications that are notified of a change read the key while its purges are under way.
             if self.rng.permille(FOLLOWED) {
                 let gets = self.rng.number(1, 10);
@@ -155,24 +155,25 @@ impl Callers {
 
     fn get(&mut self, node: usize, keys: Vec<usize>) -> CallSpec {
         let timeout = self.rng.one_of(&GET_TIMEOUTS);
-        let leaves_after = self.rng.permille(40).then(|| self.rng.number(1, 60));
+        let cancels_after = self.rng.permille(40).then(|| self.rng.number(1, 60));
         let fills = self.fills > 0 && keys.len() == 1 && self.rng.permille(self.fills);
         let operation = if fills { Operation::Fill } else { Operation::Get };
-        CallSpec { operation, keys, node, timeout, leaves_after, repeats: false }
+        CallSpec { operation, keys, node, timeout, cancels_after, retries: false }
     }
 
     /// A Remove, Set or Flush.
-    fn change(&mut self, node: usize) -> CallSpec {
+    fn write(&mut self, node: usize) -> CallSpec {
         let timeout = self.rng.one_of(&REMOVE_TIMEOUTS);
-        let leaves_after = self.rng.permille(30).then(|| self.rng.number(1, 300));
+        let cancels_after = self.rng.permille(30).then(|| self.rng.number(1, 300));
         let (operation, keys) = match self.rng.number(0, 1000) {
             0..5 => (Operation::Flush, (0..self.keys).collect()),
             5..120 => (Operation::Remove, self.several_keys(3)),
             120..280 => (Operation::Set, vec![self.key()]),
             _ => (Operation::Remove, vec![self.key()]),
         };
-        let repeats = leaves_after.is_none() && self.patience.permille(IMPATIENT);
-        let leaves_after = if repeats { Some(self.patience.number(1, PATIENCE)) } else { leaves_after };
-        CallSpec { operation, keys, node, timeout, leaves_after, repeats }
+        let retries = cancels_after.is_none() && self.retry_rng.permille(RETRIED);
+        let cancels_after =
+            if retries { Some(self.retry_rng.number(1, MAX_RETRY_TIMEOUT)) } else { cancels_after };
+        CallSpec { operation, keys, node, timeout, cancels_after, retries }
     }
 }

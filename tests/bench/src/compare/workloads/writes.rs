@@ -11,7 +11,7 @@ use crate::compare::connections::{Connections, REQUESTS, requests};
 use crate::compare::process::{self, Process, free_ports};
 use crate::compare::protocol::{Protocol, command, redis_key};
 use crate::compare::rounds::{self, Workload};
-use crate::compare::workloads::wire::{CLIENTS, Server, servers_contestant, start_empty_redis};
+use crate::compare::workloads::wire::{CLIENTS, Server, multi_server_system, start_empty_redis};
 use crate::keys;
 
 const SERVERS: usize = 3;
@@ -40,7 +40,7 @@ fn start_replicated_redis(bench: &Bench) -> anyhow::Result<Vec<Server>> {
 pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
     let start = |flags: &[&str]| {
         let members = free_ports(SERVERS)?.into_iter().map(|address| address.to_string());
-        Process::start(process::rust_contestant()?.arg("without-loader").args(flags).args(members))
+        Process::start(process::rust_driver()?.arg("without-loader").args(flags).args(members))
     };
     let nodes = [
         ("this cache, Owned, 2 copies", start(&["--copies", "2"])?),
@@ -62,7 +62,7 @@ pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::
     let commands: [(&str, &str, &[&str]); 3] =
         [("SET", "SET", &[&value]), ("INCR", "INCR", &[]), ("SET NX", "SET", &[&value, "NX", "PX", "10"])];
     for (number, (name, verb, arguments)) in commands.into_iter().enumerate() {
-        let mut contestants = Vec::new();
+        let mut systems = Vec::new();
         for (name, programs, addresses, waits) in &clusters {
             let wait = if *waits { command(&["WAIT", "1", "30000"]) } else { String::new() };
             let requests = requests(&order, 1, |indexes| {
@@ -72,12 +72,12 @@ pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::
             });
             let targets =
                 addresses.iter().cycle().take(CLIENTS).map(|address| (*address, Arc::clone(&requests)));
-            let mut connections = Connections::connect(Protocol::RedisChanges { waits: *waits }, targets)?;
-            contestants
-                .push(servers_contestant(name, programs.clone(), move |length| connections.round(length)));
+            let mut connections = Connections::connect(Protocol::RedisWrites { waits: *waits }, targets)?;
+            systems
+                .push(multi_server_system(name, programs.clone(), move |length| connections.round(length)));
         }
         let name = format!("{name} at {SERVERS} servers, {CLIENTS} clients");
-        done(rounds::measure(&name, "changes/s", &mut contestants, &[REDIS], bench.rounds())?);
+        done(rounds::measure(&name, "changes/s", &mut systems, &[REDIS], bench.rounds())?);
     }
     Ok(())
 }

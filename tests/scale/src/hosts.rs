@@ -13,7 +13,7 @@ use serde_json::json;
 /// The prefix of every machine's name.
 const PREFIX: &str = "scale-";
 /// The label and the taint of the machines. The nodes of this measurement run on them only, and nothing else does.
-pub(crate) const MARK: &str = "scale.groupcache.dev/machine";
+pub(crate) const LABEL: &str = "scale.groupcache.dev/machine";
 /// The number of pods per machine: the default of kubelets.
 const MAX_PODS: usize = 110;
 /// The time between two heartbeats. The control plane waits for several times as long.
@@ -49,13 +49,13 @@ pub(crate) async fn create(client: &Client, count: usize) -> Result<()> {
             "metadata": {
                 "name": name,
                 "labels": {
-                    MARK: "true",
+                    LABEL: "true",
                     "kubernetes.io/hostname": name,
                     "kubernetes.io/os": "linux",
                     "topology.kubernetes.io/zone": format!("zone-{}", number % 3),
                 },
             },
-            "spec": {"taints": [{"key": MARK, "value": "true", "effect": "NoSchedule"}]},
+            "spec": {"taints": [{"key": LABEL, "value": "true", "effect": "NoSchedule"}]},
         });
         nodes.create(&PostParams::default(), &serde_json::from_value(node)?).await?;
         let capacity = json!({"cpu": "64", "memory": "512Gi", "pods": MAX_PODS.to_string()});
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_always_room_for_one_pod_more() {
+    fn there_is_always_capacity_for_one_more_pod() {
         assert_eq!((needed(1), needed(110), needed(111), needed(900)), (2, 2, 3, 10));
     }
 }

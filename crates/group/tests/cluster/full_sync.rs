@@ -12,7 +12,7 @@ use groupcache_ring::{State, Version};
 use tokio::time::sleep;
 
 use crate::network::{Cluster, GROUP, default_deadline, key, member};
-use crate::whole::{replicated, replicated_cluster, wait_until_whole};
+use crate::replicated::{replicated, replicated_cluster, wait_until_in_sync};
 
 /// A size of which several values fill one part of a copy.
 const VALUE_BYTES: usize = 60 << 10;
@@ -29,7 +29,7 @@ async fn set_large_values(cluster: &Cluster, count: usize) -> Vec<Key> {
 
 /// Fails if the source node drops a copy that is still being read for a new one, and starts again at a later part.
 #[tokio::test(start_paused = true)]
-async fn many_nodes_that_start_together_all_copy_every_part() {
+async fn many_nodes_that_start_together_all_sync_every_part() {
     let mut cluster = replicated_cluster(12).await;
     let keys = set_large_values(&cluster, 60).await;
     for at in 3..12 {
@@ -37,20 +37,20 @@ async fn many_nodes_that_start_together_all_copy_every_part() {
     }
     cluster.wait_until_serving().await;
     for at in 3..12 {
-        wait_until_whole(&cluster, at).await;
+        wait_until_in_sync(&cluster, at).await;
         assert_eq!(cluster.group(at).sizes().main_entries, keys.len() as u64, "n{at}");
     }
 }
 
 /// Sends a request to a node on behalf of another one.
-pub(crate) async fn ask<R: Ask>(node: &Groups, asker: &str, request: R) -> R::Answer {
+pub(crate) async fn ask<R: Ask>(node: &Groups, requester: &str, request: R) -> R::Answer {
     let (group, version, deadline) = (GROUP.into(), Version::new(1, 1), default_deadline());
     let call = Call { group, version, deadline, request: request.into_request() };
-    R::answer(node.answer(asker, call, usize::MAX).await.unwrap().answer).unwrap()
+    R::answer(node.answer(requester, call, usize::MAX).await.unwrap().answer).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_in_use_is_kept_and_only_a_first_part_starts_one() {
+async fn a_sync_in_progress_is_kept_and_only_a_first_part_starts_one() {
     let cluster = replicated_cluster(1).await;
     set_large_values(&cluster, 20).await;
     let request =
@@ -102,6 +102,6 @@ async fn a_node_that_returns_gets_the_entries_of_the_others() {
     assert!(!standing.remembers);
     cluster.adopt(3, members(State::Active));
     cluster.wait_until_serving().await;
-    wait_until_whole(&cluster, 2).await;
+    wait_until_in_sync(&cluster, 2).await;
     cluster.assert_value_everywhere(&present, Some("value")).await;
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// The counts of one run, or of several.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct RunStats {
     /// Runs.
     pub seeds: u64,
     /// Simulated time in milliseconds.
@@ -38,7 +38,7 @@ pub struct Tally {
     /// The same, whatever their result was.
     pub called_across: u64,
     /// Those with enough time and without a fault: called and succeeded.
-    pub calm: (u64, u64),
+    pub steady: (u64, u64),
     /// Those with enough time during faults, at a node that reaches a majority: called and succeeded.
     pub with_faults: (u64, u64),
     /// Gets that returned the value of a Set which was concurrent with a Remove.
@@ -51,9 +51,9 @@ pub struct Tally {
     pub latest: u64,
 }
 
-impl Tally {
+impl RunStats {
     /// Adds the counts of another run.
-    pub fn add(&mut self, other: &Tally) {
+    pub fn add(&mut self, other: &RunStats) {
         let sums = [
             (&mut self.seeds, other.seeds),
             (&mut self.simulated, other.simulated),
@@ -72,8 +72,8 @@ impl Tally {
             (&mut self.called_across, other.called_across),
             (&mut self.unordered, other.unordered),
             (&mut self.stale, other.stale),
-            (&mut self.calm.0, other.calm.0),
-            (&mut self.calm.1, other.calm.1),
+            (&mut self.steady.0, other.steady.0),
+            (&mut self.steady.1, other.steady.1),
             (&mut self.with_faults.0, other.with_faults.0),
             (&mut self.with_faults.1, other.with_faults.1),
         ];
@@ -94,7 +94,7 @@ impl Tally {
 
     /// Removes, Sets and Flushes during a change of faults or views, per minute of processor time.
     #[must_use]
-    pub fn changes_across_faults_per_minute(&self, cpu_time: Duration) -> f64 {
+    pub fn writes_across_faults_per_minute(&self, cpu_time: Duration) -> f64 {
         self.called_across as f64 / cpu_time.as_secs_f64().max(1e-9) * 60.0
     }
 }
@@ -105,9 +105,9 @@ pub fn percent((called, succeeded): (u64, u64)) -> f64 {
     if called == 0 { 100.0 } else { 100.0 * succeeded as f64 / called as f64 }
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for RunStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Tally { seeds, events, messages, loads, gets, answered, hits, hot_hits, .. } = self;
+        let RunStats { seeds, events, messages, loads, gets, answered, hits, hot_hits, .. } = self;
         writeln!(f, "simulated  {:.2} cluster-hours, {seeds} seeds, {events} events", self.hours())?;
         let kinds: Vec<String> = self.faults.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
         writeln!(f, "faults     {}: {}", self.faults.values().sum::<u64>(), kinds.join(", "))?;
@@ -115,7 +115,7 @@ impl fmt::Display for Tally {
             f,
             "Gets       {gets} called, {answered} answered, {hits} from the node itself ({hot_hits} hot); {loads} loads, {messages} messages"
         )?;
-        let Tally { removes, succeeded, fenced, with_get, across, called_across, .. } = self;
+        let RunStats { removes, succeeded, fenced, with_get, across, called_across, .. } = self;
         writeln!(
             f,
             "Removes    {removes} called, {succeeded} succeeded and checked, {fenced} of them barred"
@@ -127,8 +127,8 @@ impl fmt::Display for Tally {
         writeln!(
             f,
             "           succeed without faults {:.2} % of {}, within faults {:.2} % of {}",
-            percent(self.calm),
-            self.calm.0,
+            percent(self.steady),
+            self.steady.0,
             percent(self.with_faults),
             self.with_faults.0
         )?;

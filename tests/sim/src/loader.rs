@@ -9,8 +9,8 @@ use groupcache_group::loader::{LoadError, LoadRequest, Loaded, Loader};
 use groupcache_group::simulation;
 use tokio::time::sleep;
 
+use crate::database::{LoadOutcome, RunningLoad};
 use crate::shared::Shared;
-use crate::truth::{LoadOutcome, RunningLoad};
 
 /// The loader of one node.
 #[derive(Debug)]
@@ -30,15 +30,15 @@ impl SourceLoader {
     fn start(&self, key: usize) -> (LoadGuard, u64, LoadOutcome) {
         let now = self.shared.now();
         let load = RunningLoad { id: 0, node: self.node, started: now, flight: simulation::flying() };
-        let (load, counter, others, outcome) = self.shared.truth.lock().start(key, load);
+        let (load, counter, others, outcome) = self.shared.database.lock().start(key, load);
         self.shared.note("loads", self.node, key as u64, counter);
         let waited = load
             .flight
             .map_or(0, |flight| u64::try_from(flight.started.elapsed().as_millis()).unwrap_or(u64::MAX));
-        let mut judge = self.shared.judge.lock();
-        judge.check_concurrent_loads(now, key, &load, &others);
-        judge.check_load_reason(now, self.node, key, &self.shared.keys[key], waited);
-        drop(judge);
+        let mut checker = self.shared.checker.lock();
+        checker.check_concurrent_loads(now, key, &load, &others);
+        checker.check_load_reason(now, self.node, key, &self.shared.keys[key], waited);
+        drop(checker);
         (LoadGuard { shared: self.shared.clone(), key, id: load.id }, counter, outcome)
     }
 }
@@ -52,7 +52,7 @@ struct LoadGuard {
 
 impl Drop for LoadGuard {
     fn drop(&mut self) {
-        self.shared.truth.lock().end(self.key, self.id);
+        self.shared.database.lock().end(self.key, self.id);
     }
 }
 

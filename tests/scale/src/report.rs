@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use crate::arguments::Arguments;
 use crate::audit::{self, Request};
-use crate::operator::Cost;
+use crate::operator::ResourceUsage;
 
 /// The most memory that the operator may use.
 const MAX_BYTES: u64 = 256 << 20;
@@ -18,9 +18,9 @@ const MEBIBYTE: f64 = (1 << 20) as f64;
 
 /// The steps of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub(crate) enum Step {
+pub(crate) enum RoundStep {
     #[serde(rename = "made")]
-    Made,
+    Created,
     #[serde(rename = "idle")]
     Idle,
     #[serde(rename = "one changed")]
@@ -31,7 +31,7 @@ pub(crate) enum Step {
     PodReplaced,
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for RoundStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
     }
@@ -40,7 +40,7 @@ impl fmt::Display for Step {
 /// A measured step of a round.
 #[derive(Clone, Debug)]
 pub(crate) struct Phase {
-    pub(crate) what: Step,
+    pub(crate) what: RoundStep,
     /// The cluster that the step changes; `None`: all of them.
     pub(crate) about: Option<String>,
     pub(crate) began: Timestamp,
@@ -54,8 +54,8 @@ pub(crate) struct Phase {
 
 /// A step with its requests to the API server, without those for the Lease.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Part {
-    what: Step,
+pub(crate) struct StepStats {
+    what: RoundStep,
     seconds: f64,
     cpu_seconds: f64,
     resident_mib: f64,
@@ -66,11 +66,11 @@ pub(crate) struct Part {
 
 /// The report of a round.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Figures {
+pub(crate) struct Report {
     clusters: usize,
     members: usize,
     light: bool,
-    parts: Vec<Part>,
+    parts: Vec<StepStats>,
     peak_mib: f64,
     /// The memory of this process, divided by its nodes.
     node_mib: f64,
@@ -79,28 +79,28 @@ pub(crate) struct Figures {
     peak_bytes: u64,
 }
 
-impl Figures {
+impl Report {
     pub(crate) fn new(
         arguments: &Arguments,
-        cost: Cost,
+        usage: ResourceUsage,
         nodes_bytes: u64,
         nodes: usize,
         phases: &[Phase],
         requests: &[Request],
     ) -> Self {
-        let parts = phases.iter().map(|phase| Part::new(phase, requests)).collect();
-        let mut figures = Self {
+        let parts = phases.iter().map(|phase| StepStats::new(phase, requests)).collect();
+        let mut report = Self {
             clusters: arguments.clusters,
             members: arguments.members,
             light: arguments.light,
             parts,
-            peak_mib: cost.peak_bytes as f64 / MEBIBYTE,
+            peak_mib: usage.peak_bytes as f64 / MEBIBYTE,
             node_mib: nodes_bytes as f64 / MEBIBYTE / nodes.max(1) as f64,
             promises_kept: true,
-            peak_bytes: cost.peak_bytes,
+            peak_bytes: usage.peak_bytes,
         };
-        figures.promises_kept = figures.verdict().is_ok();
-        figures
+        report.promises_kept = report.check_limits().is_ok();
+        report
     }
 
     /// The report as text.
@@ -138,12 +138,12 @@ impl Figures {
     ///
     /// # Errors
     /// Names the limit and the figure.
-    pub(crate) fn verdict(&self) -> Result<()> {
+    pub(crate) fn check_limits(&self) -> Result<()> {
         if self.peak_bytes > MAX_BYTES {
             let limit = MAX_BYTES as f64 / MEBIBYTE;
             bail!("the operator used {:.0} MiB, more than {limit:.0} MiB", self.peak_mib);
         }
-        let idle = self.parts.iter().find(|part| part.what == Step::Idle);
+        let idle = self.parts.iter().find(|part| part.what == RoundStep::Idle);
         if let Some(idle) = idle.filter(|idle| idle.writes > 0) {
             bail!("the operator wrote while the clusters were idle: {:?}", idle.requests);
         }
@@ -151,7 +151,7 @@ impl Figures {
     }
 }
 
-impl Part {
+impl StepStats {
     fn new(phase: &Phase, requests: &[Request]) -> Self {
         let is_in_phase = |request: &&Request| {
             let about = phase.about.as_ref().is_none_or(|name| request.uri.contains(name));
@@ -159,7 +159,7 @@ impl Part {
         };
         let counted: Vec<&Request> = requests.iter().filter(is_in_phase).collect();
         let reads = counted.iter().filter(|request| request.is_read()).count();
-        Part {
+        StepStats {
             what: phase.what,
             seconds: phase.took.as_secs_f64(),
             cpu_seconds: phase.cpu.as_secs_f64(),
@@ -175,10 +175,10 @@ impl Part {
 mod tests {
     use super::*;
 
-    fn figures(requests: &[(&str, &str, &str)], peak_bytes: u64) -> Figures {
+    fn report(requests: &[(&str, &str, &str)], peak_bytes: u64) -> Report {
         let at = |text: &str| text.parse::<Timestamp>().unwrap();
         let phase = Phase {
-            what: Step::Idle,
+            what: RoundStep::Idle,
             about: None,
             began: at("2026-01-01T00:00:00Z"),
             ended: at("2026-01-01T00:05:00Z"),
@@ -194,27 +194,34 @@ mod tests {
         };
         let requests: Vec<Request> = requests.iter().map(request).collect();
         let arguments = Arguments { clusters: 1, members: 1, ..Arguments::empty() };
-        Figures::new(&arguments, Cost { peak_bytes, ..Cost::default() }, 0, 0, &[phase], &requests)
+        Report::new(
+            &arguments,
+            ResourceUsage { peak_bytes, ..ResourceUsage::default() },
+            0,
+            0,
+            &[phase],
+            &requests,
+        )
     }
 
     #[test]
     fn a_write_while_idle_fails_the_round_except_for_the_lease() {
         let lease = ("update", "leases", "01");
-        assert!(figures(&[lease, ("get", "pods", "02")], 0).verdict().is_ok());
-        assert!(figures(&[lease, ("patch", "pods", "06")], 0).verdict().is_ok(), "that was later");
-        assert!(figures(&[lease, ("patch", "cacheclusters/status", "02")], 0).verdict().is_err());
+        assert!(report(&[lease, ("get", "pods", "02")], 0).check_limits().is_ok());
+        assert!(report(&[lease, ("patch", "pods", "06")], 0).check_limits().is_ok(), "that was later");
+        assert!(report(&[lease, ("patch", "cacheclusters/status", "02")], 0).check_limits().is_err());
     }
 
     #[test]
     fn too_much_memory_fails_the_round() {
-        assert!(figures(&[], 256 << 20).verdict().is_ok());
-        assert!(figures(&[], (256 << 20) + 1).verdict().is_err());
+        assert!(report(&[], 256 << 20).check_limits().is_ok());
+        assert!(report(&[], (256 << 20) + 1).check_limits().is_err());
     }
 
     #[test]
     fn the_table_has_reads_and_writes_separately() {
         let table =
-            figures(&[("list", "pods", "01"), ("get", "secrets", "01"), ("create", "events", "01")], 0);
+            report(&[("list", "pods", "01"), ("get", "secrets", "01"), ("create", "events", "01")], 0);
         assert!(table.table().contains("         2         1\n"), "{}", table.table());
     }
 }

@@ -24,13 +24,13 @@ pub(crate) fn replicated() -> Settings {
 pub(crate) async fn replicated_cluster(count: usize) -> Cluster {
     let cluster = Cluster::with_settings(count, replicated()).await;
     for at in 0..count {
-        wait_until_whole(&cluster, at).await;
+        wait_until_in_sync(&cluster, at).await;
     }
     cluster
 }
 
 /// Waits until the node has all entries of the group.
-pub(crate) async fn wait_until_whole(cluster: &Cluster, at: usize) {
+pub(crate) async fn wait_until_in_sync(cluster: &Cluster, at: usize) {
     let until = Instant::now() + LONG;
     while let Some(waits_for) = cluster.group(at).waiting_for() {
         assert!(Instant::now() < until, "n{at} waits for {waits_for}");
@@ -102,7 +102,7 @@ async fn sets_removes_and_flushes_at_any_node_reach_every_node() {
 
 /// Fails without rule W1.
 #[tokio::test(start_paused = true)]
-async fn after_concurrent_changes_of_a_key_all_nodes_have_the_same_value() {
+async fn after_concurrent_writes_to_a_key_all_nodes_have_the_same_value() {
     let cluster = replicated_cluster(3).await;
     cluster.network.delay_up_to(Message::Purge, 200);
     for round in 0..40 {
@@ -122,7 +122,7 @@ async fn after_concurrent_changes_of_a_key_all_nodes_have_the_same_value() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_isolated_node_cannot_change_keys_and_catches_up_before_it_answers_again() {
+async fn an_isolated_node_cannot_write_and_catches_up_before_it_answers_again() {
     let cluster = replicated_cluster(3).await;
     let (removed, changed, stays) = (key("removed"), key("changed"), key("stays"));
     for key in [&removed, &changed, &stays] {
@@ -135,7 +135,7 @@ async fn an_isolated_node_cannot_change_keys_and_catches_up_before_it_answers_ag
     assert!(cluster.put(1, &changed, "new").await);
     assert_eq!(cluster.get(2, &removed).await, Err(GetError::NotReady), "it may have missed the Remove");
     cluster.network.rejoin("n2");
-    wait_until_whole(&cluster, 2).await;
+    wait_until_in_sync(&cluster, 2).await;
     cluster.assert_value_everywhere(&removed, None).await;
     cluster.assert_value_everywhere(&changed, Some("new")).await;
     cluster.assert_value_everywhere(&stays, Some("old")).await;
@@ -144,7 +144,7 @@ async fn an_isolated_node_cannot_change_keys_and_catches_up_before_it_answers_ag
 /// No change can succeed while no node has grants, for example because the machine of all was paused. So no entry can
 /// be outdated afterwards.
 #[tokio::test(start_paused = true)]
-async fn entries_survive_a_time_without_grants_at_all_nodes() {
+async fn entries_survive_a_time_without_a_lease_at_all_nodes() {
     let cluster = replicated_cluster(3).await;
     let key = key("k");
     assert!(cluster.put(0, &key, "value").await);
@@ -155,7 +155,7 @@ async fn entries_survive_a_time_without_grants_at_all_nodes() {
     names.iter().for_each(|name| cluster.network.rejoin(name));
     cluster.wait_until_serving().await;
     for at in 0..3 {
-        wait_until_whole(&cluster, at).await;
+        wait_until_in_sync(&cluster, at).await;
         assert_eq!(cluster.group(at).stats().taken_over, 0);
     }
     cluster.assert_value_everywhere(&key, Some("value")).await;
@@ -180,7 +180,7 @@ async fn a_new_process_asks_the_others_until_it_has_all_entries() {
     cluster.remove(0, &keys[8]).await.unwrap();
     cluster.network.release(Message::ReplicaRequest, "n0");
     cluster.network.release(Message::ReplicaRequest, "n2");
-    wait_until_whole(&cluster, 1).await;
+    wait_until_in_sync(&cluster, 1).await;
     assert_eq!(cluster.group(1).sizes().main_entries, 4999);
     cluster.assert_value_everywhere(&keys[8], None).await;
     cluster.assert_value_everywhere(&keys[4999], Some("value")).await;
@@ -188,7 +188,7 @@ async fn a_new_process_asks_the_others_until_it_has_all_entries() {
 
 /// Fails without rule W3.
 #[tokio::test(start_paused = true)]
-async fn all_nodes_agree_on_a_change_whose_coordinator_was_lost_half_way() {
+async fn all_nodes_agree_on_a_write_whose_coordinator_was_lost_half_way() {
     let cluster = replicated_cluster(3).await;
     let key = key("k");
     assert!(cluster.put(0, &key, "old").await);
@@ -216,13 +216,13 @@ async fn all_nodes_agree_on_a_change_whose_coordinator_was_lost_half_way() {
     assert_ne!(cached(1), cached(2), "only one node has the change");
     sleep(LONG).await;
     cluster.network.rejoin("n0");
-    wait_until_whole(&cluster, 0).await;
+    wait_until_in_sync(&cluster, 0).await;
     let values = cluster.values_everywhere(&key).await;
     assert!(values[0].is_some() && values.iter().all(|value| *value == values[0]), "{values:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn changes_succeed_although_a_node_is_lost() {
+async fn writes_succeed_although_a_node_is_lost() {
     let cluster = replicated_cluster(3).await;
     cluster.network.isolate("n2");
     let key = key("k");
@@ -234,7 +234,7 @@ async fn changes_succeed_although_a_node_is_lost() {
 
 /// Catches: a change that bars the lost node when it is announced, and again before it is made.
 #[tokio::test(start_paused = true)]
-async fn a_change_bars_a_lost_node_once() {
+async fn a_write_fences_a_lost_node_once() {
     let cluster = replicated_cluster(3).await;
     cluster.network.isolate("n2");
     let before = cluster.network.count(Message::Bar, "n1");
@@ -270,7 +270,7 @@ async fn new_limits_for_bytes_and_keys_apply_and_keep_the_entries_that_fit() {
 
 /// In a replicated group with a loader, nodes do not copy all entries, but each keeps the keys that it was asked for.
 #[tokio::test(start_paused = true)]
-async fn with_a_loader_each_node_keeps_the_keys_that_it_was_asked_for() {
+async fn in_a_read_through_group_each_node_keeps_the_keys_that_it_was_asked_for() {
     let cluster = Cluster::start(3).await;
     for node in &cluster.nodes {
         node.configure(vec![(replicated(), cluster.source.clone())]);
@@ -289,7 +289,7 @@ async fn with_a_loader_each_node_keeps_the_keys_that_it_was_asked_for() {
 
 /// Catches: a Set that waited in a broken connection, and is stored by a node that has missed the Remove after it.
 #[tokio::test(start_paused = true)]
-async fn a_late_message_brings_no_removed_key_back_to_a_node_that_has_copied_the_group() {
+async fn a_late_message_brings_no_removed_key_back_to_a_node_that_has_synced() {
     for is_restarted in [false, true] {
         let (mut cluster, key) = (replicated_cluster(3).await, key("k"));
         let change = |number, as_of, step| Change { as_of, ..Change::new(number, step) };
@@ -305,7 +305,7 @@ async fn a_late_message_brings_no_removed_key_back_to_a_node_that_has_copied_the
         }
         cluster.network.rejoin("n2");
         cluster.wait_until_serving().await;
-        wait_until_whole(&cluster, 2).await;
+        wait_until_in_sync(&cluster, 2).await;
 
         // The coordinator of the Set may have known the number of the Remove from its announcement.
         for as_of in [set, remove] {

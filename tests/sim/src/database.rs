@@ -36,7 +36,7 @@ pub struct RunningLoad {
 
 /// The counters of all keys, and the running loads.
 #[derive(Debug)]
-pub struct Truth {
+pub struct Database {
     rng: SeededRng,
     counters: Vec<u64>,
     loading: Vec<Vec<RunningLoad>>,
@@ -58,11 +58,11 @@ pub enum LoadOutcome {
     Hangs,
 }
 
-impl Truth {
+impl Database {
     /// A source whose counters are all zero.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
-        Truth {
+        Database {
             rng: SeededRng::new(plan.seed, 3),
             counters: vec![0; plan.keys],
             loading: vec![Vec::new(); plan.keys],

@@ -17,7 +17,7 @@ fn prevent_peeks(cluster: &Cluster) {
 }
 
 /// Waits until the node has taken over at least `count` entries.
-pub(crate) async fn wait_until_taken_over(cluster: &Cluster, at: usize, count: u64) {
+pub(crate) async fn wait_for_handoff(cluster: &Cluster, at: usize, count: u64) {
     for _ in 0..1_000 {
         if cluster.group(at).stats().taken_over >= count {
             return;
@@ -34,13 +34,13 @@ async fn get_all(cluster: &Cluster, at: usize, keys: &[Key]) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_owner_takes_its_keys_over_before_any_get() {
+async fn keys_are_handed_off_to_a_new_owner_before_any_get() {
     let mut cluster = three_active_and_one_joining(settings()).await;
     let keys = keys_that_move(300);
     get_all(&cluster, 0, &keys).await;
     prevent_peeks(&cluster);
     cluster.adopt(4, four_active_members());
-    wait_until_taken_over(&cluster, 3, 300).await;
+    wait_for_handoff(&cluster, 3, 300).await;
     for key in &keys {
         assert_eq!(cluster.get(3, key).await.unwrap().source, Source::Main);
     }
@@ -64,7 +64,7 @@ async fn the_most_recently_used_keys_come_first_and_do_not_fill_the_whole_cache(
         assert_eq!(cluster.get(0, key).await.unwrap().source, Source::Main);
     }
     cluster.adopt(4, four_active_members());
-    wait_until_taken_over(&cluster, 3, 100).await;
+    wait_for_handoff(&cluster, 3, 100).await;
     tokio::time::sleep(Duration::from_secs(10)).await;
     let is_cached = |key: &Key| cluster.group(3).cached(key.as_bytes(), Origin::Client).is_some();
     assert_eq!(unused.iter().filter(|(_, key)| is_cached(key)).count(), 0);
@@ -74,13 +74,13 @@ async fn the_most_recently_used_keys_come_first_and_do_not_fill_the_whole_cache(
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_values_are_taken_over_in_several_calls() {
+async fn large_values_are_handed_off_in_several_calls() {
     let mut cluster = three_active_and_one_joining(Settings { max_bytes: 32 << 20, ..settings() }).await;
     let keys = keys_that_move(20);
     *cluster.source.response.lock() = crate::source::Response::LargeValue(100_000);
     get_all(&cluster, 0, &keys).await;
     cluster.adopt(4, four_active_members());
-    wait_until_taken_over(&cluster, 3, 20).await;
+    wait_for_handoff(&cluster, 3, 20).await;
     assert_eq!(
         cluster.network.count(Message::PeekMany, "n0"),
         10,
@@ -90,7 +90,7 @@ async fn large_values_are_taken_over_in_several_calls() {
 
 /// The former owner reads the value before the purge, and the new owner gets it after the purge.
 #[tokio::test(start_paused = true)]
-async fn k1_a_take_over_does_not_undo_a_remove() {
+async fn k1_a_handoff_does_not_undo_a_remove() {
     let mut cluster = three_active_and_one_joining(settings()).await;
     let keys = keys_that_move(3);
     get_all(&cluster, 0, &keys).await;
@@ -100,13 +100,13 @@ async fn k1_a_take_over_does_not_undo_a_remove() {
     cluster.source.bump(&keys[0]);
     cluster.remove(1, &keys[0]).await.unwrap();
     cluster.network.release(Message::PeekManyReply, "n0");
-    wait_until_taken_over(&cluster, 3, 2).await;
+    wait_for_handoff(&cluster, 3, 2).await;
     assert_eq!(cluster.group(3).stats().fenced, 1);
     assert_eq!(counter(&cluster.get(3, &keys[0]).await.unwrap()), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn k2_a_key_inside_its_window_is_not_taken_over() {
+async fn k2_a_key_inside_its_window_is_not_handed_off() {
     let mut cluster = three_active_and_one_joining(settings()).await;
     let keys = keys_that_move(3);
     get_all(&cluster, 0, &keys).await;
@@ -120,7 +120,7 @@ async fn k2_a_key_inside_its_window_is_not_taken_over() {
     cluster.network.wait_for_messages(Message::Purge, "n0", 1).await;
     // The former owner still has the old value when it is asked.
     cluster.network.release(Message::PeekMany, "n0");
-    wait_until_taken_over(&cluster, 3, 2).await;
+    wait_for_handoff(&cluster, 3, 2).await;
     cluster.network.release(Message::Purge, "n0");
     remove.await.unwrap().unwrap();
     tokio::time::sleep(WINDOW).await;
@@ -129,7 +129,7 @@ async fn k2_a_key_inside_its_window_is_not_taken_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn k4_a_new_process_takes_keys_over_only_after_its_first_window() {
+async fn k4_a_new_process_starts_a_handoff_only_after_its_first_window() {
     let mut cluster = three_active_and_one_joining(settings()).await;
     let keys = keys_that_move(100);
     get_all(&cluster, 0, &keys).await;
@@ -137,7 +137,7 @@ async fn k4_a_new_process_takes_keys_over_only_after_its_first_window() {
     cluster.adopt(4, four_active_members());
     tokio::time::sleep(WINDOW / 2).await;
     assert_eq!(cluster.group(3).stats().taken_over, 0);
-    wait_until_taken_over(&cluster, 3, 100).await;
+    wait_for_handoff(&cluster, 3, 100).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -152,12 +152,12 @@ async fn a_value_that_was_loaded_meanwhile_is_not_replaced() {
     cluster.source.bump(&keys[0]);
     assert_eq!(counter(&cluster.get(3, &keys[0]).await.unwrap()), 1);
     cluster.network.release(Message::PeekManyReply, "n0");
-    wait_until_taken_over(&cluster, 3, 1).await;
+    wait_for_handoff(&cluster, 3, 1).await;
     assert_eq!(counter(&cluster.get(3, &keys[0]).await.unwrap()), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_of_the_ring_replaces_the_take_over_in_progress() {
+async fn a_change_of_the_ring_replaces_the_handoff_in_progress() {
     let mut cluster = three_active_and_one_joining(settings()).await;
     let keys = keys_that_move(2);
     get_all(&cluster, 0, &keys).await;
@@ -169,7 +169,7 @@ async fn a_change_of_the_ring_replaces_the_take_over_in_progress() {
     let drain_one = |at| member(at, if at == 1 { State::Draining } else { State::Active });
     cluster.adopt(5, (0..4).map(drain_one).collect());
     cluster.network.release(Message::Keys, "n0");
-    wait_until_taken_over(&cluster, 3, 2).await;
+    wait_for_handoff(&cluster, 3, 2).await;
     tokio::time::sleep(Duration::from_secs(20)).await;
     assert_eq!(cluster.group(3).stats().offered, 2, "only the later take-over gets them");
     assert!(!cluster.group(3).is_taking_over());
@@ -178,7 +178,7 @@ async fn a_change_of_the_ring_replaces_the_take_over_in_progress() {
 /// A member that does not know the new ring yet does not list these keys for their new owner, so it must be asked
 /// again.
 #[tokio::test(start_paused = true)]
-async fn an_unreachable_member_is_asked_again_and_a_silent_one_is_skipped() {
+async fn an_unreachable_member_is_asked_again_and_an_unresponsive_one_is_skipped() {
     let mut cluster = three_active_and_one_joining(settings()).await;
     let keys = keys_that_move(5);
     get_all(&cluster, 0, &keys).await;
@@ -187,7 +187,7 @@ async fn an_unreachable_member_is_asked_again_and_a_silent_one_is_skipped() {
     cluster.adopt(4, four_active_members());
     cluster.network.wait_for_messages(Message::Keys, "n0", 3).await;
     cluster.network.release(Message::Keys, "n0");
-    wait_until_taken_over(&cluster, 3, 5).await;
+    wait_for_handoff(&cluster, 3, 5).await;
     // The silent member does not keep the last one from being asked.
     cluster.network.wait_for_messages(Message::Keys, "n2", 1).await;
 }

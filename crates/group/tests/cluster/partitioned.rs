@@ -14,13 +14,13 @@ use groupcache_ring::State;
 use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, WINDOW, default_deadline, key, member, settings};
-use crate::whole::wait_until_whole;
+use crate::replicated::wait_until_in_sync;
 
 /// The alias that makes [`Cluster::start_process`] leave the loader out.
-pub(crate) const WITHOUT_LOADER: &str = "without a loader";
+pub(crate) const KEY_VALUE_ALIAS: &str = "without a loader";
 
 pub(crate) fn owned(copies: usize) -> Settings {
-    Settings { copies, aliases: vec![WITHOUT_LOADER.to_owned()], ..settings() }
+    Settings { copies, aliases: vec![KEY_VALUE_ALIAS.to_owned()], ..settings() }
 }
 
 fn keys(count: usize) -> Vec<Key> {
@@ -29,19 +29,19 @@ fn keys(count: usize) -> Vec<Key> {
 
 impl Cluster {
     /// Starts nodes that have an empty group without a loader, and waits until each may answer for its part.
-    pub(crate) async fn without_loader(count: usize, settings: Settings) -> Cluster {
+    pub(crate) async fn key_value_cluster(count: usize, settings: Settings) -> Cluster {
         let cluster = Cluster::with_settings(count, settings).await;
-        cluster.wait_for_shares().await;
+        cluster.wait_for_partitions().await;
         // The nodes remember the changes of the last seconds only from now on.
         sleep(WINDOW * 5).await;
         cluster
     }
 
     /// Waits until no entries move any more.
-    async fn wait_for_shares(&self) {
+    async fn wait_for_partitions(&self) {
         self.wait_until_serving().await;
         for at in (0..self.nodes.len()).filter(|at| self.nodes[*at].view().unwrap().may_keep()) {
-            wait_until_whole(self, at).await;
+            wait_until_in_sync(self, at).await;
         }
         self.wait_until(|| {
             self.nodes.iter().all(|node| !node.view().unwrap().may_keep() || !node.are_taking_over())
@@ -96,7 +96,7 @@ impl Cluster {
 #[tokio::test(start_paused = true)]
 async fn each_entry_is_at_as_many_nodes_as_the_group_has_copies() {
     for copies in [1, 2] {
-        let (cluster, keys) = (Cluster::without_loader(3, owned(copies)).await, keys(60));
+        let (cluster, keys) = (Cluster::key_value_cluster(3, owned(copies)).await, keys(60));
         cluster.assert_values(&[0, 1, 2], &keys, None).await;
         cluster.put_all(&keys, "one").await;
         assert_eq!(cluster.entries().iter().sum::<u64>(), 60 * copies as u64);
@@ -112,7 +112,7 @@ async fn each_entry_is_at_as_many_nodes_as_the_group_has_copies() {
 
 #[tokio::test(start_paused = true)]
 async fn a_missing_key_costs_one_call_to_its_owner() {
-    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let calls = |message| (0..3).map(|at| cluster.network.count(message, &format!("n{at}"))).sum::<usize>();
     let questions = calls(Message::ReplicaRequest);
     assert_eq!(cluster.value(0, &cluster.key_owned_by(&[1])).await, None);
@@ -122,8 +122,8 @@ async fn a_missing_key_costs_one_call_to_its_owner() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn keys_are_counted_by_the_deadline_without_gets_also_if_an_owner_is_silent() {
-    let cluster = Cluster::without_loader(3, owned(1)).await;
+async fn keys_are_counted_by_the_deadline_without_gets_also_if_an_owner_is_unresponsive() {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let keys = [0, 1, 2].map(|owner| cluster.keys_owned_by(&[owner], 100)).concat();
     cluster.put_all(&keys[1..], "one").await;
     assert_eq!(cluster.group(0).count_present(keys.clone(), default_deadline()).await, Some(299));
@@ -134,8 +134,8 @@ async fn keys_are_counted_by_the_deadline_without_gets_also_if_an_owner_is_silen
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_popular_key_is_copied_and_every_change_reaches_the_copy() {
-    let cluster = Cluster::without_loader(3, owned(1)).await;
+async fn a_popular_key_is_copied_and_every_write_reaches_the_copy() {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let key = cluster.key_owned_by(&[1]);
     for value in [Some("one"), Some("two"), None] {
         match value {
@@ -152,8 +152,8 @@ async fn a_popular_key_is_copied_and_every_change_reaches_the_copy() {
 
 /// Catches: a hot copy of the former value, which was on its way while the key changed.
 #[tokio::test(start_paused = true)]
-async fn a_copy_that_arrives_after_a_change_is_not_kept() {
-    let cluster = Cluster::without_loader(3, owned(1)).await;
+async fn a_copy_that_arrives_after_a_write_is_not_kept() {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let key = cluster.key_owned_by(&[1]);
     assert!(cluster.put(1, &key, "old").await);
     sleep(WINDOW).await;
@@ -172,19 +172,19 @@ async fn a_copy_that_arrives_after_a_change_is_not_kept() {
 #[tokio::test(start_paused = true)]
 async fn entries_move_with_the_ring_and_are_found_all_the_time() {
     for copies in [1, 2] {
-        let (mut cluster, keys) = (Cluster::without_loader(4, owned(copies)).await, keys(200));
+        let (mut cluster, keys) = (Cluster::key_value_cluster(4, owned(copies)).await, keys(200));
         cluster.put_all(&keys, "one").await;
         cluster.network.delay_up_to(Message::ReplicaRequest, 300);
         for (round, at) in (1..).zip([3, 2]) {
             cluster.set_state(round * 10, at, State::Draining);
             cluster.assert_values(&[0, 1], &keys, Some("one")).await;
-            cluster.wait_for_shares().await;
+            cluster.wait_for_partitions().await;
             cluster.set_state(round * 10 + 1, at, State::Joining);
             cluster.replace_process(at, round * 10 + 1, &owned(copies));
             cluster.wait_for_entries(200 * copies).await;
             cluster.set_state(round * 10 + 2, at, State::Active);
             cluster.assert_values(&[0, 1, at], &keys, Some("one")).await;
-            cluster.wait_for_shares().await;
+            cluster.wait_for_partitions().await;
             cluster.wait_for_entries(200 * copies).await;
             assert!(cluster.entries()[at] > 25 * copies as u64, "{:?}", cluster.entries());
         }
@@ -194,8 +194,8 @@ async fn entries_move_with_the_ring_and_are_found_all_the_time() {
 
 /// Rule S3.
 #[tokio::test(start_paused = true)]
-async fn a_holder_fetches_a_value_that_a_coordinator_with_another_ring_has_stored_elsewhere() {
-    let cluster = Cluster::without_loader(4, owned(1)).await;
+async fn a_replica_fetches_a_value_that_a_coordinator_with_another_ring_has_stored_elsewhere() {
+    let cluster = Cluster::key_value_cluster(4, owned(1)).await;
     let key = cluster.key_owned_by(&[3, 1]);
     // The steps of that coordinator. Real ones would learn of each other's rings before the Set.
     let send = async |at, number, step| cluster.send_step(at, &key, Change::new(number, step)).await;
@@ -216,8 +216,8 @@ async fn a_holder_fetches_a_value_that_a_coordinator_with_another_ring_has_store
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_two_copies_no_value_is_lost_with_one_node_after_the_other() {
-    let (mut cluster, keys) = (Cluster::without_loader(3, owned(2)).await, keys(60));
+async fn with_two_copies_no_value_is_lost_when_nodes_are_lost_one_by_one() {
+    let (mut cluster, keys) = (Cluster::key_value_cluster(3, owned(2)).await, keys(60));
     cluster.put_all(&keys, "one").await;
     for lost in 0..3 {
         let (name, others) = (format!("n{lost}"), [(lost + 1) % 3, (lost + 2) % 3]);
@@ -227,7 +227,7 @@ async fn with_two_copies_no_value_is_lost_with_one_node_after_the_other() {
         assert!(others.iter().all(|at| cluster.group(*at).held(keys[lost].as_bytes()).is_some()));
         cluster.replace_process(lost, 1, &owned(2));
         cluster.network.rejoin(&name);
-        cluster.wait_for_shares().await;
+        cluster.wait_for_partitions().await;
         cluster.wait_for_entries(120).await;
         // A node is ready only when it gives grants, too.
         sleep(DEFAULT_BOUND * 2).await;
@@ -238,8 +238,8 @@ async fn with_two_copies_no_value_is_lost_with_one_node_after_the_other() {
 
 /// Rule S6.
 #[tokio::test(start_paused = true)]
-async fn a_node_that_was_cut_off_keeps_its_entries_except_those_that_have_changed() {
-    let cluster = Cluster::without_loader(3, owned(1)).await;
+async fn a_node_that_was_isolated_keeps_its_entries_except_those_that_have_changed() {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let keys = cluster.keys_owned_by(&[2], 3);
     cluster.put_all(&keys, "old").await;
     cluster.network.isolate("n2");
@@ -248,7 +248,7 @@ async fn a_node_that_was_cut_off_keeps_its_entries_except_those_that_have_change
     assert!(cluster.put(1, &keys[1], "new").await);
     assert_eq!(cluster.get(2, &keys[0]).await, Err(GetError::NotReady));
     cluster.network.rejoin("n2");
-    cluster.wait_for_shares().await;
+    cluster.wait_for_partitions().await;
     for (key, value) in keys.iter().zip([None, Some("new"), Some("old")]) {
         cluster.assert_values(&[0, 1, 2], std::slice::from_ref(key), value).await;
     }
@@ -257,21 +257,21 @@ async fn a_node_that_was_cut_off_keeps_its_entries_except_those_that_have_change
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_cannot_tell_how_long_it_was_paused_drops_all_its_entries() {
-    let cluster = Cluster::without_loader(3, owned(1)).await;
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let keys = cluster.keys_owned_by(&[2], 2);
     cluster.put_all(&keys, "old").await;
     cluster.network.pause("n2");
     cluster.remove(0, &keys[0]).await.unwrap();
     cluster.network.resume("n2");
     cluster.wait_until(|| cluster.entries() == [0, 0, 0]).await;
-    cluster.wait_for_shares().await;
+    cluster.wait_for_partitions().await;
     cluster.assert_values(&[0, 1, 2], &keys, None).await;
 }
 
 /// Rule S5.
 #[tokio::test(start_paused = true)]
-async fn an_update_does_not_begin_anew_because_the_owner_was_slow_to_answer() {
-    let cluster = Cluster::without_loader(3, owned(1)).await;
+async fn an_update_does_not_restart_because_the_owner_was_slow_to_answer() {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let key = cluster.key_owned_by(&[2]);
     assert!(cluster.put(0, &key, "first ").await);
     cluster.network.block(Message::ReplicaRequest, "n2");
@@ -284,8 +284,8 @@ async fn an_update_does_not_begin_anew_because_the_owner_was_slow_to_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_update_keeps_the_time_of_expiry() {
-    let cluster = Cluster::without_loader(3, owned(1)).await;
+async fn an_update_keeps_the_expiry_time() {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let (key, group) = (cluster.key_owned_by(&[2]), cluster.group(0));
     group.set(key.clone(), "0".into(), Some(WINDOW * 10), None, default_deadline()).await.unwrap();
     sleep(WINDOW * 6).await;
@@ -297,8 +297,8 @@ async fn an_update_keeps_the_time_of_expiry() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_caller_in_the_cluster_fills_a_missing_key_in() {
-    let cluster = Cluster::without_loader(3, owned(1)).await;
+async fn one_caller_in_the_cluster_fills_a_missing_key() {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let fill = async |at: usize| {
         let load = async || {
             sleep(WINDOW).await;
@@ -315,8 +315,8 @@ async fn one_caller_in_the_cluster_fills_a_missing_key_in() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_list_has_each_key_of_the_cluster_once_at_whichever_node_it_goes_on() {
-    let (cluster, keys) = (Cluster::without_loader(3, owned(2)).await, keys(2500));
+async fn a_list_has_each_key_of_the_cluster_once_at_whichever_node_it_continues() {
+    let (cluster, keys) = (Cluster::key_value_cluster(3, owned(2)).await, keys(2500));
     cluster.put_all(&keys, "v").await;
     let (mut listed, mut from) = (Vec::new(), 0);
     for at in (0..3).cycle() {

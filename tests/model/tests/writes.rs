@@ -1,20 +1,20 @@
 //! Groups without a loader: both promises hold in every order of two changes, and each rule is needed for that.
 
-use groupcache_model::changes::{ALL_RULES, Decision, Rules, Violation, search};
+use groupcache_model::writes::{ALL_RULES, Decision, Rules, Violation, search};
 
 fn violation(rules: Rules) -> Option<Violation> {
     search(rules).violation.map(|(violation, _)| violation)
 }
 
 #[test]
-fn with_all_rules_both_promises_hold() {
+fn with_all_rules_both_guarantees_hold() {
     let outcome = search(ALL_RULES);
     assert_eq!(outcome.violation, None);
     assert!(outcome.states > 1000, "{outcome:?}");
 }
 
 #[test]
-fn a_promise_breaks_without_each_of_the_rules() {
+fn disabling_any_rule_violates_a_guarantee() {
     assert!(violation(Rules { decision: Decision::ByArrival, ..ALL_RULES }).is_some());
     assert_eq!(violation(Rules { announced: false, ..ALL_RULES }), Some(Violation::Stale));
     assert_eq!(violation(Rules { completed_by_others: false, ..ALL_RULES }), Some(Violation::Diverged));
@@ -22,6 +22,6 @@ fn a_promise_breaks_without_each_of_the_rules() {
 
 /// Groups with a loader need no numbers: there the generation of the owner is enough.
 #[test]
-fn a_promise_breaks_if_generations_replace_numbers() {
+fn generations_cannot_replace_versions() {
     assert!(violation(Rules { decision: Decision::ByGeneration, ..ALL_RULES }).is_some());
 }
