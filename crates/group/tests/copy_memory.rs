@@ -1,6 +1,6 @@
-//! A copy of a replicated group takes little memory at the node that gives it, however long the keys are.
+//! Syncing a replicated group takes little memory at the source node, however long the keys are.
 //!
-//! In a process of its own, because it measures the memory of the process.
+//! This test has its own binary because it measures the memory of the process.
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 
 use std::sync::Arc;
@@ -39,7 +39,7 @@ async fn request_part(groups: &Groups, part: u32) -> (u32, usize) {
     }
 }
 
-/// Catches: a list of all keys, which takes as much memory as a cache of long keys.
+/// Fails if the node lists all keys, which takes as much memory as a cache of long keys.
 #[cfg(target_os = "linux")]
 #[tokio::test(start_paused = true)]
 async fn a_copy_takes_little_memory_however_long_the_keys_are() {

@@ -1,12 +1,11 @@
-// Command bench is a contestant of `cargo xtask bench` with one of the Go libraries.
+// Command bench is the driver for the Go libraries in `cargo xtask bench`.
 //
 //	bench hits LIBRARY KEYS ORDER            gets cached keys, in the order of a file
 //	bench owner LIBRARY KEYS ADDRESS         owns all keys, and serves them at the address
 //	bench asker LIBRARY KEYS ADDRESS OWNER   gets keys that the other process owns
 //
-// It prints a line of JSON when it is ready. For each line `CALLERS MILLISECONDS` on its standard input, it runs a
-// round of Gets and prints another line. It ends with its standard input. tests/bench/src/contestant.rs does the same in
-// Rust.
+// It prints a line of JSON when it is ready. For each line `CALLERS MILLISECONDS` on standard input, it runs a round of
+// Gets and prints another line. It exits at the end of its input. tests/bench/src/driver.rs is the Rust equivalent.
 package main
 
 import (

@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-// A round has the figures of a round of Gets.
+// A round holds the stats of a round of Gets.
 type round struct {
 	Operations int     `json:"operations"`
 	Seconds    float64 `json:"seconds"`
-	// The processor time of the whole process, including the garbage collector.
+	// The CPU time of the whole process, including the garbage collector.
 	CPUSeconds float64 `json:"processor"`
 }
 
-// Measure runs the callers until the time is over. Each returns its number of Gets.
+// Measure runs the callers until the time is up. Each returns its number of Gets.
 func measure(callers int, length time.Duration, work func(caller int, stop *atomic.Bool) int) round {
 	var stop atomic.Bool
 	done := make(chan int, callers)

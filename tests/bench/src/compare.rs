@@ -1,8 +1,8 @@
-//! Compares this cache with others. All get the same keys, values and callers, and take turns in every round.
+//! Benchmarks this cache against others, in interleaved rounds with the same keys, values and callers.
 //!
-//! * `workloads`: the workloads and their contestants. `rounds`: runs the rounds, and computes medians and ratios.
-//! * `process`: starts contestants and servers. `connections` and `calls`: clients that send Gets to servers.
-//! * [`command`]: the command line. `table`: formats the figures. `page`: writes the table into the documentation.
+//! * `workloads`: the workloads and systems under test. `rounds`: runs the rounds, and computes medians and ratios.
+//! * `process`: starts drivers and servers. `connections` and `calls`: the load generators.
+//! * [`command`]: the command line. `table`: formats the results. `page`: writes the table into the documentation.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub mod rounds;
 mod table;
 mod workloads;
 
-/// The rows that can be measured alone.
+/// The rows that can be selected individually.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Row {
     /// Gets of cached keys in one process.
@@ -34,15 +34,15 @@ pub enum Row {
     Wire,
     /// Gets over gRPC by clients in Go, Java and Python.
     Languages,
-    /// Gets of many keys at once.
+    /// Batched Gets.
     Many,
-    /// Callers that share a connection to the port for Redis.
+    /// Callers that share a connection to the Redis port.
     Shared,
-    /// The cost of traces.
+    /// The overhead of tracing.
     Traces,
     /// Gets of keys that another process owns.
     Owner,
-    /// The processor time of a Get in small and large clusters.
+    /// The CPU time of a Get in small and large clusters.
     Cluster,
     /// SET, INCR and SET NX at three nodes.
     Changes,
@@ -57,11 +57,11 @@ pub struct Settings {
     pub keys: usize,
     /// The number of rounds.
     pub rounds: usize,
-    /// How long each contestant works in a round.
+    /// How long each system under test works in a round.
     pub length: Duration,
-    /// The program with the Go libraries. Without it, redis-server and memcached are left out, too.
+    /// The Go driver's binary. Without it, redis-server and memcached are skipped too.
     pub go: Option<PathBuf>,
-    /// The folder with the program and the libraries of `e2e/languages/`.
+    /// The directory with the binary and the libraries of `e2e/languages/`.
     pub languages: Option<PathBuf>,
 }
 
@@ -69,7 +69,7 @@ pub struct Settings {
 struct Bench {
     settings: Settings,
     order: Vec<u32>,
-    /// The folder of the file with the order, which is deleted at the end.
+    /// The temporary directory for the file with the key order.
     folder: TempDir,
 }
 
@@ -79,10 +79,10 @@ impl Bench {
     }
 }
 
-/// Measures the rows. `done` is called with each finished workload.
+/// Measures the selected rows, and calls `done` with each finished workload.
 ///
 /// # Errors
-/// If a contestant does not start, a Get is no hit, or a value is wrong.
+/// If a system under test does not start, a Get misses, or a value is wrong.
 pub fn run(settings: Settings, mut done: impl FnMut(&Workload)) -> anyhow::Result<Vec<Workload>> {
     let order = keys::order(settings.keys);
     let bench = Bench { settings, order, folder: tempfile::tempdir()? };

@@ -1,4 +1,4 @@
-//! Measures how long a new node takes to copy a group without a loader while its entries change.
+//! Measures how long a new node takes to sync a key-value group under concurrent writes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,23 +27,23 @@ use crate::driver::resident_bytes;
 const GROUP: &str = "whole";
 const VALUE_BYTES: usize = 100;
 
-/// The number of callers that fill the group, and of those that change its entries during the copy.
+/// The number of callers that fill the group, and of those that write during the sync.
 const FILLERS: usize = 256;
 const WRITERS: usize = 8;
 
-/// One of this many entries changes during the copy, again and again.
+/// One in this many entries is written repeatedly during the sync.
 const WRITE_STRIDE: usize = 100;
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The figures of a copy.
+/// The stats of a sync.
 #[derive(Clone, Debug, Serialize)]
 pub struct CopyResult {
     /// The entries of the new node when it was ready.
     pub entries: u64,
     /// The time from the first membership with the new node until the node was ready.
     pub seconds: f64,
-    /// The number of successful Sets and Removes during the copy.
+    /// The number of successful Sets and Removes during the sync.
     pub changes: usize,
     /// The resident memory of the process in bytes, with one node and with both.
     pub resident: (u64, u64),
@@ -99,8 +99,8 @@ pub async fn run(entries: usize) -> anyhow::Result<CopyResult> {
     Ok(CopyResult { entries: copied, seconds, changes, resident: (alone, both), wrong })
 }
 
-/// Changes one caller's share of the entries until `stop` is set. Returns the number of changes, and the round in which
-/// each entry was last Set, or `None` if it was removed.
+/// Writes one caller's entries until `stop` is set. Returns the number of writes, and for each entry the round of its
+/// last Set, or `None` if it was removed.
 async fn keep_writing(
     group: Arc<Group>,
     (caller, entries): (usize, usize),
@@ -164,7 +164,7 @@ async fn ready(node: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Gives all nodes a membership with these members, in which the first node is the only grantor.
+/// Gives all nodes a membership with these members, in which the first node is the only voter.
 fn adopt(nodes: &[&Node], sequence: u64) -> anyhow::Result<()> {
     let members: Vec<Member> = ["a", "b"]
         .iter()
@@ -180,7 +180,7 @@ fn adopt(nodes: &[&Node], sequence: u64) -> anyhow::Result<()> {
     let signed: SignedSnapshot = convert::unsigned(&convert::snapshot_to_wire(&snapshot, configuration));
     for node in nodes {
         if let Adopted::Refused(errors) = node.membership().offer(signed.clone()) {
-            anyhow::bail!("a node refused the membership: {}", errors.join("; "));
+            anyhow::bail!("a node rejected the membership: {}", errors.join("; "));
         }
     }
     Ok(())

@@ -1,7 +1,7 @@
-//! A contestant of a comparison, in its own process.
+//! The driver process of a system under test.
 //!
-//! It prints a line when it is ready, and runs a round for each line of its input. A line of input is `CALLERS
-//! MILLISECONDS`, and a line of output a [`Round`] as JSON. `tests/bench/go/` and `e2e/languages/` do the same.
+//! It prints a line when it is ready, and runs a round for each line of input. An input line is `CALLERS MILLISECONDS`,
+//! and an output line is a [`Round`] as JSON. `tests/bench/go/` and `e2e/languages/` implement the same protocol.
 
 use std::io::{BufRead, Write};
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ mod rust_groupcache;
 mod sequence;
 mod stores;
 
-/// The kinds of contestants.
+/// The roles that a driver can take.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Role {
     /// Gets of cached keys.
@@ -41,7 +41,7 @@ pub enum Role {
         /// The file with the order of the Gets.
         order: PathBuf,
     },
-    /// A library for servers, without a cache.
+    /// A server library without a cache.
     Alone {
         /// The library.
         #[arg(value_enum)]
@@ -64,9 +64,9 @@ pub enum Role {
         #[command(flatten)]
         traces: TraceArgs,
     },
-    /// All nodes of a ring, with a group without a loader.
+    /// All nodes of a ring, with a key-value group.
     WithoutLoader {
-        /// The group is Owned, with so many copies. Without this flag it is Replicated.
+        /// Make the group Owned, with this many replicas. By default it is Replicated.
         #[arg(long)]
         copies: Option<usize>,
         /// Their cluster ports.
@@ -75,7 +75,7 @@ pub enum Role {
     },
 }
 
-/// The line that a contestant prints when it is ready.
+/// The line that a driver prints when it is ready.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Ready {
     /// The memory of the entries.
@@ -84,29 +84,29 @@ pub struct Ready {
     /// The addresses at which the nodes serve HTTP and gRPC.
     #[serde(default)]
     pub data: Vec<SocketAddr>,
-    /// The addresses at which the nodes serve clients of Redis.
+    /// The addresses at which the nodes serve Redis clients.
     #[serde(default)]
     pub redis: Vec<SocketAddr>,
 }
 
-/// The figures of a round.
+/// The stats of a round.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Round {
     /// The number of Gets.
     pub operations: u64,
     /// The length of the round.
     pub seconds: f64,
-    /// The processor time of the contestant's whole process, in seconds.
+    /// The CPU time of the entire driver process, in seconds.
     #[serde(rename = "processor")]
     pub cpu_seconds: f64,
 }
 
-/// Runs a contestant until its input ends.
+/// Runs a driver until its input ends.
 ///
 /// # Errors
-/// If a Get is no hit, or its value is wrong.
+/// If a Get misses or returns a wrong value.
 pub fn run(role: &Role) -> anyhow::Result<()> {
-    // As in a node. Without a log, each span of the libraries would be offered to the crate `log`.
+    // As in a node. Without a subscriber, each span of the libraries would be forwarded to the `log` crate.
     telemetry::init(&TelemetryArgs { filter: "error".to_owned(), format: LogFormat::Text })?;
     match role {
         Role::Hits { store, keys, order } => hits::run(*store, *keys, order),
@@ -118,7 +118,7 @@ pub fn run(role: &Role) -> anyhow::Result<()> {
     }
 }
 
-/// Prints that the contestant is ready, and runs a round for each line of the input.
+/// Reports that the driver is ready, and runs a round for each line of input.
 fn serve(
     ready: &Ready,
     mut round: impl FnMut(usize, Duration) -> anyhow::Result<Round>,
@@ -148,7 +148,7 @@ pub(crate) fn timed(
             stop.store(true, Ordering::Relaxed);
         });
         let operations = work(&stop);
-        // Ends the timer, also if the work has failed early.
+        // Ends the timer, even if the work has failed early.
         clock.thread().unpark();
         operations
     })?;
@@ -164,7 +164,7 @@ pub(crate) fn resident_bytes() -> anyhow::Result<u64> {
     Ok(kib * 1_024)
 }
 
-/// The processor time of this process.
+/// The CPU time of this process.
 fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     Duration::new(time.tv_sec.try_into().unwrap_or_default(), time.tv_nsec.try_into().unwrap_or_default())

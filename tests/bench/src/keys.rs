@@ -1,4 +1,4 @@
-//! The keys, the values and the order of the Gets. They are the same for all contestants.
+//! The keys, the values and the order of the Gets. They are the same for all systems under test.
 
 use std::path::Path;
 
@@ -66,7 +66,7 @@ pub fn order(keys: usize) -> Vec<u32> {
     (0..ORDER_LENGTH).map(|_| next()).collect()
 }
 
-/// Writes the order into a file for other processes. Each index has four bytes, the lowest first.
+/// Writes the order to a file for other processes, as 32-bit little-endian indexes.
 ///
 /// # Errors
 /// If the file cannot be written.

@@ -1,10 +1,10 @@
 //! Benchmarks that compare this cache with others.
 //!
-//! All are measured in the same run, because absolute figures depend on the machine.
+//! All systems are measured in the same run, because absolute results depend on the hardware.
 //!
-//! * [`compare`]: compares this cache with others. Each is a [`driver`] in its own process, with the same [`keys`].
+//! * [`compare`]: compares this cache with others. Each runs in its own [`driver`] process, with the same [`keys`].
 //! * [`trace`]: hit ratios of the stores for a recorded trace.
-//! * [`copy`]: how long a new node takes to copy a group without a loader.
+//! * [`copy`]: how long a new node takes to sync a key-value group.
 
 pub mod compare;
 pub mod copy;

@@ -1,4 +1,4 @@
-//! Runs a benchmark and prints its figures.
+//! Runs a benchmark and prints its results.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use groupcache_bench::driver::{self, Role};
 use groupcache_bench::trace::{HitRatios, PERCENT};
 use groupcache_bench::{copy, trace};
 
-/// Benchmarks of the cache. Build with --release; tests/bench/README.md explains the figures.
+/// Benchmarks of the cache. Build with --release; tests/bench/README.md explains the results.
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Args {
@@ -24,10 +24,10 @@ struct Args {
 enum Bench {
     /// Compare this cache with others, as `cargo xtask bench` does.
     Compare(Compare),
-    /// Run as one contestant of a comparison, which starts this command.
+    /// Run as the driver of one system under test. Started by `compare`.
     #[command(subcommand, hide = true)]
     Driver(Role),
-    /// Measure how long a new node takes to copy a Replicated group without a loader while its entries change.
+    /// Measure how long a new node takes to sync a replicated key-value group under concurrent writes.
     Copy {
         /// Number of entries, with values of 100 bytes.
         #[arg(long, default_value_t = 1_000_000)]
@@ -50,7 +50,7 @@ enum Output {
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     if cfg!(debug_assertions) {
-        eprintln!("WARNING: this is a debug build, whose figures are useless: add --release");
+        eprintln!("WARNING: this is a debug build, so its results are meaningless: add --release");
     }
     match &args.bench {
         Bench::Compare(compare) => compare.run(args.output == Output::Json)?,
@@ -62,7 +62,7 @@ fn main() -> anyhow::Result<()> {
                 Output::Json => println!("{}", serde_json::to_string(&result)?),
                 Output::Text => print_copy(&result),
             }
-            anyhow::ensure!(result.wrong == 0, "{} entries are wrong after the copy", result.wrong);
+            anyhow::ensure!(result.wrong == 0, "{} entries are wrong after the sync", result.wrong);
         }
         Bench::Trace { trace } => {
             let ratios = trace::run(trace)?;
@@ -75,10 +75,10 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Prints the figures of a copy.
+/// Prints the stats of a sync.
 fn print_copy(result: &CopyResult) {
     println!(
-        "{} entries in {:.1} s, {:.0} per second, during {} changes; {} MiB with one node, {} MiB with both; {} wrong entries",
+        "{} entries in {:.1} s, {:.0} per second, during {} writes; {} MiB with one node, {} MiB with both; {} wrong entries",
         result.entries,
         result.seconds,
         result.entries as f64 / result.seconds,

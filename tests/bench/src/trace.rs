@@ -1,5 +1,4 @@
-//! Hit ratios for a recorded trace, of this cache, other stores and an exact LRU. This cache should not be worse than
-//! that.
+//! Compares hit ratios on a recorded trace: this cache, other stores, and an exact LRU, which this cache should match.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
@@ -22,7 +21,7 @@ use tokio::time::Instant;
 /// The sizes of the cache, in percent of the keys in the trace.
 pub const PERCENT: [usize; 4] = [1, 5, 10, 25];
 
-/// The share of quick_cache for keys that were used more than once, with which it is better than LRU on such traces.
+/// The fraction of quick_cache reserved for reused keys, at which it beats LRU on such traces.
 const HOT: f64 = 0.9;
 
 /// More memory than a trace's keys take, so that only their number is limited.
@@ -40,7 +39,7 @@ pub struct HitRatios {
     pub percent: Vec<f64>,
 }
 
-/// A cache with room for a number of keys. It returns whether the key was cached, and adds it.
+/// A cache with a fixed capacity in keys. It returns whether the key was cached, and adds it.
 type Access = Box<dyn FnMut(u32) -> bool>;
 
 /// Runs the trace in `file` with each policy and size.

@@ -1,10 +1,10 @@
-//! Runs the comparison of `cargo xtask bench` with the contestants written in Rust.
+//! Runs the comparison of `cargo xtask bench` with the Rust drivers.
 
 use std::process::Command;
 
 use serde_json::Value;
 
-/// Runs the shortest comparison, which fails if a Get is no hit or a value is wrong.
+/// Runs the shortest comparison, which fails if a Get misses or a value is wrong.
 #[test]
 fn every_system_under_test_has_results() {
     let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));

@@ -1,4 +1,4 @@
-//! Runs one decoder with libFuzzer, and the checks of `node/tests/decoders/`.
+//! Fuzzes one decoder with libFuzzer, using the checks in `node/tests/decoders/`.
 #![no_main]
 
 #[path = "../../../node/tests/decoders/harness.rs"]

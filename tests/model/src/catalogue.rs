@@ -1,4 +1,4 @@
-//! The scenarios by name: their views, faults and limits.
+//! The named scenarios, with their views, faults and limits.
 
 use crate::scenario::Scenario;
 use crate::view::View;
@@ -61,7 +61,7 @@ pub const OWNER_CHANGE: Scenario = Scenario {
     ..Scenario::BASE
 };
 
-/// The key's owner has changed from C to B a moment ago.
+/// The key's owner has just changed from C to B.
 pub const PEEKS: Scenario = Scenario {
     name: "peeks",
     text: "the owner has just changed from C to B, which peeks",
@@ -79,14 +79,14 @@ pub const FOUR_SHORT: Scenario =
 pub const FOUR_EQUAL: Scenario =
     Scenario { name: "four-equal", text: "peeks-four with B = W = 2", window: 2, ..PEEKS_FOUR };
 
-/// The same with a restart.
+/// Like [`PEEKS`], with a restart.
 pub const PEEKS_RESTART: Scenario =
     Scenario { name: "peeks-restart", text: "the same, one restart", restarts: 1, ..PEEKS };
 
-/// The same with bars that expire.
+/// Like [`PEEKS`], with fences that expire.
 pub const PEEKS_EXPIRY: Scenario = Scenario {
     name: "peeks-expiry",
-    text: "the same as peeks with W = 2, A removes, bars expire after D = B + W",
+    text: "the same as peeks with W = 2, A removes, fences expire after D = B + W",
     window: 2,
     coordinators: 0b1,
     fence_expiry: 4,
@@ -121,7 +121,7 @@ pub const JOIN: Scenario = Scenario {
     ..Scenario::BASE
 };
 
-/// C leaves at once.
+/// C leaves without draining.
 pub const LEAVE: Scenario = Scenario {
     name: "leave",
     text: "C, the owner, leaves in one step",
@@ -139,18 +139,18 @@ pub const DRAIN: Scenario = Scenario {
     ..Scenario::BASE
 };
 
-/// The grantors change from all three to C alone.
+/// The voters change from all three to C alone.
 pub const VOTERS_IN: Scenario = Scenario {
-    name: "grantor-c",
-    text: "the grantors change from A, B and C to C alone",
+    name: "voter-c",
+    text: "the voters change from A, B and C to C alone",
     views: &[ABC, View { voters: 0b100, ..ABC }],
     ..Scenario::BASE
 };
 
-/// The grantors change from all three to A alone.
+/// The voters change from all three to A alone.
 pub const VOTERS_OUT: Scenario = Scenario {
-    name: "grantor-a",
-    text: "the grantors change from A, B and C to A alone",
+    name: "voter-a",
+    text: "the voters change from A, B and C to A alone",
     views: &[ABC, View { voters: 0b001, ..ABC }],
     ..Scenario::BASE
 };
@@ -168,7 +168,7 @@ pub const SHRINK: Scenario = Scenario {
     ..Scenario::BASE
 };
 
-/// C leaves at once and joins again.
+/// C leaves without draining and rejoins.
 pub const REJOIN: Scenario = Scenario {
     name: "rejoin",
     text: "C, the owner, leaves in one step and joins again in two",
@@ -176,7 +176,7 @@ pub const REJOIN: Scenario = Scenario {
     ..Scenario::BASE
 };
 
-/// C leaves at once and B restarts.
+/// C leaves without draining and B restarts.
 pub const LEAVE_RESTART: Scenario = Scenario {
     name: "leave-restart",
     text: "the same, B may restart",
@@ -185,10 +185,10 @@ pub const LEAVE_RESTART: Scenario = Scenario {
     ..LEAVE
 };
 
-/// C joins, and B is the only grantor.
+/// C joins, and B is the only voter.
 pub const JOIN_ONE_VOTER: Scenario = Scenario {
-    name: "join-one-grantor",
-    text: "C joins in two steps, B is the only grantor",
+    name: "join-one-voter",
+    text: "C joins in two steps, B is the only voter",
     views: &[
         View { voters: 0b010, ..AB },
         View { voters: 0b010, joining: 0b100, ..AB },
@@ -198,27 +198,27 @@ pub const JOIN_ONE_VOTER: Scenario = Scenario {
     ..Scenario::BASE
 };
 
-/// Grants that arrive late.
+/// Lease renewals that arrive late.
 pub const LATE_LEASES: Scenario = Scenario {
-    name: "late-grants",
-    text: "one view, grants to C arrive late",
+    name: "late-leases",
+    text: "one view, lease renewals for C arrive late",
     late_leases: true,
     restarts: 0,
     ..ONE_VIEW
 };
 
-/// Bars that expire.
+/// Fences that expire.
 pub const FENCE_EXPIRY: Scenario = Scenario {
-    name: "bar-expiry",
-    text: "one view, bars expire after D = B + W",
+    name: "fence-expiry",
+    text: "one view, fences expire after D = B + W",
     fence_expiry: 3,
     ..ONE_VIEW
 };
 
-/// C joins three others, A is the only grantor, D removes.
+/// C joins three others, A is the only voter, D removes.
 pub const JOIN_FOUR: Scenario = Scenario {
     name: "join-four",
-    text: "C joins A, B and D in two steps; A alone grants, B owns, D removes",
+    text: "C joins A, B and D in two steps; A is the only voter, B owns, D removes",
     nodes: 4,
     views: &[
         View { voters: 0b1, ..View::of(0b1011, [B, D]) },
@@ -229,7 +229,7 @@ pub const JOIN_FOUR: Scenario = Scenario {
     ..Scenario::BASE
 };
 
-/// The third owner of a ring without an operator, which does not wait for a view to settle.
+/// The third node of a ring without an operator becomes an owner without waiting for a view to settle.
 pub const JOIN_EARLY: Scenario = Scenario {
     name: "join-early",
     text: "C joins, and becomes the owner as soon as all members know it",
@@ -237,7 +237,7 @@ pub const JOIN_EARLY: Scenario = Scenario {
     ..JOIN
 };
 
-/// The same for a member whose earlier view still binds.
+/// Like [`JOIN_EARLY`], for a member whose earlier view is still in effect.
 pub const REJOIN_EARLY: Scenario = Scenario {
     name: "rejoin-early",
     text: "C, the owner, joins again in the next view, and is the owner as soon as all members know it",
@@ -249,7 +249,7 @@ pub const REJOIN_EARLY: Scenario = Scenario {
 /// A new cluster: all members join, then all are active.
 pub const FIRST: Scenario = Scenario {
     name: "first",
-    text: "a new cluster: all join in a view without grantors, then all are active",
+    text: "a new cluster: all join in a view without voters, then all are active",
     views: &[View { joining: 0b111, ..View::of(0, [A, B]) }, View::of(0b111, [C, A])],
     peeks: true,
     restarts: 1,
@@ -259,7 +259,7 @@ pub const FIRST: Scenario = Scenario {
 /// All members drain and join again.
 pub const ALL_DRAIN: Scenario = Scenario {
     name: "all-drain",
-    text: "all drain in a view without grantors, join again, and are active",
+    text: "all drain in a view without voters, join again, and are active",
     views: &[
         View::of(0b111, [C, A]),
         View { draining: 0b111, ..View::of(0, [C, A]) },

@@ -4,7 +4,7 @@ use crate::model::Model;
 use crate::network::Reply;
 use crate::world::{OldCopy, Phase, Stage, World, each};
 
-/// A Get that breaks the promise.
+/// A Get that violates the guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The node that receives the Get.

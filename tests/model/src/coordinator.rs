@@ -1,4 +1,4 @@
-//! The coordinator of the Remove: two rounds of purges, and the bars between them (R1 to R5).
+//! The Remove's coordinator: two rounds of purges, with fencing in between (R1 to R5).
 
 use crate::model::Model;
 use crate::rules::Rule;
@@ -46,7 +46,7 @@ impl Model {
             remove.phase = Phase::Fencing;
             remove.timer = 0;
             remove.confirmed = 0;
-            // A member that has answered in round 2 is no longer barred, and must acknowledge the next round.
+            // A member that has answered in round 2 is no longer fenced, and must acknowledge the next round.
             remove.unreached &= !remove.acked;
             remove.acked = 0;
             Self::drop_acks(world);
@@ -94,7 +94,7 @@ impl Model {
         remove.phase == Phase::Round1 && (remove.timer == 0 || !self.rules.has(Rule::R1Wait))
     }
 
-    /// R2: the members that have not acknowledged are unreached, and the coordinator asks the grantors to bar them.
+    /// R2: members that have not acknowledged count as unreached, and the coordinator asks the voters to fence them.
     pub(crate) fn end_round1(&self, world: &mut World) {
         let targets = self.targets(&world.remove);
         let remove = &mut world.remove;
@@ -112,7 +112,7 @@ impl Model {
         }
     }
 
-    /// R2: the grantors that the coordinator may ask for a bar.
+    /// R2: the voters that the coordinator may send a fence request to.
     pub(crate) fn may_fence(&self, world: &World) -> u8 {
         let remove = &world.remove;
         if remove.phase != Phase::Fencing || remove.unreached == 0 {
@@ -124,7 +124,7 @@ impl Model {
         voters & !excluded & !remove.fencing
     }
 
-    /// R2: a grantor sets its bars, and its reply reaches the coordinator.
+    /// R2: a voter fences the unreached members, and its reply reaches the coordinator.
     pub(crate) fn ask_fence(&self, world: &mut World, voter: usize) {
         if world.remove.fencing == 0 {
             world.remove.deadline = self.scenario.fence_expiry;
@@ -135,12 +135,12 @@ impl Model {
         self.receive_reply(world, world.nodes[voter].view);
     }
 
-    /// The oldest view that needs bars.
+    /// The oldest view in which fencing is required.
     fn first_fenced(&self, remove: &Remove) -> u8 {
         if self.rules.has(Rule::R2Views) { remove.settled } else { remove.view }
     }
 
-    /// Whether the bars of these grantors prevent a majority of grants in every view that needs bars.
+    /// Whether the fences of these voters rule out a lease majority in every view that requires fencing.
     fn blocks(&self, remove: &Remove, fencing: u8) -> bool {
         (self.first_fenced(remove)..=remove.view).all(|number| {
             let view = self.view(number);
@@ -150,7 +150,7 @@ impl Model {
         })
     }
 
-    /// R2: whether there are enough bars, and the last grants to barred nodes have run out.
+    /// R2: whether there are enough fences, and the fenced nodes' leases have expired.
     pub(crate) fn fences_hold(&self, world: &World) -> bool {
         let remove = &world.remove;
         let waited = remove.wait == 0 || !self.rules.has(Rule::R2Wait);
@@ -158,7 +158,7 @@ impl Model {
         remove.phase == Phase::Fencing && waited && blocked && self.before_deadline(remove)
     }
 
-    /// R5: whether no bar can have expired yet.
+    /// R5: whether no fence can have expired yet.
     fn before_deadline(&self, remove: &Remove) -> bool {
         let expires = self.scenario.fence_expiry > 0 && self.rules.has(Rule::R5Deadline);
         !expires || remove.fencing == 0 || remove.deadline > 0
@@ -170,14 +170,14 @@ impl Model {
         remove.phase = Phase::Round2;
         remove.timer = self.scenario.window;
         remove.confirmed = 0;
-        // Only with a rule of R4 switched off can unreached members have acknowledged before.
+        // An unreached member can only have acknowledged earlier if part of R4 is disabled.
         remove.acked &= remove.unreached;
         remove.acked |= bit(usize::from(remove.at));
         let at = usize::from(remove.at);
         self.purge(world, at);
     }
 
-    /// R3: the grantors that can confirm their bars now.
+    /// R3: the voters that can confirm their fences now.
     pub(crate) fn may_confirm(&self, world: &World) -> u8 {
         let remove = &world.remove;
         if remove.phase != Phase::Round2 || !self.rules.has(Rule::R3Confirm) {
@@ -189,7 +189,7 @@ impl Model {
         remove.fencing & !remove.confirmed & still_fencing
     }
 
-    /// R3: a grantor confirms its bars.
+    /// R3: a voter confirms its fences.
     pub(crate) fn confirm(&self, world: &mut World, voter: usize) {
         world.remove.confirmed |= bit(voter);
         if self.rules.has(Rule::R5Renew) {
@@ -213,14 +213,14 @@ impl Model {
             && self.before_deadline(remove)
     }
 
-    /// The Remove returns success. The bars are not needed any more.
+    /// The Remove returns success, so its fences are no longer needed.
     pub(crate) fn succeed(&self, world: &mut World) {
         world.remove = Remove { phase: Phase::Done, ..Remove::BEFORE };
         for node in &mut world.nodes {
             node.fences = 0;
             node.fences_left = 0;
             node.delayed_ack = 0;
-            // The grants so far do not matter any more.
+            // Past renewals no longer matter.
             node.last_leases = [0; NODES];
         }
     }

@@ -1,4 +1,4 @@
-//! Describes a counterexample in sentences: each step, and the Get that breaks the promise.
+//! Explains a counterexample: one sentence for each step, and one for the Get that violates the guarantee.
 
 use crate::checker::{Source, Violation};
 use crate::model::{Model, Transition};
@@ -6,7 +6,7 @@ use crate::network::Reply;
 use crate::world::{Flight, FlightKind, OldCopy, Phase, Stage, World, each};
 
 impl Model {
-    /// The steps and the broken promise, one sentence each.
+    /// The steps and the violation, one sentence each.
     #[must_use]
     pub fn explain(&self, trace: &[(Transition, World)], violation: &Violation) -> Vec<String> {
         let mut before = self.start();
@@ -24,7 +24,7 @@ impl Model {
             Source::Peer(peer) => format!("by asking {}", letter(peer)),
         };
         lines.push(format!(
-            "BROKEN: a Get at {} that starts now answers the old value {from}",
+            "VIOLATED: a Get at {} that starts now returns the old value {from}",
             letter(violation.node)
         ));
         lines
@@ -36,13 +36,21 @@ impl Model {
         match step {
             Transition::Tick => "a tick passes".to_owned(),
             Transition::Heartbeat(requester, voter) => {
-                format!("{} sends a heartbeat to {}, and gets a grant", letter(requester), letter(voter))
+                format!(
+                    "{} sends a heartbeat to {}, which renews its lease",
+                    letter(requester),
+                    letter(voter)
+                )
             }
             Transition::DelayedHeartbeat(requester, voter) => {
-                format!("{} sends a heartbeat to {}; the grant is delayed", letter(requester), letter(voter))
+                format!(
+                    "{} sends a heartbeat to {}; the renewal is delayed",
+                    letter(requester),
+                    letter(voter)
+                )
             }
             Transition::LeaseArrives(requester, voter) => {
-                format!("the grant from {} arrives at {}", letter(voter), letter(requester))
+                format!("the renewal from {} arrives at {}", letter(voter), letter(requester))
             }
             Transition::Adopt(node, view) => format!("{} adopts view {}", letter(node), view + 1),
             Transition::Restart(node, view) => format!("{} restarts with view {}", letter(node), view + 1),
@@ -66,7 +74,7 @@ impl Model {
             }
             Transition::Fence(voter) => {
                 format!(
-                    "{} bars {}; {coordinator} has to wait {} ticks",
+                    "{} fences {}; {coordinator} has to wait {} ticks",
                     letter(voter),
                     letters(remove.unreached),
                     after.remove.wait
@@ -74,9 +82,9 @@ impl Model {
             }
             Transition::Round2 => format!("{coordinator} begins round 2"),
             Transition::UnfenceByOther(voter) => {
-                format!("{} lifts its bars for another Remove", letter(voter))
+                format!("{} removes its fences for another Remove", letter(voter))
             }
-            Transition::Confirm(voter) => format!("{} confirms its bar", letter(voter)),
+            Transition::Confirm(voter) => format!("{} confirms its fence", letter(voter)),
             Transition::Succeed => "the Remove returns SUCCESS".to_owned(),
         }
     }
@@ -90,13 +98,13 @@ impl Model {
                 && after.nodes[node].lease_expires_in == 0
                 && !restarted
             {
-                text += &format!("; {} lapses", letter(node));
+                text += &format!("; the lease of {} expires", letter(node));
             }
             if matches!(step, Transition::Tick)
                 && before.nodes[node].fences > 0
                 && after.nodes[node].fences == 0
             {
-                text += &format!("; the bar at {} expires", letter(node));
+                text += &format!("; the fence at {} expires", letter(node));
             }
         }
         if after.settled > before.settled {

@@ -1,4 +1,4 @@
-//! The known results for each rule: the scenario that breaks without it, or a scenario that holds without it.
+//! The expected result for each rule: a scenario that fails without it, or one that still holds.
 
 use crate::catalogue::{
     FOUR_SHORT, JOIN_FOUR, JOIN_ONE_VOTER, LATE_LEASES, LEAVE, LEAVE_RESTART, ONE_VIEW, OWNER_CHANGE, PEEKS,
@@ -17,7 +17,7 @@ use crate::scenario::Scenario;
 /// A search with a known result.
 #[derive(Clone, Copy, Debug)]
 pub struct Finding {
-    /// The rules that are switched off.
+    /// The rules that are disabled.
     pub off: &'static [Rule],
     /// The scenario.
     pub scenario: Scenario,
@@ -33,7 +33,7 @@ const fn holds(off: &'static [Rule], scenario: Scenario) -> Finding {
     Finding { off, scenario, steps: None }
 }
 
-/// Rules that are needed: the promise breaks if one of them is switched off.
+/// Necessary rules: disabling any one of them violates the guarantee.
 pub const NEEDED: &[Finding] = &[
     breaks(&[K1Generation], ONE_VIEW, 6),
     breaks(&[K1Forget], ONE_VIEW, 5),
@@ -74,7 +74,7 @@ pub const NEEDED: &[Finding] = &[
     breaks(&[R4Own], PEEKS, 19),
 ];
 
-/// Pairs of rules of which one is enough: the promise breaks only without both.
+/// Pairs of rules of which either suffices: the guarantee is only violated without both.
 pub const PAIRS: &[Finding] = &[
     breaks(&[K3Young, R1Wait], ONE_VIEW, 13),
     breaks(&[R2Learn, R3Learn], VOTERS_IN, 16),
@@ -82,10 +82,10 @@ pub const PAIRS: &[Finding] = &[
     breaks(&[R5Deadline, R5Renew], PEEKS_EXPIRY, 23),
 ];
 
-/// Conditions of the protocol: the promise breaks with all rules if the condition does not hold.
+/// Preconditions of the protocol: if one is not met, the guarantee is violated even with all rules enabled.
 pub const BOUNDS: &[Finding] = &[breaks(&[], FOUR_SHORT, 27)];
 
-/// Rules without which no search has found a broken promise. The named scenario was searched completely.
+/// Rules for which no search has found a counterexample. The named scenario was searched exhaustively.
 pub const NO_COUNTEREXAMPLE: &[Finding] = &[
     holds(&[K6Hot], ONE_VIEW),
     holds(&[K6Serve], ONE_VIEW),

@@ -1,4 +1,6 @@
-//! A model of the purge protocol: tries every order of events in small clusters, with each rule on or off.
+//! A model checker for the invalidation protocol. It explores every ordering of events in small clusters.
+//!
+//! Each rule can be disabled, to show that it is needed.
 
 pub mod catalogue;
 pub mod checker;

@@ -1,4 +1,4 @@
-//! Runs searches of the model: one scenario, or all searches with known results.
+//! Runs the model checker on one scenario, or repeats all searches with known results.
 
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
@@ -13,7 +13,7 @@ use groupcache_model::rules::{Rule, Rules};
 use groupcache_model::scenario::Scenario;
 use groupcache_model::search::{Outcome, Verdict};
 
-/// Searches the purge protocol for a Get that returns a removed value.
+/// Searches the invalidation protocol for a Get that returns a removed value.
 ///
 /// The exit code is 0 if there is none (with --all, if all results are as expected), 1 if there is one, and 2 for
 /// invalid arguments.
@@ -22,7 +22,7 @@ struct Arguments {
     /// The scenario to search; see --list
     #[arg(long, default_value = "one-view", value_name = "NAME")]
     scenario: String,
-    /// Rules to switch off, separated by commas; see --list
+    /// Rules to disable, separated by commas; see --list
     #[arg(long, value_delimiter = ',', value_name = "RULE")]
     without: Vec<String>,
     /// Number of concurrent flights [default: that of the scenario]
@@ -37,10 +37,10 @@ struct Arguments {
     /// Nodes that can be the coordinator of the Remove
     #[arg(long, value_name = "NODES")]
     coordinators: Option<String>,
-    /// Let grants for the nodes of --free arrive late
+    /// Allow lease renewals for the nodes in --free to arrive late
     #[arg(long)]
     late_leases: bool,
-    /// Number of ticks after which bars expire
+    /// Number of ticks after which fences expire
     #[arg(long, value_name = "TICKS", value_parser = clap::value_parser!(u8).range(1..=7))]
     fence_expiry: Option<u8>,
     /// Stop after this number of states; each takes about 50 bytes of memory
@@ -95,14 +95,14 @@ fn run(arguments: &Arguments) -> Result<bool> {
     }
     if arguments.to_the_end {
         println!(
-            "the Remove succeeds in {} steps, {} of them after bars",
+            "the Remove succeeds in {} steps, {} of them after fences",
             outcome.successes, outcome.after_fences
         );
     }
     Ok(true)
 }
 
-/// The scenario with the changes from the other arguments.
+/// The selected scenario, with the overrides from the other arguments.
 fn scenario(arguments: &Arguments) -> Result<Scenario> {
     let mut scenario = catalogue::named(&arguments.scenario)
         .ok_or_else(|| anyhow!("unknown scenario {:?}: --list shows the scenarios", arguments.scenario))?;
@@ -119,7 +119,7 @@ fn scenario(arguments: &Arguments) -> Result<Scenario> {
     Ok(scenario)
 }
 
-/// A set of the scenario's nodes from their letters.
+/// Parses node letters into a set of the scenario's nodes.
 fn nodes(scenario: &Scenario, letters: &str) -> Result<u8> {
     letters.chars().try_fold(0, |set, letter| {
         let node = "ABCD"[..scenario.nodes].find(letter.to_ascii_uppercase());
@@ -148,7 +148,7 @@ fn list() {
 /// Repeats all searches with known results; returns false if a result differs.
 fn search_all(states: usize) -> bool {
     let mut as_expected = true;
-    println!("All rules in force:");
+    println!("All rules enabled:");
     for scenario in catalogue::ALL.iter().filter(|scenario| scenario.is_valid()) {
         let model = Model { scenario: *scenario, rules: Rules::FULL, to_the_end: false };
         let (outcome, elapsed) = search(&model, states);
@@ -158,7 +158,7 @@ fn search_all(states: usize) -> bool {
     let parts: [(&str, &[Finding]); 4] = [
         ("Without one rule:", NEEDED),
         ("Without both rules of a pair, of which one is enough:", PAIRS),
-        ("All rules in force, but B is below W:", BOUNDS),
+        ("All rules enabled, but B is below W:", BOUNDS),
         ("Without one rule, no counterexample known:", NO_COUNTEREXAMPLE),
     ];
     for (title, findings) in parts {
@@ -176,7 +176,7 @@ fn search_all(states: usize) -> bool {
     as_expected
 }
 
-/// Searches every scenario without these rules, or without each single rule; returns false if a promise breaks.
+/// Searches every scenario without these rules, or without each single rule; returns false if a guarantee is violated.
 fn search_matrix(off: &[Rule], states: usize) -> bool {
     let singles: Vec<&[Rule]> = if off.is_empty() { Rule::ALL.chunks(1).collect() } else { vec![off] };
     let mut all_hold = true;
@@ -191,7 +191,7 @@ fn search_matrix(off: &[Rule], states: usize) -> bool {
     all_hold
 }
 
-/// Runs one search, with a line of progress each second in a terminal.
+/// Runs one search and reports its progress every second.
 fn search(model: &Model, states: usize) -> (Outcome, Duration) {
     let started = Instant::now();
     let is_terminal = std::io::stderr().is_terminal();
@@ -210,7 +210,7 @@ fn search(model: &Model, states: usize) -> (Outcome, Duration) {
                 progress.found - progress.expanded,
                 progress.depth,
             );
-            // Errors of progress output do not stop the search.
+            // Failing to print progress must not stop the search.
             let _ = std::io::stderr().flush();
             last = Instant::now();
             found = progress.found;
@@ -227,8 +227,8 @@ fn row(scenario: &Scenario, off: &[Rule], outcome: &Outcome, elapsed: Duration) 
     let without = if names.is_empty() { "all rules".to_owned() } else { format!("no {}", names.join(", ")) };
     let verdict = match outcome.verdict {
         Verdict::Exhausted => "holds, exhausted".to_owned(),
-        Verdict::Truncated => "holds, cut short".to_owned(),
-        Verdict::Violated(_, ref trace) => format!("BROKEN in {} steps", trace.len()),
+        Verdict::Truncated => "holds, truncated".to_owned(),
+        Verdict::Violated(_, ref trace) => format!("VIOLATED in {} steps", trace.len()),
     };
     format!(
         "  {:<18} {without:<26} {verdict:<20} {:>10} states, depth {:>2}, {:>6.1} s",

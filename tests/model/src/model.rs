@@ -1,4 +1,4 @@
-//! The steps of the model: which steps are possible in a state, and the state after each.
+//! The model's transitions: which are enabled in a state, and the state that each leads to.
 
 use crate::rules::{Rule, Rules};
 use crate::scenario::Scenario;
@@ -7,27 +7,27 @@ use crate::world::{
     FLIGHTS, Flight, FlightKind, NODES, Node, OldCopy, Phase, Remove, Stage, VIEWS, World, bit, each,
 };
 
-/// The protocol with some rules in force, in one scenario.
+/// The protocol in one scenario, with a subset of its rules enabled.
 #[derive(Clone, Copy, Debug)]
 pub struct Model {
     /// The scenario.
     pub scenario: Scenario,
-    /// The rules in force.
+    /// The enabled rules.
     pub rules: Rules,
     /// Whether to continue from states without old values, to check that the Remove can succeed.
     pub to_the_end: bool,
 }
 
-/// A step. Numbers are nodes, views, and places in [`World::flights`].
+/// A state transition. The numbers are nodes, views, or indexes into [`World::flights`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transition {
     /// All clocks advance by a tick.
     Tick,
-    /// The first node sends a heartbeat to the second, a grantor, and gets a grant.
+    /// The first node sends a heartbeat to the second, a voter, which renews its lease.
     Heartbeat(usize, usize),
-    /// The same, but the reply with the grant is delayed.
+    /// Like `Heartbeat`, but the reply is delayed.
     DelayedHeartbeat(usize, usize),
-    /// The delayed grant for the first node arrives from the second.
+    /// A delayed renewal from the second node reaches the first.
     LeaseArrives(usize, usize),
     /// A node adopts a view.
     Adopt(usize, u8),
@@ -51,13 +51,13 @@ pub enum Transition {
     PurgeUnacknowledged(usize),
     /// The coordinator stops waiting for acknowledgements.
     EndRound1,
-    /// A grantor bars the unreached members.
+    /// A voter fences the unreached members.
     Fence(usize),
     /// The second round begins.
     Round2,
-    /// A grantor lifts its bars, because another Remove has ended (only with a rule switched off).
+    /// A voter removes its fences, because another Remove has ended (only with a rule disabled).
     UnfenceByOther(usize),
-    /// A grantor confirms its bars.
+    /// A voter confirms its fences.
     Confirm(usize),
     /// The Remove returns success.
     Succeed,
@@ -70,7 +70,7 @@ impl Model {
         &self.scenario.views[usize::from(view)]
     }
 
-    /// The first state: old copies at every node, and new grants.
+    /// The initial state: every node has an old copy and a fresh lease.
     pub fn start(&self) -> World {
         let scenario = &self.scenario;
         let mut world = World {
@@ -96,7 +96,7 @@ impl Model {
         world
     }
 
-    /// The changes that happen at once after every step.
+    /// Applies the changes that follow every step automatically.
     fn apply_automatic_changes(&self, world: &mut World) {
         self.settle(world);
         self.renew_leases(world);
@@ -148,7 +148,7 @@ impl Model {
                     take(Transition::Adopt(node, view));
                 }
             }
-            // The coordinator does not restart during the Remove, which would then promise nothing.
+            // The coordinator does not restart during the Remove: the Remove would fail and guarantee nothing.
             let is_coordinating = usize::from(world.remove.at) == node
                 && !matches!(world.remove.phase, Phase::Before | Phase::Done);
             if world.restarts > 0 && self.scenario.restarting & bit(node) != 0 && !is_coordinating {
@@ -240,7 +240,7 @@ impl Model {
             }
             Transition::LeaseArrives(requester, voter) => {
                 let node = &mut world.nodes[requester];
-                // G3: without the rule the grant runs from now.
+                // G3: without the rule, the renewal counts from its arrival.
                 let remaining = if self.rules.has(Rule::G3Sending) {
                     node.delayed_leases[voter]
                 } else {

@@ -1,4 +1,4 @@
-//! The replies of a node to fetches and peeks of other nodes (K6, and K2 for these requests).
+//! How a node replies to fetches and peeks from its peers (K6, and K2 for these requests).
 
 use crate::model::Model;
 use crate::rules::Rule;
@@ -13,7 +13,7 @@ pub(crate) enum Reply {
     New,
     /// No reply yet: the request waits for the node's own peek at this node.
     AwaitPeek(u8),
-    /// No reply: the node forwards the request to this node (only with a rule switched off).
+    /// No reply: the node forwards the request to this node (only with a rule disabled).
     Forward(u8),
 }
 

@@ -1,11 +1,11 @@
-//! A node as a cache: it serves, lapses, purges, adopts views, restarts and starts flights (K1 to K5, G1, G2).
+//! A node as a cache: serving, lease expiry, purges, views, restarts and flights (K1 to K5, G1, G2).
 
 use crate::model::Model;
 use crate::rules::Rule;
 use crate::world::{FLIGHTS, Flight, FlightKind, Joinable, NODES, Node, OldCopy, Phase, Stage, World, bit};
 
 impl Model {
-    /// G1: how many ticks the node's grants are still sufficient; 0 while the node must not serve copies.
+    /// G1: the remaining ticks of the node's lease; 0 if the node must not serve copies.
     pub(crate) fn coverage(&self, world: &World, node: usize) -> u8 {
         let own = world.nodes[node].view;
         if !self.may_keep(own, node) {
@@ -29,7 +29,7 @@ impl Model {
             || (!self.rules.has(Rule::G6Keep) && view.joining & bit(node) != 0)
     }
 
-    /// K5: the node lapses, because its grants have run out.
+    /// K5: the node's lease expires.
     pub(crate) fn expire(&self, world: &mut World, node: usize) {
         world.nodes[node].lease_expires_in = 0;
         if self.rules.has(Rule::K5Copies) {
@@ -105,7 +105,7 @@ impl Model {
             && !self.rules.has(Rule::K3Young)
             && self.view(world.nodes[node].view).caching_members() & bit(node) != 0
         {
-            // Without the rule, a member without grants shares its loads while they are young.
+            // Without the rule, a member without a lease lets Gets join loads that started recently.
             join = Joinable::WhileYoung;
             young = self.scenario.window;
         }

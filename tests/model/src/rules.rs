@@ -1,10 +1,10 @@
-//! The rules of the purge protocol. Each has a switch, so that a search can run without it.
+//! The rules of the invalidation protocol. Each has a switch, so that a search can disable it.
 
 macro_rules! rules {
     ($($name:ident $text:literal)*) => {
-        /// A part of a rule that can be switched off.
+        /// A part of a rule that can be disabled.
         ///
-        /// A name has the rule's letter and number in the protocol, and a word for the part.
+        /// Each name consists of the rule's letter and number, and a word for the part.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         #[repr(u8)]
         pub enum Rule {
@@ -40,47 +40,47 @@ rules! {
     K2Peek "For these rules, a peek is a fetch."
     K3Keep "The result of a flight that started while the node must not serve copies is not kept."
     K3Join "No Get joins a flight that started while the node must not serve copies."
-    K3Young "Without grants, no Get joins even a load that is younger than the window."
+    K3Young "Without a lease, no Get joins even a load that is younger than the window."
     K4Window "A new process starts with an open window, as after a purge."
     K4View "A new process never starts with an older view than the node had."
-    K5Copies "A node that lapses drops its copies."
-    K5Generation "A node that lapses keeps no result of its running flights."
-    K5Flights "After a lapse, no Get joins the node's earlier flights."
+    K5Copies "A node whose lease expires drops its copies."
+    K5Generation "A node whose lease expires keeps no result of its running flights."
+    K5Flights "After a lease expires, no Get joins the node's earlier flights."
     K6Hot "A node does not answer other nodes from its hot cache."
     K6Serve "A node answers other nodes from its main cache only while it may serve copies."
     K6Forward "A forwarded request is not forwarded again."
-    G1Majorities "A node needs a majority of grants in every view since the settled one, not only in its own."
-    G1UnderView "Only grants under the node's current view count: after adopting a view, it needs new ones."
-    G2Expiry "A node lapses at once when it adopts a view in which it is Joining or no member."
-    G3Sending "A grant starts when the heartbeat is sent, not when the reply arrives."
-    G3Older "A grantor refuses the heartbeat of a node with an older view."
-    G3Newer "A grantor that learns a newer view from a heartbeat adopts it before it answers."
-    G3Fenced "A grantor gives no grant to a node that it has barred."
-    G3Self "A grantor that has barred itself gives no grant to itself."
-    G4RestartWait "A restarted grantor gives no grants for one staleness bound."
-    G4Report "A restarted grantor that sets a bar reports the grants that it may have given before."
+    G1Majorities "A node needs a majority of renewals in every view since the settled one, not only in its own."
+    G1UnderView "Only renewals under the node's current view count: after adopting a view, it needs new ones."
+    G2Expiry "A node's lease expires when it adopts a view in which it is Joining or not a member."
+    G3Sending "A renewal starts when the heartbeat is sent, not when the reply arrives."
+    G3Older "A voter rejects the heartbeat of a node with an older view."
+    G3Newer "A voter that learns a newer view from a heartbeat adopts it before it answers."
+    G3Fenced "A voter does not renew the lease of a node that it has fenced."
+    G3Self "A voter that has fenced itself does not renew its own lease."
+    G4RestartWait "A restarted voter renews no leases for one staleness bound."
+    G4Report "A restarted voter that sets a fence reports the renewals that it may have issued before."
     G5Cumulative "A view is settled only if the previous view is."
-    G5WaitAll "A view settles one staleness bound after all members have adopted it, not at once."
-    G5WaitMajority "A view settles one staleness bound after a majority of grantors has adopted it, not at once."
-    G6Keep "A Joining member owns no keys and keeps no values, even if it has grants."
+    G5WaitAll "A view settles one staleness bound after all members have adopted it, not immediately."
+    G5WaitMajority "A view settles one staleness bound after a majority of voters has adopted it, not immediately."
+    G6Keep "A Joining member owns no keys and keeps no values, even if it holds a lease."
     G6Settled "A Joining member becomes Active only after a view in which it is Joining has settled."
     R1Views "Round 1 purges the members of every view since the settled one."
     R1Learn "If an acknowledgement of round 1 has a newer view, the round also purges its members."
     R1InTime "Round 1 succeeds only if all acknowledgements arrive within the window."
     R1Wait "No member counts as unreached before the window has passed."
-    R2Views "Bars must prevent a majority of grants in every view since the settled one, not only in the newest."
-    R2Learn "If the reply to a bar has a newer view, bars are needed in that view, too."
-    R2Wait "The coordinator waits until the last grants of the barred nodes have run out."
-    R2Unreached "Bars of unreached grantors do not count."
-    R3Round "After the bars, a second round purges the members again."
-    R3Confirm "The grantors confirm their bars in round 2."
-    R3Learn "If the coordinator learns a newer view in round 2, it collects bars again."
+    R2Views "Fences must prevent a majority of renewals in every view since the settled one, not only in the newest."
+    R2Learn "If the reply to a fence has a newer view, fences are needed in that view, too."
+    R2Wait "The coordinator waits until the leases of the fenced nodes have expired."
+    R2Unreached "Fences of unreached voters do not count."
+    R3Round "After the fences, a second round purges the members again."
+    R3Confirm "The voters confirm their fences in round 2."
+    R3Learn "If the coordinator learns a newer view in round 2, it collects fences again."
     R3InTime "Round 2 succeeds only if all acknowledgements arrive within the window."
-    R4Restart "A restart of the barred node does not lift the bar."
-    R4LateAck "A late acknowledgement of round 1 does not lift the bar."
-    R4Own "A bar is lifted only for the Remove that set it, not for another Remove of any key."
-    R5Deadline "If bars expire, the coordinator must succeed before the first bar can have expired."
-    R5Renew "If bars expire, a confirmation in round 2 renews them."
+    R4Restart "A restart of the fenced node does not unfence it."
+    R4LateAck "A late acknowledgement of round 1 does not unfence its sender."
+    R4Own "A fence is removed only for the Remove that set it, not for another Remove of any key."
+    R5Deadline "If fences expire, the coordinator must succeed before the first fence can have expired."
+    R5Renew "If fences expire, a confirmation in round 2 renews them."
 }
 
 impl Rule {
@@ -91,7 +91,7 @@ impl Rule {
     }
 }
 
-/// A set of rules in force.
+/// A set of enabled rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules(u64);
 
@@ -105,7 +105,7 @@ impl Rules {
         off.iter().fold(Rules::FULL, |rules, &rule| Rules(rules.0 & !(1 << rule as u64)))
     }
 
-    /// Whether the rule is in force.
+    /// Whether the rule is enabled.
     #[must_use]
     #[inline]
     pub const fn has(self, rule: Rule) -> bool {

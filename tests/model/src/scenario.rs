@@ -1,8 +1,8 @@
-//! The start and the limits of a search: views, clocks, and nodes that are free.
+//! The initial state and the bounds of a search: views, timers, and the faults that may occur.
 
 use crate::view::View;
 
-/// The limits of one search. All listed events can happen in every order and at every time.
+/// The bounds of one search. The listed events can happen at any time and in any order.
 #[derive(Clone, Copy, Debug)]
 pub struct Scenario {
     /// The name on the command line.
@@ -17,13 +17,13 @@ pub struct Scenario {
     pub start: u8,
     /// The newest settled view at the start, from 0.
     pub settled: u8,
-    /// B, the staleness bound, in ticks. With 1, nodes would lapse in every tick.
+    /// B, the staleness bound, in ticks. With 1, leases would expire on every tick.
     pub bound: u8,
     /// W, the window, in ticks.
     pub window: u8,
-    /// D, the life of a bar in ticks; 0 means for ever.
+    /// D, the lifetime of a fence in ticks; 0 means unlimited.
     pub fence_expiry: u8,
-    /// Nodes that send heartbeats to any grantor at any time. The others renew all grants at once.
+    /// Nodes that send heartbeats to any voter at any time. The others renew with all voters together.
     pub free: u8,
     /// Nodes that can be the coordinator of the Remove.
     pub coordinators: u8,
@@ -39,14 +39,14 @@ pub struct Scenario {
     pub restarting: u8,
     /// Whether a new owner peeks at the previous one.
     pub peeks: bool,
-    /// Whether a grant of a free node may arrive late.
+    /// Whether lease renewals for the nodes in `free` may arrive late.
     pub late_leases: bool,
     /// Whether a Joining member may also become Active once all members know it, before a view has settled.
     pub early_owners: bool,
 }
 
 impl Scenario {
-    /// Whether the scenario keeps the only condition of the protocol: B must not be below W.
+    /// Whether the scenario meets the protocol's only precondition, B >= W.
     #[must_use]
     pub const fn is_valid(&self) -> bool {
         self.bound >= self.window

@@ -17,21 +17,21 @@ pub struct Progress {
     pub depth: usize,
 }
 
-/// The end of a search.
+/// How a search ended.
 #[derive(Clone, Debug)]
 pub enum Verdict {
-    /// All states were expanded, and none breaks the promise.
+    /// All states were explored without a violation.
     Exhausted,
-    /// The limit of states was reached. No state so far breaks the promise.
+    /// The state limit was reached without a violation.
     Truncated,
-    /// A Get breaks the promise. The list has the steps that lead there, and the state after each.
+    /// A Get violates the guarantee. The list holds the steps that lead there, each with the resulting state.
     Violated(Violation, Vec<(Transition, World)>),
 }
 
 /// The result of a search.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The end of the search.
+    /// How the search ended.
     pub verdict: Verdict,
     /// The number of states found.
     pub states: usize,
@@ -39,7 +39,7 @@ pub struct Outcome {
     pub depth: usize,
     /// The number of steps with which the Remove succeeds. Without any, the search proves nothing.
     pub successes: usize,
-    /// The number of those steps that follow bars and a second round.
+    /// How many of those steps follow fencing and a second round.
     pub after_fences: usize,
 }
 
@@ -55,7 +55,7 @@ impl Outcome {
 }
 
 impl Model {
-    /// Searches until all states are expanded, `limit` states are found, or the promise is broken.
+    /// Searches until all states are explored, `limit` states are found, or the guarantee is violated.
     pub fn search(&self, limit: usize, mut report: impl FnMut(Progress)) -> Outcome {
         let mut seen = States::new();
         let first = self.start();

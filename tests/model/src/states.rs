@@ -1,4 +1,4 @@
-//! The states that a search has found, encoded, each with the number of its predecessor.
+//! The set of visited states, in encoded form, each with the index of its predecessor.
 
 use crate::pack::Packed;
 
@@ -42,7 +42,7 @@ impl States {
         hash(state) as usize & (self.table.len() - 1)
     }
 
-    /// Reads the memory that `add` will need for these states, all at once, so that the delays overlap.
+    /// Prefetches the memory that `add` will read for these states, so that the cache misses overlap.
     pub(crate) fn prefetch<'a>(&self, states: impl Iterator<Item = &'a Packed>) -> u64 {
         let mut numbers = [VACANT; 64];
         let mut count = 0;

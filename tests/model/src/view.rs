@@ -1,4 +1,4 @@
-//! A view: its members, grantors and owners, and the size of a majority.
+//! A view: its members, voters and owners, and the size of a majority.
 
 use crate::world::{MAX_TICKS, bit, each};
 
@@ -11,14 +11,14 @@ pub struct View {
     pub active: u8,
     /// Members that do not own keys any more, but still serve their copies.
     pub draining: u8,
-    /// The active members that give grants.
+    /// The active members that renew leases.
     pub voters: u8,
     /// The key's owners, best first.
     pub owners: [u8; 2],
 }
 
 impl View {
-    /// A view of active members only, all of them grantors.
+    /// A view of active members only, all of them voters.
     pub const fn of(active: u8, owners: [u8; 2]) -> View {
         View { joining: 0, active, draining: 0, voters: active, owners }
     }
@@ -33,31 +33,30 @@ impl View {
         self.active | self.draining
     }
 
-    /// The number of grants that a node needs to serve copies.
+    /// The number of renewals that a node needs to hold a lease.
     pub const fn majority(&self) -> u8 {
         self.voters.count_ones() as u8 / 2 + 1
     }
 
-    /// Whether a node may serve copies by this view. While all members are joining, none may, and there are no grantors
-    /// to ask for grants or bars.
+    /// Whether any node may serve copies under this view. While all members are joining none may, and there are no
+    /// voters to ask for renewals or fences.
     pub const fn is_in_effect(&self) -> bool {
         self.caching_members() != 0
     }
 
-    /// The number of bars that make a majority of grants impossible. Without grantors it is 1, which cannot be reached,
-    /// so that no node can be barred.
+    /// The number of fences that rules out a lease majority. Without voters it is 1, which is unreachable, so no node
+    /// can be fenced.
     pub const fn blocking(&self) -> u8 {
         if self.voters == 0 { 1 } else { self.voters.count_ones() as u8 - self.majority() + 1 }
     }
 
-    /// How many ticks a majority of the grantors' grants still lasts. `leases` has the remaining ticks for each
-    /// grantor.
+    /// The ticks for which a majority of the renewals remains valid. `leases` holds the remaining ticks per voter.
     pub fn coverage(&self, leases: &[u8]) -> u8 {
         let lasting = |ticks: u8| each(self.voters).filter(|&voter| leases[voter] >= ticks).count();
         (1..=MAX_TICKS).rev().find(|&ticks| lasting(ticks) >= usize::from(self.majority())).unwrap_or(0)
     }
 
-    /// The nodes that a Get at this node may ask: the first two owners, as far as they rank above the node itself.
+    /// The nodes that a Get at this node may ask: those of the first two owners that rank above the node itself.
     pub fn fetch_targets(&self, node: usize) -> u8 {
         if self.members() & bit(node) == 0 {
             return 0;

@@ -1,11 +1,11 @@
-//! A node as a grantor: it gives grants, sets bars and lifts them (G3, G4, R4). Also, when a view settles (G5, G6).
+//! A node as a voter: lease renewals, fences, and the settling of views (G3 to G6, R4).
 
 use crate::model::Model;
 use crate::rules::Rule;
 use crate::world::{NODES, Phase, World, bit, each};
 
 impl Model {
-    /// G3 and G4: whether the grantor would give the asker a grant now, with the views that both have.
+    /// G3 and G4: whether the voter would renew the requester's lease now, given both their views.
     pub(crate) fn would_grant(&self, world: &World, voter: usize, requester: usize) -> bool {
         let (giver, taker) = (&world.nodes[voter], &world.nodes[requester]);
         if taker.view < giver.view && self.rules.has(Rule::G3Older) {
@@ -21,19 +21,19 @@ impl Model {
         giver.fences & bit(requester) == 0 || !self.rules.has(rule)
     }
 
-    /// The grantors whose grants count for this node.
+    /// The voters whose renewals count for this node.
     pub(crate) fn voters_of(&self, world: &World, node: usize) -> u8 {
         let own = world.nodes[node].view;
         (world.settled.min(own)..=own).fold(0, |set, view| set | self.view(view).voters)
     }
 
-    /// A heartbeat of the asker and the grantor's reply, without delay.
+    /// A heartbeat and the voter's renewal, without delay.
     pub(crate) fn grant_lease(&self, world: &mut World, voter: usize, requester: usize) {
         world.nodes[requester].leases[voter] = self.scenario.bound;
         world.nodes[voter].last_leases[requester] = self.scenario.bound;
     }
 
-    /// Renews all possible grants of the nodes that are not free, and every node's grant to itself.
+    /// Performs all possible renewals for the nodes that are not in `free`, and every node's renewal of its own lease.
     pub(crate) fn renew_leases(&self, world: &mut World) {
         for requester in 0..self.scenario.nodes {
             let free = self.scenario.free & bit(requester) != 0;
@@ -45,7 +45,7 @@ impl Model {
         }
     }
 
-    /// A node lapses at the latest time that its grants since the last lapse have covered.
+    /// Extends each node's lease expiry to the latest time that its renewals have covered since the last expiry.
     pub(crate) fn update_coverage(&self, world: &mut World) {
         for node in 0..self.scenario.nodes {
             let coverage = self.coverage(world, node);
@@ -54,7 +54,7 @@ impl Model {
         }
     }
 
-    /// R2: the grantor bars the unreached members, and returns how long its last grants to them still last.
+    /// R2: the voter fences the unreached members, and returns the remaining ticks of its last renewals for them.
     pub(crate) fn fence(&self, world: &mut World, voter: usize) -> u8 {
         let unreached = world.remove.unreached;
         let node = &mut world.nodes[voter];
@@ -64,7 +64,7 @@ impl Model {
         if self.rules.has(Rule::G4Report) { last_leases.max(node.restart_wait) } else { last_leases }
     }
 
-    /// R4: every grantor lifts its bar of the node, and the coordinator counts the node as reached.
+    /// R4: every voter unfences the node, and the coordinator counts it as reached.
     pub(crate) fn unfence(&self, world: &mut World, fenced: usize) {
         for node in &mut world.nodes {
             node.fences &= !bit(fenced);
@@ -74,7 +74,7 @@ impl Model {
         }
     }
 
-    /// Bars come one tick closer to their expiry.
+    /// Ages all fences by one tick.
     pub(crate) fn age_fences(&self, world: &mut World) {
         if self.scenario.fence_expiry == 0 {
             return;
@@ -105,7 +105,7 @@ impl Model {
     /// Counts the ticks since each view was adopted by a majority.
     pub(crate) fn age_views(&self, world: &mut World) {
         for view in 1..self.scenario.views.len() as u8 {
-            // One count is enough for G5WaitAll and G5WaitMajority, because all members include all grantors.
+            // One count is enough for G5WaitAll and G5WaitMajority, because all members include all voters.
             let ticks = if self.majority_adopted(world, view) {
                 (world.adopted[usize::from(view)] + 1).min(self.scenario.bound)
             } else {
@@ -115,7 +115,7 @@ impl Model {
         }
     }
 
-    /// G5: settles views as early as possible. Settling later would only require more grants, purges and bars.
+    /// G5: settles views as early as possible. Settling later would only require more renewals, purges and fences.
     pub(crate) fn settle(&self, world: &mut World) {
         for view in world.settled + 1..self.scenario.views.len() as u8 {
             let waited = world.adopted[usize::from(view)] >= self.scenario.bound;
@@ -139,8 +139,8 @@ impl Model {
         })
     }
 
-    /// Whether one of the last views up to `last`, in which the node is Joining without a break, has settled; for
-    /// early owners it is enough that all members of the views that bind have adopted it.
+    /// Whether one of the consecutive views up to `last` in which the node is Joining has settled. For early owners it
+    /// is enough that all members of the views still in effect have adopted it.
     fn joined(&self, world: &World, last: u8, node: usize) -> bool {
         let is_known_to_all = |view: u8| {
             let members = (world.settled..=view).fold(0, |set, view| set | self.view(view).members());

@@ -1,17 +1,16 @@
-//! The state of the whole cluster: nodes, flights and the Remove. All times are remaining ticks.
+//! The state of the cluster: nodes, flights and the Remove. All times are remaining ticks.
 //!
-//! Only *old* values are part of the state: copies and flights whose value was loaded before the Remove was called. A
-//! new value can be returned at any time without breaking the promise, so a node without an old copy has the same state
-//! with and without a new one.
+//! The state only tracks *old* values: copies and flights whose value was loaded before the Remove was called.
+//! Returning a new value never violates the guarantee, so a node with a new copy is equivalent to one with no copy.
 
-/// The maximum of nodes in a scenario.
+/// The maximum number of nodes in a scenario.
 pub const NODES: usize = 4;
-/// The maximum of concurrent flights.
+/// The maximum number of concurrent flights.
 pub const FLIGHTS: usize = 3;
-/// The maximum of views in a scenario.
+/// The maximum number of views in a scenario.
 pub const VIEWS: usize = 4;
 
-/// The maximum of remaining ticks of a grant, a window or a wait; a bar may have twice as many.
+/// The maximum duration of a renewal, a window or a wait, in ticks. A fence may last twice as long.
 pub const MAX_TICKS: u8 = 3;
 
 /// The old copy of a node.
@@ -25,7 +24,7 @@ pub enum OldCopy {
     Main,
 }
 
-/// One node, as a cache and as a grantor.
+/// One node, as a cache and as a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Node {
     /// The view that the node has adopted, counted from 0.
@@ -34,22 +33,22 @@ pub struct Node {
     pub copy: OldCopy,
     /// The remaining ticks of the window after the last purge.
     pub window: u8,
-    /// The ticks until the node lapses, because its grants have run out.
+    /// The ticks until the node's lease expires.
     pub lease_expires_in: u8,
-    /// The remaining ticks of the grant from each grantor, under the node's own view.
+    /// The remaining ticks of each voter's renewal, under the node's own view.
     pub leases: [u8; NODES],
-    /// The remaining ticks of a grant from each grantor whose reply is in transit; 0 for none.
+    /// The remaining ticks of each voter's renewal that is still in transit; 0 for none.
     pub delayed_leases: [u8; NODES],
     /// The view in the node's acknowledgement of this round's purge, counted from 1, while the acknowledgement is in
     /// transit; 0 for none.
     pub delayed_ack: u8,
-    /// As a grantor: the remaining ticks of the last grant to each node.
+    /// As a voter: the remaining ticks of the last renewal issued to each node.
     pub last_leases: [u8; NODES],
-    /// As a grantor: the remaining ticks after a restart in which the node gives no grants.
+    /// As a voter: the remaining ticks of the wait after a restart, during which it renews no leases.
     pub restart_wait: u8,
-    /// As a grantor: the barred nodes, one bit per node.
+    /// As a voter: the fenced nodes, one bit per node.
     pub fences: u8,
-    /// As a grantor: the ticks until the bars expire (only in scenarios where they do).
+    /// As a voter: the ticks until the fences expire (only in scenarios where they do).
     pub fences_left: u8,
 }
 
@@ -75,7 +74,7 @@ impl Node {
 /// The kind of a flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FlightKind {
-    /// No flight: the place is free.
+    /// No flight: the slot is free.
     Empty,
     /// A load that started before the Remove was called, so that its value is old.
     Load,
@@ -105,10 +104,9 @@ pub enum Joinable {
     Never,
     /// Every Get at the node may join. Requests of other nodes may join unless the flight is a fetch.
     Always,
-    /// Gets may join after the node's window (only with a rule switched off).
+    /// Gets may join after the node's window (only with a rule disabled).
     AfterWindow,
-    /// Gets may join until the flight, a load at a node without grants, is as old as a window (only with a rule
-    /// switched off).
+    /// Gets may join this load, at a node without a lease, until it is one window old (only with a rule disabled).
     WhileYoung,
 }
 
@@ -132,7 +130,7 @@ pub struct Flight {
 }
 
 impl Flight {
-    /// A free place.
+    /// A free slot.
     pub const EMPTY: Flight = Flight {
         kind: FlightKind::Empty,
         at: 0,
@@ -151,7 +149,7 @@ pub enum Phase {
     Before,
     /// The coordinator purges all members.
     Round1,
-    /// The coordinator collects bars and waits for grants to run out.
+    /// The coordinator collects fences and waits for leases to expire.
     Fencing,
     /// The coordinator purges all members again.
     Round2,
@@ -176,13 +174,13 @@ pub struct Remove {
     pub acked: u8,
     /// The members that did not acknowledge round 1.
     pub unreached: u8,
-    /// The grantors that have set bars.
+    /// The voters that have set fences.
     pub fencing: u8,
-    /// The grantors that have confirmed their bars in round 2.
+    /// The voters that have confirmed their fences in round 2.
     pub confirmed: u8,
-    /// The ticks until the last grant to an unreached member has run out.
+    /// The ticks until the last renewal issued to an unreached member expires.
     pub wait: u8,
-    /// The ticks until the first bar may expire (only in scenarios where bars do).
+    /// The ticks until the first fence may expire (only in scenarios where fences do).
     pub deadline: u8,
 }
 
@@ -208,13 +206,13 @@ impl Remove {
 pub struct World {
     /// The nodes. Those that the scenario does not use never change.
     pub nodes: [Node; NODES],
-    /// The flights, sorted; free places come first.
+    /// The flights, sorted; free slots come first.
     pub flights: [Flight; FLIGHTS],
     /// The Remove.
     pub remove: Remove,
     /// The newest settled view.
     pub settled: u8,
-    /// For each view, the ticks since a majority of the previous view's grantors has adopted it, up to the staleness
+    /// For each view, the ticks since a majority of the previous view's voters has adopted it, up to the staleness
     /// bound.
     pub adopted: [u8; VIEWS],
     /// The remaining number of restarts.

@@ -1,62 +1,62 @@
-//! A separate model for the changes of groups without a loader (W1 to W3): three nodes, one key, two changes.
+//! A separate model of writes to key-value groups (W1 to W3): three nodes, one key, two writes.
 //!
-//! The coordinator of a change announces it to all nodes, and then has all nodes apply it. Messages can arrive late,
-//! twice or never, and a coordinator can fail or die between any two steps. Two promises must hold:
+//! The coordinator announces a write to all nodes, and then has them apply it. Messages can be delayed, duplicated or
+//! lost, and a coordinator can fail or crash between any two steps. Two guarantees must hold:
 //!
-//! * After a change has succeeded, no node returns a value that it has replaced: neither the first value, nor that of a
-//!   change that had ended before this one was called.
-//! * When both changes are over, all nodes return the same value.
+//! * After a write has succeeded, no node returns a value that it replaced: neither the initial value nor that of a
+//!   write that ended before this one started.
+//! * Once both writes are over, all nodes return the same value.
 //!
-//! Bars and grants are left out: they are part of the other model, and a node without grants returns no value.
+//! Fencing and leases belong to the main model. They can be ignored here, as a node without a lease returns no value.
 
 use std::collections::{HashMap, VecDeque};
 
 const NODES: usize = 3;
 const ALL: u8 = (1 << NODES) - 1;
 
-/// The rules of the protocol for changes.
+/// The rules of the protocol for writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// How a node decides whether to apply a change.
+    /// How a node decides whether to apply a write.
     pub decision: Decision,
-    /// W2: all nodes learn the number of a change before any node applies it.
+    /// W2: all nodes learn the version of a write before any node applies it.
     pub announced: bool,
-    /// W3: if the coordinator dies, the nodes that have applied a change send it to the others.
+    /// W3: if the coordinator dies, the nodes that have applied a write send it to the others.
     pub completed_by_others: bool,
 }
 
-/// How a node decides whether to apply a change.
+/// How a node decides whether to apply a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// W1: the node keeps the change with the higher number.
+    /// W1: the node keeps the write with the higher version.
     ByVersion,
-    /// The node keeps the change that arrives last.
+    /// The node keeps the write that arrives last.
     ByArrival,
-    /// The node applies a change if no other change was announced since. In groups with a loader, the owner of a key
-    /// stores the value of a Set in this way.
+    /// The node applies a write unless another one has been announced since. This is how the owner of a key handles a
+    /// Set in a read-through group.
     ByGeneration,
 }
 
-/// All rules in force.
+/// All rules enabled.
 pub const ALL_RULES: Rules =
     Rules { decision: Decision::ByVersion, announced: true, completed_by_others: true };
 
-/// A broken promise.
+/// The guarantee that was violated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Violation {
     /// A node returns a replaced value.
     Stale,
-    /// Both changes are over, and nodes return different values.
+    /// Both writes are over, and nodes return different values.
     Diverged,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Node {
-    /// The change that the node has applied last, from 1; 0 for the first value.
+    /// The last write that the node applied, counting from 1; 0 for the initial value.
     value: u8,
-    /// The number of that change.
+    /// The version of that write.
     version: u8,
-    /// The highest number that the node knows.
+    /// The highest version that the node has seen.
     highest: u8,
     /// The number of announcements that the node has received.
     generation: u8,
@@ -78,13 +78,13 @@ struct Write {
     version: u8,
     /// The nodes that have answered in this phase.
     answered: u8,
-    /// Whether the coordinator has sent the change to the nodes, so that it may arrive.
+    /// Whether the coordinator has sent the write to the nodes, so that it may arrive.
     sent: bool,
-    /// The nodes that have received the change.
+    /// The nodes that have received the write.
     received: u8,
     /// The generation of each node after the announcement.
     generations: [u8; NODES],
-    /// Whether the other change had ended before this one was called.
+    /// Whether the other write had ended before this one started.
     follows_other: bool,
 }
 
@@ -95,7 +95,7 @@ struct World {
 }
 
 impl World {
-    /// The first node knows a higher number than the others, from earlier changes.
+    /// The first node has seen a higher version than the others, from earlier writes.
     fn start() -> Self {
         let mut nodes = [Node::default(); NODES];
         nodes[0].highest = 4;
@@ -122,7 +122,7 @@ impl World {
                 if write.phase == Phase::Announcing && write.answered & (1 << node) == 0 {
                     next.push(self.announce(at, node));
                 }
-                // The change may also arrive late, or again, and other nodes may send it.
+                // The write may also arrive late, or again, and other nodes may send it.
                 if write.sent {
                     next.push(self.apply(at, node, rules));
                 }
@@ -131,7 +131,7 @@ impl World {
         next
     }
 
-    /// A client calls a change. The first node coordinates the first change, the second node the second.
+    /// A client starts a write. The first node coordinates the first write, the second node the second.
     fn call(&self, at: usize, rules: Rules) -> World {
         let mut world = *self;
         let other = self.writes[1 - at].phase;
@@ -195,7 +195,7 @@ impl World {
             return Some(Violation::Stale);
         }
         let is_over = |write: &Write| {
-            // W3: a change that one node has received will reach all nodes.
+            // W3: a write that one node has received will reach all nodes.
             let is_complete = write.received == 0 || write.received == ALL || !rules.completed_by_others;
             matches!(write.phase, Phase::Succeeded | Phase::Failed) && is_complete
         };
@@ -209,11 +209,11 @@ impl World {
 pub struct Outcome {
     /// The number of states found.
     pub states: usize,
-    /// The first broken promise, and the number of steps to it.
+    /// The first violation, and the number of steps to it.
     pub violation: Option<(Violation, usize)>,
 }
 
-/// Tries every order of events until a promise is broken.
+/// Explores every ordering of events until a guarantee is violated.
 #[must_use]
 pub fn search(rules: Rules) -> Outcome {
     let first = World::start();

@@ -13,7 +13,7 @@ fn check<'a>(findings: impl Iterator<Item = &'a Finding>) {
         let model =
             Model { scenario: finding.scenario, rules: Rules::without(finding.off), to_the_end: false };
         let outcome = model.search(STATES, |_| {});
-        assert!(outcome.states < STATES, "{:?} in {} is cut short", finding.off, finding.scenario.name);
+        assert!(outcome.states < STATES, "{:?} in {} was truncated", finding.off, finding.scenario.name);
         assert_eq!(
             outcome.steps(),
             finding.steps,

@@ -1,4 +1,4 @@
-//! The complete protocol holds in every small scenario, and a Remove can succeed there.
+//! The complete protocol holds in every small scenario, and a Remove can succeed in it.
 
 use groupcache_model::catalogue::{
     FENCE_EXPIRY, FIRST, JOIN_EARLY, JOIN_ONE_VOTER, LEAVE, ONE_VIEW, ONE_VIEW_FLIGHTS, ONE_VIEW_WIDE, PEEKS,
@@ -50,7 +50,7 @@ fn a_change_of_voters_holds() {
 fn a_remove_can_succeed_with_and_without_fencing() {
     for scenario in [TWO_NODES, ONE_VIEW, PEEKS, PEEKS_EXPIRY, JOIN_ONE_VOTER] {
         let outcome = search(scenario, true, 400_000);
-        assert!(outcome.after_fences > 0, "{}: no Remove succeeds after bars", scenario.name);
+        assert!(outcome.after_fences > 0, "{}: no Remove succeeds after fences", scenario.name);
         assert!(outcome.successes > outcome.after_fences, "{}: no Remove succeeds in round 1", scenario.name);
     }
 }

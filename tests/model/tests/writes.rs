@@ -1,4 +1,4 @@
-//! Groups without a loader: both promises hold in every order of two changes, and each rule is needed for that.
+//! Key-value groups: both guarantees hold for every ordering of two writes, and each rule is necessary.
 
 use groupcache_model::writes::{ALL_RULES, Decision, Rules, Violation, search};
 
@@ -20,7 +20,7 @@ fn disabling_any_rule_violates_a_guarantee() {
     assert_eq!(violation(Rules { completed_by_others: false, ..ALL_RULES }), Some(Violation::Diverged));
 }
 
-/// Groups with a loader need no numbers: there the generation of the owner is enough.
+/// Read-through groups need no versions, as the owner's generation is enough there.
 #[test]
 fn generations_cannot_replace_versions() {
     assert!(violation(Rules { decision: Decision::ByGeneration, ..ALL_RULES }).is_some());

@@ -1,4 +1,4 @@
-//! Runs the programs of PostgreSQL, with the address and the login of a server.
+//! Runs PostgreSQL's binaries with a server's address and credentials.
 
 use std::ffi::OsString;
 use std::fs;
@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 /// The name of the superuser, and of the first database.
 pub const USER: &str = "postgres";
 
-/// Debian has the programs of the server outside of PATH, in a folder for each version.
+/// Debian installs the server binaries outside PATH, in one directory per version.
 const DEBIAN: &str = "/usr/lib/postgresql";
 
 /// How to reach a server.
@@ -21,14 +21,14 @@ pub struct Client {
     pub address: SocketAddr,
     /// The password of [`USER`].
     pub password: String,
-    /// The folder of PostgreSQL's programs. Those that it does not have are looked for in PATH.
+    /// The directory of PostgreSQL's binaries. Any that it lacks are looked up in PATH.
     pub programs: PathBuf,
-    /// The words before each command, for example to enter a network namespace.
+    /// A prefix for each command, for example to enter a network namespace.
     pub launcher: Vec<OsString>,
 }
 
 impl Client {
-    /// A client with the newest PostgreSQL of this machine.
+    /// A client with the newest PostgreSQL of this host.
     #[must_use]
     pub fn new(address: SocketAddr, password: &str) -> Self {
         let folders = fs::read_dir(DEBIAN).into_iter().flatten().flatten().map(|version| version.path());
@@ -43,7 +43,7 @@ impl Client {
         self.command_after(&[], program)
     }
 
-    /// The same with more words before the program.
+    /// Like [`Client::command`], with an additional prefix.
     pub(crate) fn command_after(&self, words: &[&str], program: &str) -> Command {
         let own = Some(self.programs.join(program)).filter(|path| path.exists());
         let mut all = self.launcher.clone();
@@ -62,15 +62,15 @@ impl Client {
     /// Runs SQL statements in one transaction, and returns the rows as text.
     ///
     /// # Errors
-    /// When one fails, or the server is not there.
+    /// If a statement fails or the server is unreachable.
     pub fn run(&self, statements: &str) -> Result<String> {
         self.run_in(USER, statements)
     }
 
-    /// The same in another database than the first.
+    /// Like [`Client::run`], in another database.
     ///
     /// # Errors
-    /// When a statement fails, or the server is not there.
+    /// If a statement fails or the server is unreachable.
     pub fn run_in(&self, database: &str, statements: &str) -> Result<String> {
         let mut psql = self.command("psql");
         psql.args(["--dbname", database]);
@@ -78,7 +78,7 @@ impl Client {
     }
 }
 
-/// Runs a program that must succeed, and returns its output.
+/// Runs a binary that must succeed, and returns its output.
 pub(crate) fn output(command: &mut Command) -> Result<String> {
     let program = command.get_program().display().to_string();
     let output = command.stdin(Stdio::null()).output();

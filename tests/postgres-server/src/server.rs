@@ -1,4 +1,4 @@
-//! Creates a server whose changes can be followed, and starts, stops and freezes its processes.
+//! Creates a server with logical replication enabled, and starts, stops and pauses its processes.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -29,25 +29,25 @@ const SETTINGS: &str = "wal_level = logical\nfsync = off\nunix_socket_directorie
 /// The name of a standby at its primary server, and of its replication slot.
 pub const STANDBY: &str = "standby";
 
-/// How a server differs from others.
+/// The options of a server.
 #[derive(Clone, Debug, Default)]
 pub struct Options<'a> {
     /// More lines of `postgresql.conf`.
     pub settings: &'a str,
-    /// More files in the server's folder, with their contents.
+    /// More files in the server's directory, with their contents.
     pub files: &'a [(&'a str, &'a str)],
-    /// True: logins on loopback need no password, whose check takes long in a node that is not optimised.
+    /// Whether to skip passwords on loopback. Authentication is slow in an unoptimized node.
     pub trusts_loopback: bool,
-    /// The file of the log; `None`: one that is deleted with the server.
+    /// The log file. With `None`, a temporary file is used.
     pub log: Option<PathBuf>,
 }
 
-/// A server. It ends when this is dropped, and its data is deleted.
+/// A running server. Dropping it stops the server and deletes its data.
 #[derive(Debug)]
 pub struct Server {
-    /// Runs programs that use it.
+    /// Runs binaries that use it.
     pub client: Client,
-    /// The file of its log.
+    /// Its log file.
     pub log: PathBuf,
     process: Option<Child>,
     folder: TempDir,
@@ -65,15 +65,15 @@ impl Server {
             initdb.args(["--username", USER, "--pwfile=password", "--pgdata=data"]);
             initdb.arg(if options.trusts_loopback { "--auth=trust" } else { "--auth=scram-sha-256" });
             output(initdb.args(["--encoding=UTF8", "--locale=C", "--no-sync"]))?;
-            // Pods have other addresses than loopback.
+            // Pods do not connect from loopback.
             server.append("pg_hba.conf", "host all all all scram-sha-256\n")
         })
     }
 
-    /// Starts a copy of this server at another address, which follows it under the name [`STANDBY`].
+    /// Starts a standby of this server at another address, under the name [`STANDBY`].
     ///
     /// # Errors
-    /// When the copy fails, or does not start.
+    /// If the base backup fails or the standby does not start.
     pub fn start_standby(&self, address: SocketAddr, options: &Options<'_>) -> Result<Self> {
         Self::create(Client { address, ..self.client.clone() }, options, |standby| {
             let mut copy = standby.command(&self.client, "pg_basebackup");
@@ -97,15 +97,15 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts the processes of a server that was stopped, and waits until it answers.
+    /// Starts a stopped server and waits until it responds.
     ///
     /// # Errors
-    /// When it does not; the error has its log.
+    /// If it does not respond. The error includes its log.
     pub fn launch(&mut self) -> Result<()> {
         let log = File::options().append(true).create(true).open(&self.log)?;
         let mut command = self.command(&self.client, "postgres");
         command.args(["-D", "data", "-h", &self.client.address.ip().to_string()]);
-        // By this name it is told from another server that has taken the port.
+        // The name distinguishes it from another server that has taken the port.
         let name = self.folder.path().display().to_string();
         command.arg(format!("--cluster_name={name}"));
         let is_ready = || {
@@ -125,11 +125,11 @@ impl Server {
         Ok(())
     }
 
-    /// Stops the server in order, and starts it again. It stops when the readers of its log have confirmed everything,
-    /// or have left.
+    /// Shuts the server down gracefully and starts it again. The shutdown waits until all WAL readers have confirmed
+    /// everything or disconnected.
     ///
     /// # Errors
-    /// When it does not stop, or does not start.
+    /// If it does not stop or does not start.
     pub fn restart(&mut self) -> Result<()> {
         let (process, began) = (self.process.as_mut().context("PostgreSQL does not run")?, Instant::now());
         kill_process(Pid::from_child(process), Signal::INT)?;
@@ -140,7 +140,7 @@ impl Server {
         self.launch()
     }
 
-    /// Ends all processes of the server at once, without an orderly end of connections.
+    /// Stops all server processes immediately, without closing connections gracefully.
     pub fn crash(&mut self) {
         self.signal(Signal::QUIT);
         self.thaw();
@@ -150,17 +150,17 @@ impl Server {
         }
     }
 
-    /// Stops all processes of the server where they are.
+    /// Pauses all server processes.
     pub fn freeze(&mut self) {
         self.signal(Signal::STOP);
     }
 
-    /// Lets them continue.
+    /// Resumes the paused processes.
     pub fn thaw(&mut self) {
         self.signal(Signal::CONT);
     }
 
-    /// Sends a signal to the server's first process, and to those that it has started.
+    /// Sends a signal to the postmaster and its children.
     fn signal(&mut self, signal: Signal) {
         let Some(process) = &mut self.process else { return };
         if !matches!(process.try_wait(), Ok(None)) {
@@ -176,7 +176,7 @@ impl Server {
         }
     }
 
-    /// A program that works in this server's folder, as its owner.
+    /// A command that runs in this server's directory, as its owner.
     fn command(&self, client: &Client, program: &str) -> Command {
         let mut command = client.command_after(if geteuid().is_root() { &AS_NOBODY } else { &[] }, program);
         command.current_dir(self.folder.path());

@@ -1,4 +1,4 @@
-//! Gives each pod an address of its own, from a range that `cargo xtask scale` has assigned to this machine.
+//! Gives each pod its own address, from a range that `cargo xtask scale` has assigned to this host.
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU16, Ordering};

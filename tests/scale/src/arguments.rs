@@ -4,21 +4,22 @@ use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 
-/// Measures one round. `cargo xtask scale` creates the Kubernetes cluster and runs this program.
+/// Measures one round. `cargo xtask scale` creates the Kubernetes cluster and runs this binary.
 ///
-/// The API server is that of $KUBECONFIG. 10.250.0.0/16 must belong to this machine: pods get their addresses there.
+/// It uses the API server in $KUBECONFIG. 10.250.0.0/16 must be assigned to this host, as pods get their addresses
+/// there.
 #[derive(Clone, Debug, Parser)]
 pub(crate) struct Arguments {
-    /// The operator's program
+    /// The operator binary
     #[arg(long)]
     pub(crate) operator: PathBuf,
     /// The kubeconfig that the operator gets, with its own token
     #[arg(long)]
     pub(crate) kubeconfig: PathBuf,
-    /// The folder with the API server's audit logs
+    /// The directory with the API server's audit logs
     #[arg(long)]
     pub(crate) audit: PathBuf,
-    /// The folder for the operator's log
+    /// The directory for the operator's log
     #[arg(long)]
     pub(crate) logs: PathBuf,
     /// Number of clusters
@@ -27,7 +28,7 @@ pub(crate) struct Arguments {
     /// Number of nodes per cluster
     #[arg(long)]
     pub(crate) members: usize,
-    /// Use light nodes: they adopt and acknowledge memberships, keep no values, and do not call each other
+    /// Use stub nodes, which adopt and acknowledge memberships but store no values and do not call each other
     #[arg(long)]
     pub(crate) light: bool,
     /// Seconds for which the clusters are left idle

@@ -56,7 +56,7 @@ impl Request {
     }
 }
 
-/// All requests of a user in the audit logs of a folder: the current log and the rotated ones.
+/// All requests of a user in the audit logs of a directory: the current log and the rotated ones.
 ///
 /// # Errors
 /// When a log cannot be read.

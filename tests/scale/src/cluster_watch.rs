@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use crate::clusters;
 use crate::report::RoundStep;
 
-/// The time limit for a state: many times what it takes on two busy cores.
+/// The timeout for reaching a state: many times what it takes on two busy cores.
 pub(crate) const LIMIT: Duration = Duration::from_secs(1800);
 /// The time between two lines of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ pub(crate) async fn watch_clusters(client: Client, clusters: watch::Sender<Clust
             Ok(cluster) => {
                 clusters.send_modify(|clusters| drop(clusters.insert(cluster.name_any(), cluster)));
             }
-            Err(error) => eprintln!("the watch of clusters failed and is started again: {error}"),
+            Err(error) => eprintln!("the watch of clusters failed and will restart: {error}"),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Creates and changes the CacheClusters that are measured, and checks whether one is at rest.
+//! Creates and updates the CacheClusters under test, and checks whether one is quiescent.
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt, stream};
@@ -11,13 +11,13 @@ use crate::hosts;
 
 /// The namespace of all clusters.
 pub(crate) const NAMESPACE: &str = "scale";
-/// Concurrent requests of this program.
+/// The maximum number of concurrent API requests.
 const CONCURRENCY: usize = 16;
-/// The conditions that are True in a cluster at rest.
+/// The conditions that are True in a quiescent cluster.
 const QUIESCENT_CONDITIONS: [&str; 4] =
     ["Available", "RingConverged", "ConfigurationApplied", "CertificatesReady"];
 
-/// The name of a cluster. All names have the same length, so that none is the beginning of another.
+/// The name of a cluster. All names have the same length, so that none is a prefix of another.
 pub(crate) fn name(number: usize) -> String {
     format!("cache-{number:04}")
 }
@@ -41,10 +41,10 @@ fn object(number: usize, members: usize) -> Value {
     })
 }
 
-/// Creates so many clusters with so many nodes each.
+/// Creates `count` clusters of `members` nodes each.
 ///
 /// # Errors
-/// When one is refused.
+/// If the API server rejects one.
 pub(crate) async fn create(client: &Client, count: usize, members: usize) -> Result<()> {
     let api = api(client);
     let create_one = |number: usize| {
@@ -58,10 +58,10 @@ pub(crate) async fn create(client: &Client, count: usize, members: usize) -> Res
     stream::iter(0..count).map(create_one).buffer_unordered(CONCURRENCY).try_collect().await
 }
 
-/// Adds a group to the first so many clusters; returns their new generations.
+/// Adds a group to the first `count` clusters; returns their new generations.
 ///
 /// # Errors
-/// When one is refused.
+/// If the API server rejects an update.
 pub(crate) async fn add_group(client: &Client, count: usize, group: &str) -> Result<Vec<(String, i64)>> {
     let api = api(client);
     let change_one = |number: usize| {
@@ -84,7 +84,8 @@ pub(crate) fn api(client: &Client) -> Api<CacheCluster> {
     Api::namespaced(client.clone(), NAMESPACE)
 }
 
-/// True if the status describes at least this generation, all nodes have acknowledged, and no earlier membership binds.
+/// True if the status reflects at least this generation, all nodes have acknowledged, and no previous membership is
+/// still in effect.
 pub(crate) fn is_quiescent(cluster: &CacheCluster, generation: i64) -> bool {
     let replicas = cluster.spec.replicas;
     let Some(status) = &cluster.status else { return false };

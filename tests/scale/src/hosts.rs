@@ -1,4 +1,4 @@
-//! Simulated machines: Node objects with room for pods, kept Ready by their Leases.
+//! Simulated hosts: Kubernetes Node objects with capacity for pods, kept Ready through their Leases.
 
 use std::time::Duration;
 
@@ -10,31 +10,31 @@ use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client};
 use serde_json::json;
 
-/// The prefix of every machine's name.
+/// The prefix of every host's name.
 const PREFIX: &str = "scale-";
-/// The label and the taint of the machines. The nodes of this measurement run on them only, and nothing else does.
+/// The label and taint of the hosts, which dedicate them to the cache nodes of this test.
 pub(crate) const LABEL: &str = "scale.groupcache.dev/machine";
-/// The number of pods per machine: the default of kubelets.
+/// The number of pods per host: the default of kubelets.
 const MAX_PODS: usize = 110;
 /// The time between two heartbeats. The control plane waits for several times as long.
 const HEARTBEAT: Duration = Duration::from_secs(5);
-/// The namespace of the machines' Leases.
+/// The namespace of the hosts' Leases.
 const LEASES: &str = "kube-node-lease";
 
-/// The number of machines for so many pods, and one more for pods that replace others.
+/// The number of hosts for this many pods, and one more for pods that replace others.
 pub(crate) fn needed(pods: usize) -> usize {
     pods.div_ceil(MAX_PODS) + 1
 }
 
-/// Whether a pod runs on one of these machines.
+/// Whether a pod runs on one of these hosts.
 pub(crate) fn is_ours(node: &str) -> bool {
     node.starts_with(PREFIX)
 }
 
-/// Creates the machines.
+/// Creates the hosts.
 ///
 /// # Errors
-/// When the API server refuses one.
+/// When the API server rejects one.
 pub(crate) async fn create(client: &Client, count: usize) -> Result<()> {
     let (nodes, leases): (Api<Node>, Api<Lease>) =
         (Api::all(client.clone()), Api::namespaced(client.clone(), LEASES));
@@ -68,12 +68,12 @@ pub(crate) async fn create(client: &Client, count: usize) -> Result<()> {
             }],
         }});
         let patched = nodes.patch_status(&name, &PatchParams::default(), &Patch::Strategic(status)).await;
-        patched.with_context(|| format!("could not make the machine {name} Ready"))?;
+        patched.with_context(|| format!("could not make the host {name} Ready"))?;
     }
     Ok(())
 }
 
-/// Sends the heartbeats of all machines until dropped.
+/// Sends the heartbeats of all hosts until dropped.
 pub(crate) async fn send_heartbeats(client: Client, count: usize) {
     let leases: Api<Lease> = Api::namespaced(client, LEASES);
     let mut heartbeats = tokio::time::interval(HEARTBEAT);
@@ -83,7 +83,7 @@ pub(crate) async fn send_heartbeats(client: Client, count: usize) {
             let renewed = json!({"spec": {"renewTime": now()}});
             let patched = leases.patch(&name(number), &PatchParams::default(), &Patch::Merge(renewed)).await;
             if let Err(error) = patched {
-                eprintln!("the heartbeat of machine {} failed: {error}", name(number));
+                eprintln!("the heartbeat of host {} failed: {error}", name(number));
             }
         }
     }
@@ -93,7 +93,7 @@ fn name(number: usize) -> String {
     format!("{PREFIX}{number}")
 }
 
-/// The present time in the format of Leases: with microseconds.
+/// The current time in the format of Leases: with microseconds.
 fn now() -> String {
     format!("{:.6}", Timestamp::now())
 }

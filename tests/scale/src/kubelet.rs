@@ -1,4 +1,4 @@
-//! The simulated kubelet of all machines: starts a node for every new pod, and stops it when the pod is deleted.
+//! A fake kubelet for all simulated hosts. It starts a cache node for each new pod and stops it on deletion.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -35,7 +35,7 @@ struct Kubelet {
     client: Client,
     folder: PathBuf,
     addresses: Addresses,
-    /// Whether to start light nodes.
+    /// Whether to start stub nodes.
     light: bool,
     /// The task of each pod, by uid.
     tasks: HashMap<String, (Shutdown, AbortHandle)>,
@@ -53,7 +53,7 @@ pub(crate) async fn run(client: Client, folder: PathBuf, light: bool, running: w
             Ok(Event::Apply(pod) | Event::InitApply(pod)) => kubelet.handle(pod),
             Ok(Event::Delete(pod)) => kubelet.remove(&pod.uid().unwrap_or_default()),
             Ok(Event::Init | Event::InitDone) => {}
-            Err(error) => eprintln!("the watch of pods failed and is started again: {error}"),
+            Err(error) => eprintln!("the watch of pods failed and will restart: {error}"),
         }
     }
 }

@@ -1,8 +1,7 @@
-//! A light node: it adopts, acknowledges and drains like a real one, but keeps no values and calls no other node.
+//! A stub node (`--light`): it adopts, acknowledges and drains like a real one, but stores nothing and calls no peer.
 //!
-//! In a ring of real nodes each node holds a connection to each other one, and both ends are open files of this
-//! process. With more than some dozens of nodes there are too many. The operator cannot tell the two kinds apart: port,
-//! certificate and answers are the same.
+//! Real nodes form a full mesh, and both ends of each connection are file descriptors of this process, which limits
+//! them to a few dozen. The operator cannot tell the two kinds apart: port, certificate and responses are the same.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,10 +31,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-/// The budget for answers in transit. A light node has none.
+/// The budget for answers in transit. A stub node has none.
 const ANSWERS: u64 = 1 << 20;
 
-/// A light node that serves its cluster port.
+/// A stub node that serves its cluster port.
 pub(crate) struct LightNode {
     readiness: Readiness,
     membership: Arc<Membership>,
@@ -56,7 +55,7 @@ impl LightNode {
         let certificates = certificates(config.member.tls_dir.as_deref())?;
         let metrics = MemberMetrics::default();
         let me = ThisProcess::new(&config.member.name, &config.member.pod_uid);
-        // Announcements are not read: a light node gets memberships only from the operator.
+        // Announcements are not read: a stub node gets memberships only from the operator.
         let (announcements, _) = mpsc::channel(1);
         let dialer = secured::dialer(certificates.as_ref());
         let peers = Arc::new(TonicPeers::new(

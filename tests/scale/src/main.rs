@@ -1,5 +1,4 @@
-//! Measures the operator with many clusters and with one large one. The nodes run in this process, the API server is a
-//! real one.
+//! The operator scale test, with many clusters or one large one. Cache nodes run in-process; the API server is real.
 
 mod addresses;
 mod arguments;

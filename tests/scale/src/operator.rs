@@ -1,4 +1,4 @@
-//! Starts the operator's program with the rights of its account, and reads its processor time and memory.
+//! Starts the operator binary with its service account's permissions, and reads its CPU time and memory.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -24,12 +24,12 @@ pub(crate) fn user() -> String {
     format!("system:serviceaccount:{NAMESPACE}:{RELEASE}")
 }
 
-/// A running operator; ended when dropped.
+/// A running operator, which is killed on drop.
 pub(crate) struct Operator {
     child: Child,
 }
 
-/// The processor time and memory of a process.
+/// The CPU time and memory of a process.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ResourceUsage {
     pub(crate) resident_bytes: u64,
@@ -42,7 +42,7 @@ impl Operator {
     /// Starts the operator. Its token is stored in `folder`, its log in `logs`.
     ///
     /// # Errors
-    /// When the account does not exist, or the program cannot be started.
+    /// When the account does not exist, or the binary cannot be started.
     pub(crate) async fn start(
         program: &Path,
         client: &Client,
@@ -63,12 +63,12 @@ impl Operator {
         Ok(Self { child })
     }
 
-    /// Its cost so far.
+    /// Its resource usage so far.
     ///
     /// # Errors
-    /// When the operator has ended.
+    /// If the operator has exited.
     pub(crate) fn usage(&self) -> Result<ResourceUsage> {
-        usage_of(self.child.id()).context("the operator has ended; its log is operator.log")
+        usage_of(self.child.id()).context("the operator has exited; its log is operator.log")
     }
 }
 
@@ -79,10 +79,10 @@ impl Drop for Operator {
     }
 }
 
-/// The cost of a process.
+/// The resource usage of a process.
 ///
 /// # Errors
-/// When there is no process with that id.
+/// If there is no process with that ID.
 pub(crate) fn usage_of(pid: u32) -> Result<ResourceUsage> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
@@ -90,8 +90,8 @@ pub(crate) fn usage_of(pid: u32) -> Result<ResourceUsage> {
     let cpu = Duration::from_secs_f64(ticks as f64 / rustix::param::clock_ticks_per_second() as f64);
     let bytes = |field: &str| kibibytes(&status, field).map(|kibi| kibi * 1024);
     Ok(ResourceUsage {
-        resident_bytes: bytes("VmRSS").context("the process has ended")?,
-        peak_bytes: bytes("VmHWM").context("the process has ended")?,
+        resident_bytes: bytes("VmRSS").context("the process has exited")?,
+        peak_bytes: bytes("VmHWM").context("the process has exited")?,
         cpu,
     })
 }
@@ -101,7 +101,7 @@ fn kibibytes(status: &str, field: &str) -> Option<u64> {
     line.trim().strip_suffix(" kB")?.trim().parse().ok()
 }
 
-/// Processor time in user and kernel mode. The program's name may contain blanks, so the fields after it are read.
+/// User and system CPU time. The binary's name may contain spaces, so fields are counted from the end of it.
 fn ticks(stat: &str) -> Option<u64> {
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_whitespace().collect();

@@ -32,9 +32,9 @@ pub(crate) struct PodTask {
     pub(crate) client: Client,
     pub(crate) pod: Pod,
     pub(crate) address: Ipv4Addr,
-    /// The folder of this pod, which is created here.
+    /// The directory of this pod, which is created here.
     pub(crate) folder: PathBuf,
-    /// Whether to start a light node.
+    /// Whether to start a stub node.
     pub(crate) light: bool,
     pub(crate) shutdown: Shutdown,
     /// Updated whenever the node becomes ready or not ready.
@@ -45,7 +45,7 @@ impl PodTask {
     /// Starts the node, reports its status, and removes the pod once the node has drained.
     ///
     /// # Errors
-    /// When the node does not start, or the API server refuses the status.
+    /// When the node does not start, or the API server rejects the status.
     pub(crate) async fn run(self) -> Result<()> {
         let tls = self.mount_certificates().await?;
         let config = self.config(tls)?;
@@ -163,7 +163,7 @@ fn api(client: &Client, pod: &Pod) -> Api<Pod> {
     Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default())
 }
 
-/// The folder with the files of a pod.
+/// The directory with the files of a pod.
 pub(crate) fn folder(all: &Path, pod: &Pod) -> PathBuf {
     all.join(pod.uid().unwrap_or_default())
 }

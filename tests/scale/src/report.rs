@@ -109,7 +109,7 @@ impl Report {
             "{} clusters of {} {}nodes: the operator used {:.0} MiB at most; a node in this process {:.1} MiB\n",
             self.clusters,
             self.members,
-            if self.light { "light " } else { "" },
+            if self.light { "stub " } else { "" },
             self.peak_mib,
             self.node_mib
         );
@@ -134,10 +134,10 @@ impl Report {
         text
     }
 
-    /// Fails if a figure exceeds its limit.
+    /// Checks the results against their limits.
     ///
     /// # Errors
-    /// Names the limit and the figure.
+    /// If a limit is exceeded. The error names the limit and the measured value.
     pub(crate) fn check_limits(&self) -> Result<()> {
         if self.peak_bytes > MAX_BYTES {
             let limit = MAX_BYTES as f64 / MEBIBYTE;

@@ -19,7 +19,7 @@ use crate::operator::{self, Operator};
 use crate::report::{Phase, Report, RoundStep};
 use crate::{audit, clusters, hosts};
 
-/// How long after a step its requests still count for it.
+/// How long after a step requests are still attributed to it.
 const TRAILING_TIME: Duration = Duration::from_secs(10);
 
 /// The running parts of a round.
@@ -33,10 +33,10 @@ struct Round<'a> {
     phases: Vec<Phase>,
 }
 
-/// Runs a round in a Kubernetes without other CacheClusters.
+/// Runs a round in a Kubernetes cluster without other CacheClusters.
 ///
 /// # Errors
-/// When a state is not reached, or the API server or the operator ends.
+/// If a state is not reached, or the API server or the operator exits.
 pub(crate) async fn run(arguments: &Arguments) -> Result<Report> {
     let client = Client::try_default().await.context("cannot find the API server")?;
     let folder = tempfile::tempdir()?;

@@ -1,4 +1,4 @@
-//! One call of an application, from its beginning to its end, and the checks of its result.
+//! Runs a single client call and checks its result.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -35,8 +35,8 @@ pub trait Client: Send + Sync {
         deadline: Instant,
     ) -> impl Future<Output = Result<(), Failure>> + Send;
 
-    /// Gets a key, and fills it in if it is missing and no other caller does. `value` returns the value with a guard,
-    /// which is dropped when the value has been computed.
+    /// Gets a key, and fills it if it is missing and no other caller holds the fill lock. `value` returns the value and
+    /// a guard, which is dropped once the value has been computed.
     fn fill(
         &self,
         key: Key,
@@ -60,7 +60,7 @@ pub struct GetAnswer {
     pub outcome: Outcome,
     /// Where the node found it.
     pub source: Source,
-    /// True if the answer may be stale, because the node was cut off and is configured to serve stale copies then.
+    /// True if the answer may be stale, because the node had no lease and is configured to serve stale copies.
     pub may_be_stale: bool,
 }
 
@@ -75,7 +75,7 @@ pub struct Failure {
     pub may_still_run: bool,
 }
 
-/// A running call. When it is dropped, the judge learns that it has ended, also if it was cancelled.
+/// A call in progress. Dropping it tells the checker that it has ended, even if it was cancelled.
 #[derive(Debug)]
 pub struct Call {
     /// What to call.
@@ -86,13 +86,13 @@ pub struct Call {
     at_member: bool,
     gets: Vec<PendingGet>,
     write: Option<PendingWrite>,
-    /// Notified when the caller leaves.
+    /// Notified when the caller cancels.
     cancellation: Arc<Notify>,
 }
 
 impl Call {
-    /// Begins a call now. Its answer is compared with the Removes that have succeeded until now. `member` and
-    /// `serves_copies` describe the node that is called.
+    /// Starts a call. Its result is checked against the Removes that have succeeded so far. `member` and
+    /// `serves_copies` describe the target node.
     #[must_use]
     pub fn begin(shared: &Arc<Shared>, spec: CallSpec, member: bool, serves_copies: bool) -> Self {
         let (mut gets, mut write) = (Vec::new(), None);
@@ -106,7 +106,7 @@ impl Call {
         Call { spec, shared, called_at, at_member: member, gets, write, cancellation: Arc::default() }
     }
 
-    /// How the caller leaves, if it will.
+    /// The call's scheduled cancellation, if any.
     #[must_use]
     pub fn cancellation(&self) -> Option<Cancellation> {
         let writes = self.write.as_ref().map_or(&[][..], |write| &write.record.keys);
@@ -114,8 +114,8 @@ impl Call {
         Some(Cancellation::new(at, self.spec.clone(), writes.to_vec(), self.cancellation.clone()))
     }
 
-    /// Runs the call until it ends or its caller leaves. The deadline is set here, outside of the future: a frozen node
-    /// polls the future later, and then finds that the deadline has passed, or that the caller has left.
+    /// Runs the call until it completes or is cancelled. The deadline is computed outside the future, because a frozen
+    /// node polls the future late and must then see that the deadline has passed or the caller has cancelled.
     pub fn run(self, client: impl Client) -> impl Future<Output = ()> + Send {
         let deadline = Instant::now() + Duration::from_millis(self.spec.timeout);
         async move {
@@ -147,7 +147,7 @@ impl Call {
         }
     }
 
-    /// A Get that fills the key in if it is missing.
+    /// A Get that fills the key if it is missing.
     async fn fill(self, client: &impl Client, deadline: Instant) {
         let get = &self.gets[0];
         let (key, shared) = (get.key, self.shared.clone());
@@ -155,15 +155,15 @@ impl Call {
         let value = move || {
             let (now, counter) = (shared.now(), shared.database.lock().bump(key));
             let mut checker = shared.checker.lock();
-            // The Fill counts as ended now, although its value is sent later: any change that is called from now on and
-            // succeeds must win over it.
+            // The Fill counts as complete now, although its value is sent later: any successful write that starts from
+            // now on must win over it.
             checker.registers.begin_write(key, counter, false, (now, now));
             let steady = checker.steady_since.is_some_and(|since| since + RECOVERY_TIME < now);
             if checker.registers.begin_fill(key) > 1 && steady {
                 checker.report_violation(
                     now,
                     "P4",
-                    format!("a caller at n{node} fills key-{key} in while another caller does"),
+                    format!("a caller at n{node} fills key-{key} while another caller does"),
                 );
             }
             drop(checker);
@@ -179,7 +179,7 @@ impl Call {
         }
     }
 
-    /// Checks an answer of a group without a loader: no later change may have replaced it.
+    /// Checks an answer from a key-value group: no later write may have replaced it.
     fn check_register(&self, get: &PendingGet, answer: &GetAnswer) {
         let value = match &answer.outcome {
             Outcome::Value(bytes) => Some(bytes.as_ref().try_into().map_or(u64::MAX, u64::from_le_bytes)),
@@ -246,7 +246,7 @@ impl Call {
         if before_deadline && !failure.timed_out && steady && self.at_member {
             checker.report_violation(
                 now,
-                "calm",
+                "availability",
                 format!("a Get of key-{key} at n{node} failed without a fault: {message}"),
             );
         }
@@ -287,7 +287,7 @@ impl Call {
     }
 }
 
-/// A running Get of one key. The judge counts it until it is dropped.
+/// A running Get of one key. The checker counts it until it is dropped.
 #[derive(Debug)]
 struct PendingGet {
     shared: Arc<Shared>,
@@ -308,7 +308,7 @@ impl Drop for PendingGet {
     }
 }
 
-/// Exists while a caller computes the value with which it fills a key in.
+/// Held while a caller computes the value for a fill.
 #[derive(Debug)]
 pub struct FillGuard {
     shared: Arc<Shared>,
@@ -362,8 +362,8 @@ impl Drop for PendingWrite {
     fn drop(&mut self) {
         self.shared.running_writes.fetch_sub(1, Ordering::Relaxed);
         if !self.ended {
-            // The node may go on after its caller has left, until the deadline. Without faults its purges end within
-            // one window.
+            // The node may continue until the deadline after its caller has cancelled. Without faults, its purges
+            // finish within one window.
             let window = self.shared.plan.window;
             let mut checker = self.shared.checker.lock();
             let timeout = if checker.steady_since.is_some() { window } else { self.timeout };

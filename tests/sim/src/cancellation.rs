@@ -1,4 +1,4 @@
-//! Callers that leave before their calls have ended, by the time of the world: a frozen node notices it later.
+//! Cancellation of calls by their clients. It runs on simulation time, so a frozen node only notices it later.
 
 use std::sync::Arc;
 
@@ -7,19 +7,19 @@ use tokio::sync::Notify;
 use crate::shared::Shared;
 use crate::workload::CallSpec;
 
-/// A caller that leaves before its call has ended.
+/// The scheduled cancellation of a call.
 #[derive(Debug)]
 pub struct Cancellation {
-    /// When it leaves.
+    /// When the caller cancels.
     pub at: u64,
     spec: CallSpec,
-    /// The keys that the call changes, with their counters.
+    /// The keys that the call writes, with their counters.
     writes: Vec<(usize, u64)>,
     notify: Arc<Notify>,
 }
 
 impl Cancellation {
-    /// The caller of this call leaves at `at`. `notify` tells the call's future.
+    /// Schedules the call's cancellation for `at`. `notify` wakes the call's future.
     #[must_use]
     pub fn new(at: u64, spec: CallSpec, writes: Vec<(usize, u64)>, notify: Arc<Notify>) -> Self {
         Cancellation { at, spec, writes, notify }
@@ -31,8 +31,8 @@ impl Cancellation {
         Arc::strong_count(&self.notify) == 1
     }
 
-    /// Lets the caller leave, also if the node is frozen and does not notice. From now on its change must not replace a
-    /// later one. Returns the change that the caller repeats at another node.
+    /// Cancels the call, even if the node is frozen and does not notice. From now on its write must not replace a later
+    /// one. Returns the write to retry at another node, if any.
     #[must_use]
     pub fn cancel(self, shared: &Shared) -> Option<CallSpec> {
         let mut checker = shared.checker.lock();

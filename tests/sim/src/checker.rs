@@ -1,4 +1,4 @@
-//! The judge: records what was promised, and reports every violation.
+//! The checker: tracks what the cache has guaranteed so far, and reports violations.
 
 use std::sync::Arc;
 
@@ -12,28 +12,27 @@ use crate::reasons::Reasons;
 use crate::registers::Registers;
 use crate::stats::RunStats;
 
-/// How much later than its deadline a call may end, in milliseconds.
+/// How many milliseconds a call may overrun its deadline.
 const MAX_OVERRUN: u64 = 50;
 
-/// How long after the beginning of calm effects of earlier faults may still show, in milliseconds: longer than a load
-/// may take.
+/// For how many milliseconds earlier faults may still have effects in the steady state. Longer than any load.
 pub const RECOVERY_TIME: u64 = 4000;
 
-/// The most violations that a run reports.
+/// The maximum number of violations that a run reports.
 const MAX_VIOLATIONS: usize = 20;
 
-/// A promise that was not kept.
+/// A violation of a guarantee.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// When it was noticed.
     pub at: u64,
-    /// The name of the promise.
+    /// The name of the guarantee.
     pub guarantee: &'static str,
     /// What happened.
     pub what: String,
 }
 
-/// The present and earlier faults.
+/// The current and earlier faults.
 #[derive(Clone, Copy, Debug, Default)]
 struct FaultHistory {
     /// The number of present faults.
@@ -47,19 +46,19 @@ struct FaultHistory {
 /// A Remove, Set or Flush, with the state of the cluster when it was called.
 #[derive(Clone, Debug)]
 pub struct WriteRecord {
-    /// The indexes of the keys with their counters: if the change succeeds, later Gets must return no older value.
+    /// The key indexes with their counters. If the write succeeds, later Gets must not return an older value.
     pub keys: Vec<(usize, u64)>,
     /// When it was called.
     pub called_at: u64,
     /// True if its deadline leaves time to wait for an unreachable node.
     pub enough_time: bool,
-    /// True if the called node had grants, which it gets only while it reaches a majority.
+    /// True if the target node held a lease, which requires that it reaches a majority.
     pub majority: bool,
     /// True if a Get of one of the keys was running.
     with_get: bool,
     changes: u64,
     faults: usize,
-    /// True if the last change of faults was long ago.
+    /// True if no fault has started or ended recently.
     settled_before: bool,
 }
 
@@ -71,7 +70,7 @@ pub struct Floor {
     called_at: u64,
 }
 
-/// The judge of one run.
+/// The checker of one run.
 #[derive(Debug)]
 pub struct Checker {
     bound: u64,
@@ -86,23 +85,24 @@ pub struct Checker {
     removes_called: Vec<u64>,
     /// By key: the counters of Sets, and when each was called.
     sets: Vec<Vec<(u64, u64)>>,
-    /// By key: the time from which no earlier change can have an effect.
+    /// By key: the time after which no earlier write can have an effect.
     writes_over: Vec<u64>,
     history: FaultHistory,
-    /// Since when there is calm: no fault, and every member serves by the newest view. `None` if there is none.
+    /// The start of the current steady state, in which there is no fault and every member serves under the newest view.
+    /// `None` outside a steady state.
     pub steady_since: Option<u64>,
     now: u64,
     reasons: Reasons,
-    /// The changes of a group without a loader.
+    /// The writes to a key-value group.
     pub registers: Registers,
-    /// The counts of the run.
+    /// The stats of the run.
     pub stats: RunStats,
     /// The first violations.
     pub violations: Vec<Violation>,
 }
 
 impl Checker {
-    /// A judge for a new run.
+    /// A checker for a new run.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
         Checker {
@@ -131,7 +131,7 @@ impl Checker {
         }
     }
 
-    /// Sets the present time.
+    /// Sets the current time.
     pub fn set_time(&mut self, now: u64) {
         self.now = now;
     }
@@ -156,8 +156,8 @@ impl Checker {
         self.steady_since = None;
     }
 
-    /// Begins or ends calm. `undisturbed` is true if every member serves by the newest view and there is no fault. Calm
-    /// begins `steady_after` milliseconds after the last fault or adopted view.
+    /// Enters or leaves the steady state. `undisturbed` is true if there is no fault and every member serves under the
+    /// newest view. The steady state begins `steady_after` milliseconds after the last fault or view change.
     pub fn update_steady(&mut self, now: u64, undisturbed: bool, steady_after: u64) {
         if !undisturbed || self.history.faults > 0 {
             self.steady_since = None;
@@ -245,8 +245,7 @@ impl Checker {
         }
     }
 
-    /// Records the result of a Remove, Set or Flush; `None` if it is unknown. The change may have effects until
-    /// `until`.
+    /// Records the result of a Remove, Set or Flush; `None` if it is unknown. The write may have effects until `until`.
     pub fn end_write(&mut self, record: &WriteRecord, succeeded: Option<bool>, until: u64) {
         for (key, counter) in &record.keys {
             self.writes[*key] -= 1;
@@ -273,8 +272,8 @@ impl Checker {
         }
     }
 
-    /// P4: checks a new load against the other running loads of its key. Two loads at one node must not have been one
-    /// flight. In calm there must be no other load at any node.
+    /// P4: checks a new load against the other loads of its key in progress. Two loads at one node are a violation if
+    /// they should have been coalesced. In the steady state there must be no other load at any node.
     pub fn check_concurrent_loads(
         &mut self,
         now: u64,
@@ -294,7 +293,7 @@ impl Checker {
         if self.writes[key] > 0 {
             return;
         }
-        // Loads that were queued while no node had grants are still sent one after the other.
+        // Loads that were queued while no node held a lease are still being sent one by one.
         let counts_from = (since + RECOVERY_TIME).max(self.writes_over[key]);
         if let Some(RunningLoad { node: other, started, .. }) =
             others.iter().find(|load| load.started > counts_from)
@@ -305,7 +304,7 @@ impl Checker {
         }
     }
 
-    /// The reasons of nodes to load keys.
+    /// The records that justify each node's loads.
     pub fn reasons(&mut self) -> &mut Reasons {
         &mut self.reasons
     }
@@ -339,12 +338,11 @@ impl Checker {
     }
 }
 
-/// True if the later load should have joined the flight of the earlier one: the key was not purged between, and both
-/// flights are of the same kind. A node starts flights of another kind when it gains or loses its grants, so one of
-/// each kind may run.
+/// True if the later load should have joined the earlier one's flight: the key was not purged in between, and both
+/// flights are of the same kind. The kind changes when a node gains or loses its lease, so one of each may run.
 fn could_share_flight(one: &RunningLoad, other: &RunningLoad) -> bool {
     let flights = one.flight.zip(other.flight);
-    // Loads do not always start in the order of their flights: a flight may wait in a queue, or for former owners.
+    // Loads do not always start in flight order: a flight may wait in a queue, or for previous owners.
     flights.is_some_and(|(one, other)| {
         one.shared == other.shared && one.generation >= other.purged && other.generation >= one.purged
     })

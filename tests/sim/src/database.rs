@@ -1,14 +1,14 @@
-//! The source of truth: a counter for each key, the running loads, and the source's present fault.
+//! The simulated database: a counter for each key, the loads in progress, and its current fault.
 
 use groupcache_group::simulation::FlightInfo;
 
 use crate::plan::Plan;
 use crate::rng::SeededRng;
 
-/// The present fault of the source.
+/// The current fault of the source.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SourceFault {
-    /// Loads are quick, and now and then slow.
+    /// Loads are fast, and occasionally slow.
     #[default]
     None,
     /// Loads take hundreds of milliseconds to seconds.
@@ -41,18 +41,18 @@ pub struct Database {
     counters: Vec<u64>,
     loading: Vec<Vec<RunningLoad>>,
     loads: u64,
-    /// The present fault.
+    /// The current fault.
     pub fault: SourceFault,
 }
 
 /// How a load ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoadOutcome {
-    /// It succeeds after so many milliseconds.
+    /// It succeeds after this many milliseconds.
     Answers(u64),
-    /// It fails after so many milliseconds.
+    /// It fails after this many milliseconds.
     Fails(u64),
-    /// It panics after so many milliseconds.
+    /// It panics after this many milliseconds.
     Panics(u64),
     /// It never ends.
     Hangs,
@@ -101,7 +101,7 @@ impl Database {
         self.loading.iter().map(Vec::len).sum()
     }
 
-    /// Starts a load. Returns it with its number, the key's present counter, the other running loads of the key, and
+    /// Starts a load. Returns it with its number, the key's current counter, the other running loads of the key, and
     /// how the load will end.
     pub fn start(
         &mut self,

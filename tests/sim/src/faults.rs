@@ -1,4 +1,4 @@
-//! The faults of a run: which there are, how long they last, and their effect on links.
+//! Fault injection: the kinds of faults, their duration, and their effect on links.
 
 use crate::database::SourceFault;
 use crate::plan::{MAX_NODES, OPERATOR, Plan};
@@ -10,9 +10,9 @@ pub enum Link {
     /// Messages arrive.
     #[default]
     Open,
-    /// Messages are lost without an error.
+    /// Messages are dropped without an error.
     Blackholed,
-    /// Calls fail at once, as at a closed port.
+    /// Calls fail immediately, as at a closed port.
     Refusing,
     /// Messages wait until the link is open again.
     Held,
@@ -29,13 +29,13 @@ pub enum Fault {
     CutOff(usize, Link),
     /// Messages between two nodes are held.
     HeldLink(usize, usize),
-    /// Messages to and from a node take so many milliseconds longer.
+    /// Messages to and from a node are delayed by this many milliseconds.
     SlowNode(usize, u64),
-    /// So many messages in a thousand to and from a node are lost.
+    /// This fraction (per mille) of the messages to and from a node is lost.
     MessageLoss(usize, u64),
-    /// A process is stopped, and continues later.
+    /// A process is paused and later resumed.
     Frozen(usize),
-    /// A machine sleeps.
+    /// A host is suspended.
     Suspended(usize),
     /// A process has crashed. It is started again with its disk.
     Crashed(usize),
@@ -47,12 +47,12 @@ pub enum Fault {
     NoOperator,
     /// The operator's messages to the nodes whose bits are set are lost.
     OperatorCut(u16),
-    /// Now and then a message takes very long.
+    /// Occasionally a message is delayed for a long time.
     Stragglers,
 }
 
 impl Fault {
-    /// The name under which the fault is counted.
+    /// The name under which the fault is counted. It is part of the journal's digest.
     #[must_use]
     pub fn kind(self) -> &'static str {
         match self {
@@ -105,25 +105,25 @@ impl Fault {
     }
 }
 
-/// The present faults, and the time of the next one.
+/// The current faults, and the time of the next one.
 #[derive(Debug)]
 pub struct Faults {
     rng: SeededRng,
     next: u64,
     between: u64,
     max_faults: usize,
-    /// True if a partition separates only one node: two could be all that hold a key.
+    /// True if a partition isolates only one node, because two could be all the replicas of a key.
     separates_one: bool,
     present: Vec<(Fault, u64)>,
 }
 
 impl Faults {
-    /// Adds a fault that lasts until all are ended.
+    /// Adds a fault that lasts until all faults are ended.
     pub fn add(&mut self, fault: Fault) {
         self.present.push((fault, u64::MAX));
     }
 
-    /// No fault yet.
+    /// Starts without any fault.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
         let (between, max_faults) = (plan.between_faults, plan.max_faults);
@@ -137,12 +137,12 @@ impl Faults {
         }
     }
 
-    /// The present faults.
+    /// The current faults.
     pub fn present(&self) -> impl Iterator<Item = Fault> + '_ {
         self.present.iter().map(|(fault, _)| *fault)
     }
 
-    /// Removes and returns the faults whose time is over, or all of them.
+    /// Removes and returns the faults that have expired, or all of them.
     pub fn take_ended(&mut self, now: u64, all: bool) -> Vec<Fault> {
         let over = |until: u64| all || until <= now;
         let ended = self.present.iter().filter(|(_, until)| over(*until)).map(|(fault, _)| *fault).collect();
@@ -159,12 +159,12 @@ impl Faults {
         self.present.len() < self.max_faults
     }
 
-    /// Draws whether the next event is a change of the membership instead of a fault.
+    /// Draws whether the next event is a membership change instead of a fault.
     pub fn is_membership_change(&mut self) -> bool {
         self.rng.permille(220)
     }
 
-    /// The random numbers for faults and changes of the membership.
+    /// The random numbers for faults and membership changes.
     pub fn rng(&mut self) -> &mut SeededRng {
         &mut self.rng
     }

@@ -1,9 +1,9 @@
-//! The events of a run, in order: a digest of all of them, and the last ones as text.
+//! The event log of a run: a digest of all events, and the most recent ones for display.
 
 use std::collections::VecDeque;
 use std::fmt::Write;
 
-/// The most events that are kept as text.
+/// The maximum number of events that are kept as text.
 const MAX_EVENTS: usize = 200_000;
 
 /// One event.

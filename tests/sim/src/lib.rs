@@ -1,15 +1,14 @@
-//! Whole clusters in virtual time, with faults of every kind, and checks of what they promise.
+//! Deterministic simulation of clusters in virtual time, with fault injection and checks of the guarantees.
 //!
-//! One seed decides everything: the number of nodes, the way of every message, every fault and every call. The same
-//! seed gives the same run, event for event. There are two networks: [`messages`] is quick and can look into the nodes,
+//! The seed determines everything: the number of nodes, the fate of every message, every fault and every call. The same
+//! seed reproduces a run event for event. There are two networks: [`messages`] is fast and can inspect the nodes, while
 //! [`wire`] runs their real transport.
 //!
-//! Start reading at [`world::run`]. [`network`] is the interface of both networks, [`operator`] publishes memberships,
-//! [`faults`] and [`workload`] draw the faults and the calls, [`calls`] runs a call and checks its result, [`checker`]
-//! knows what was promised.
+//! Start reading at [`world::run`]. [`network`] is the interface to both networks, [`operator`] publishes memberships,
+//! [`faults`] and [`workload`] generate the faults and the calls, [`calls`] runs a call and checks its result, and
+//! [`checker`] tracks the guarantees.
 //!
-//! P1 to P8 are the promises of `docs/reliability.md`. K4, G5 and similar names are rules of
-//! `crates/group/src/rules.rs`.
+//! P1 to P8 are the guarantees in `docs/reliability.md`. K4, G5 and the like are rules in `crates/group/src/rules.rs`.
 
 pub mod calls;
 pub mod cancellation;

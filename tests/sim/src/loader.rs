@@ -1,5 +1,4 @@
-//! The loader of a simulated node: a load returns the counter that the key had when it started, or fails, hangs or
-//! panics.
+//! A simulated node's loader. A load returns the key's counter as of its start, or fails, hangs or panics.
 
 use std::sync::Arc;
 use std::time::Duration;

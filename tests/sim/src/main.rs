@@ -12,7 +12,7 @@ use groupcache_sim::stats::RunStats;
 use groupcache_sim::world::{Options, Outcome, RunSeed};
 use groupcache_sim::{messages, wire};
 
-/// Runs whole clusters of real nodes in virtual time, with faults, and checks their promises
+/// Simulates clusters of real nodes in virtual time, injects faults, and checks the guarantees
 #[derive(Parser)]
 struct Arguments {
     /// The first seed
@@ -21,16 +21,16 @@ struct Arguments {
     /// The number of seeds [default: 200, or 10 with --wire]
     #[arg(long, conflicts_with = "hours")]
     seeds: Option<u64>,
-    /// Run seeds until so many cluster-hours are simulated
+    /// Run seeds until this many cluster-hours are simulated
     #[arg(long)]
     hours: Option<f64>,
-    /// The number of seeds at a time; the default is the number of cores
+    /// The number of seeds to run in parallel [default: the number of cores]
     #[arg(long)]
     jobs: Option<usize>,
-    /// Show the events: all of them, or those of the minute before a broken promise
+    /// Print the events: all of them, or those of the minute before a violation
     #[arg(long)]
     journal: bool,
-    /// Switch each rule off in turn and demand that a promise breaks
+    /// Disable each rule in turn and require a violation
     #[arg(long)]
     mutations: bool,
     /// Only mutations whose description contains this
@@ -39,22 +39,22 @@ struct Arguments {
     /// Run over the node's real transport
     #[arg(long, conflicts_with = "mutations")]
     wire: bool,
-    /// Run with a group that has no loader: every node holds all of it
+    /// Simulate a replicated key-value group, in which every node holds all entries
     #[arg(long, conflicts_with = "wire")]
     replicated: bool,
-    /// Run with an Owned group that has no loader: one or two nodes hold each entry
+    /// Simulate a partitioned (Owned) key-value group, with one or two replicas per entry
     #[arg(long, conflicts_with_all = ["wire", "replicated"])]
     owned: bool,
 }
 
-/// The command with which users call this program.
+/// The command that users run to start this binary.
 const COMMAND: &str = "cargo xtask sim";
 
 /// The default numbers of seeds: over messages, and over the real transport.
 const SEEDS: u64 = 200;
 const WIRE_SEEDS: u64 = 10;
 
-/// A mutation counts as not noticed if so many seeds have no violation.
+/// A mutation counts as undetected after this many seeds without a violation.
 const MAX_MUTATION_SEEDS: u64 = 150;
 
 fn main() -> ExitCode {
@@ -99,7 +99,7 @@ fn run_all(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
         if last_progress.elapsed() > Duration::from_secs(1) {
             last_progress = Instant::now();
             progress(&format!(
-                "{} seeds, {:.2} cluster-hours, {} Removes checked, {failed} seeds broken, {:.0} s",
+                "{} seeds, {:.2} cluster-hours, {} Removes checked, {failed} seeds failed, {:.0} s",
                 sum.seeds,
                 sum.hours(),
                 sum.succeeded,
@@ -110,7 +110,7 @@ fn run_all(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     progress("");
     println!("{sum}");
     println!(
-        "speed      {:.1} s with {jobs} threads, {:.1} s of processor time; {:.0} Removes across a fault or view change per minute of it",
+        "speed      {:.1} s with {jobs} threads, {:.1} s of CPU time; {:.0} Removes across a fault or view change per CPU minute",
         began.elapsed().as_secs_f64(),
         cpu_time.as_secs_f64(),
         sum.writes_across_faults_per_minute(cpu_time)
@@ -120,7 +120,7 @@ fn run_all(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     failed == 0
 }
 
-/// Calls `work` with 0, 1, 2 and so on until it returns `None`, and `report` with each result as soon as it is there.
+/// Calls `work` with 0, 1, 2 and so on until it returns `None`, and passes each result to `report` as it arrives.
 fn run_on_threads<T: Send>(jobs: usize, work: impl Fn(u64) -> Option<T> + Sync, report: impl FnMut(T)) {
     let next = AtomicU64::new(0);
     let (sender, results) = mpsc::channel();
@@ -144,7 +144,7 @@ fn print_violations(outcome: &Outcome, arguments: &Arguments) {
         return;
     }
     progress("");
-    println!("seed {} broke a promise, digest {:016x}:", outcome.seed, outcome.digest);
+    println!("seed {} violated a guarantee, digest {:016x}:", outcome.seed, outcome.digest);
     print!("{}", outcome.journal);
     for violation in &outcome.violations {
         println!(
@@ -174,7 +174,7 @@ fn progress(line: &str) {
     }
 }
 
-/// Switches off each rule in turn; true if every mutation was noticed.
+/// Disables each rule in turn; true if every mutation was detected.
 fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     let is_selected = |text: &str| arguments.only.as_ref().is_none_or(|word| text.contains(word.as_str()));
     let rules = if arguments.owned {
@@ -198,7 +198,7 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
             }
             None => {
                 all_caught = false;
-                println!("NOT CAUGHT {text}: {seeds} seeds broke nothing");
+                println!("NOT CAUGHT {text}: {seeds} seeds without a violation");
             }
         }
     });

@@ -1,8 +1,7 @@
-//! The quick network: the groups of each node run in a runtime of their own, and messages between nodes are values, not
-//! bytes.
+//! The fast network: each node runs in its own runtime, and messages between nodes are values instead of bytes.
 //!
-//! Each node runs the unchanged code of `groupcache-group`. A crash drops the runtime. A frozen process does not run,
-//! but its clocks go on.
+//! Each node runs the unmodified code of `groupcache-group`. A crash drops the runtime. A frozen process does not run,
+//! but its clocks keep advancing.
 
 use std::sync::Arc;
 
@@ -29,7 +28,7 @@ pub mod node;
 pub mod peers;
 pub mod server;
 
-/// The machines and the messages between them.
+/// The hosts and the messages between them.
 #[derive(Debug)]
 pub struct MessageNetwork {
     shared: Arc<Shared>,
@@ -39,19 +38,19 @@ pub struct MessageNetwork {
     processes: u64,
 }
 
-/// Runs one seed on messages, with a group without a loader.
+/// Runs one seed on the message network, with a replicated key-value group.
 #[must_use]
 pub fn run_replicated(seed: u64, options: &Options) -> Outcome {
     world::run_planned::<MessageNetwork>(Plan::key_value(seed), options)
 }
 
-/// Runs one seed on messages, with an Owned group without a loader.
+/// Runs one seed on the message network, with a partitioned key-value group.
 #[must_use]
 pub fn run_owned(seed: u64, options: &Options) -> Outcome {
     world::run_planned::<MessageNetwork>(Plan::owned_key_value(seed), options)
 }
 
-/// Runs one seed on messages.
+/// Runs one seed on the message network.
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {
     world::run::<MessageNetwork>(seed, options)
@@ -101,7 +100,7 @@ impl Network for MessageNetwork {
     fn advance(&mut self) -> Vec<PushAck> {
         let arrived = self.delivery.lock().take_arrived();
         let acks = arrived.into_iter().filter_map(|message| self.deliver(message)).collect();
-        // Each time another node runs first.
+        // Vary which node runs first.
         let first = self.rng.index(MAX_NODES);
         for at in 0..MAX_NODES {
             self.hosts[(first + at) % MAX_NODES].tick();

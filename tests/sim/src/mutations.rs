@@ -1,20 +1,20 @@
-//! Checks that the judge notices violations: with each rule switched off in turn, some seed must break a promise.
+//! Mutation testing of the checker: with any one rule disabled, some seed must violate a guarantee.
 
 use groupcache_group::simulation::Rule;
 
 use crate::world::{Options, Outcome, RunSeed};
 
-/// The rules, each with a description of its mutation. Other rules are not listed: in 150 seeds the simulation does not
-/// notice that they are off, but the model in `tests/model/` does.
+/// The rules, each with a description of its mutation. The simulation does not detect the absence of the other rules
+/// within 150 seeds, but the model in `tests/model/` does.
 pub const RULES: &[(Rule, &str)] = &[
     (Rule::GenerationCheck, "results are kept although their key was purged meanwhile"),
     (Rule::RaiseAtOnce, "a purge drops the copies before it raises the generation"),
     (Rule::Window, "there is no window after a purge"),
     (Rule::JoinInWindow, "Gets join fetches in the window after a purge"),
-    (Rule::WindowedPeeks, "entries are taken over in the window after a purge"),
+    (Rule::WindowedPeeks, "entries are handed off in the window after a purge"),
     (Rule::HotIsALeaf, "hot copies answer other nodes"),
-    (Rule::Leases, "copies are served without grants"),
-    (Rule::SecondRound, "a Remove that barred a member has no second round"),
+    (Rule::Leases, "copies are served without a lease"),
+    (Rule::SecondRound, "a Remove that fenced a member has no second round"),
     (Rule::JoiningKeeps, "joining nodes keep entries"),
     (Rule::ForwardOnce, "forwarded requests are forwarded again"),
     (Rule::TwoTables, "loads and fetches share a table of flights"),
@@ -22,32 +22,32 @@ pub const RULES: &[(Rule, &str)] = &[
     (Rule::PurgeAll, "a Remove purges only the owners of its keys"),
     (Rule::OneLoad, "each Get loads by itself"),
     (Rule::SecondOwner, "the second owner is not asked if the first is unreachable"),
-    (Rule::LeaseExpiry, "a node keeps its copies when its grants run out"),
-    (Rule::DropMissed, "a node that was cut off keeps its stale copies"),
-    (Rule::Barred, "barred nodes get grants"),
-    (Rule::WaitOut, "a Remove does not wait for the last grants of unreachable members"),
+    (Rule::LeaseExpiry, "a node keeps its copies when its lease expires"),
+    (Rule::DropMissed, "a node that was isolated keeps its stale copies"),
+    (Rule::Barred, "fenced nodes get lease renewals"),
+    (Rule::WaitOut, "a Remove does not wait for the leases of unreachable members to expire"),
 ];
 
-/// The same for groups without a loader.
+/// The mutations for replicated key-value groups.
 pub const REPLICATED_RULES: &[(Rule, &str)] = &[
-    (Rule::LaterStays, "the change that arrives last wins"),
-    (Rule::Renumber, "a change keeps its number although a member knows a higher one"),
-    (Rule::FinishForOthers, "changes of a coordinator that died are not completed"),
-    (Rule::WholeFirst, "nodes answer before they hold the whole group"),
-    (Rule::CopyMissed, "a node that was barred does not copy the group anew"),
-    (Rule::OneTurn, "every caller gets a turn to fill the key in"),
+    (Rule::LaterStays, "the write that arrives last wins"),
+    (Rule::Renumber, "a write keeps its version although a member knows a higher one"),
+    (Rule::FinishForOthers, "writes of a coordinator that died are not completed"),
+    (Rule::WholeFirst, "nodes answer before they are in sync"),
+    (Rule::CopyMissed, "a node that was fenced does not resync"),
+    (Rule::OneTurn, "every caller gets the fill lock"),
 ];
 
-/// The same for Owned groups without a loader. The first seeds do not notice that rule S3 is off: its
-/// test is in `crates/group/tests/cluster/shares.rs`.
+/// The mutations for partitioned key-value groups. The first seeds do not detect the absence of rule S3, which is
+/// tested in `crates/group/tests/cluster/partitioned.rs`.
 pub const OWNED_RULES: &[(Rule, &str)] = &[
     (Rule::AllCopies, "a value is stored at one node only"),
-    (Rule::ShareFirst, "a holder says that a key is missing before it has its share"),
-    (Rule::KeepSurplus, "former holders drop entries before the present ones have them"),
-    (Rule::DropChanged, "a node that was barred keeps the entries that have changed"),
+    (Rule::ShareFirst, "a replica reports a key as missing before it has synced its partition"),
+    (Rule::KeepSurplus, "previous replicas drop entries before the current ones have them"),
+    (Rule::DropChanged, "a node that was fenced keeps the entries that have changed"),
 ];
 
-/// The result of the runs with a rule switched off.
+/// The result of the runs with a rule disabled.
 #[derive(Clone, Debug)]
 pub struct MutationResult {
     /// The number of seeds that were run.
@@ -56,7 +56,7 @@ pub struct MutationResult {
     pub outcome: Option<Outcome>,
 }
 
-/// Runs seeds from `first` on with a rule switched off, until there is a violation, or `max_seeds` had none.
+/// Runs seeds from `first` on with a rule disabled, until there is a violation, or `max_seeds` had none.
 #[must_use]
 pub fn run_without(run: RunSeed, rule: Rule, first: u64, max_seeds: u64) -> MutationResult {
     let options = Options { rules_off: vec![rule], keep_journal: false };

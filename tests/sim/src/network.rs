@@ -1,4 +1,4 @@
-//! The interface of both networks: processes of nodes, and the links between them, in virtual time.
+//! The interface of both networks: node processes and the links between them, in virtual time.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::faults::Faults;
 use crate::plan::{GROUP, Plan};
 use crate::shared::Shared;
 
-/// Nodes and the network between them: `MessageNetwork` is the quick one, `WireNetwork` has the nodes' real transport.
+/// Nodes and the network between them. `MessageNetwork` is the fast one; `WireNetwork` uses the real transport.
 pub trait Network {
     /// The plan of a seed, no larger than this network can run within seconds.
     fn plan(seed: u64) -> Plan;
@@ -23,7 +23,7 @@ pub trait Network {
     /// Starts the process of a pod.
     fn start(&mut self, pod: &Pod);
 
-    /// Ends the process in a slot at once.
+    /// Kills the process in a slot.
     fn crash(&mut self, slot: usize);
 
     /// Applies these faults to links and processes, and ends all others.
@@ -41,7 +41,7 @@ pub trait Network {
     /// The state of the process in a slot; the default if none runs.
     fn process(&self, slot: usize) -> ProcessState;
 
-    /// The values that the node in a slot holds, by key. Only for groups without a loader.
+    /// The values that the node in a slot holds, by key. Only for key-value groups.
     fn cached_values(&self, slot: usize) -> Vec<Option<u64>> {
         let _ = slot;
         Vec::new()
@@ -98,7 +98,7 @@ pub struct ProcessState {
     pub serves: bool,
     /// The numbers of its entries and flights.
     pub sizes: Sizes,
-    /// Removes that succeeded because unreachable nodes were barred.
+    /// Removes that succeeded because unreachable nodes were fenced.
     pub fenced: u64,
     /// The number of its tasks; 0 if they cannot be counted.
     pub tasks: usize,

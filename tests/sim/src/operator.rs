@@ -1,4 +1,4 @@
-//! The simulated operator: it decides with the code of `control`, as the real one does, and can be down or replaced.
+//! The simulated operator. Like the real one it uses `control` for its decisions, and it can be down or replaced.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub struct Operator {
     configuration: Configuration,
     /// The beginning of the run by the operator's clock.
     began: Instant,
-    /// All versions of the ledger; the last one is the present one.
+    /// All versions of the ledger; the last one is the current one.
     ledger: Vec<Ledger>,
     known: ObservedVersions,
     settling: SettlementTracker,
@@ -57,7 +57,7 @@ impl Operator {
     /// Publishes the first membership, in which these pods are Active.
     ///
     /// # Panics
-    /// If the membership has a fault.
+    /// If the membership is invalid.
     #[must_use]
     pub fn new(plan: &Plan, pods: &[Pod]) -> Self {
         let member = |pod: &Pod| Member {
@@ -101,7 +101,7 @@ impl Operator {
         &self.current().snapshot
     }
 
-    /// True if the members are exactly the pods that are to be members, and no change is under way.
+    /// True if the members are exactly the pods that are to be members, and no change is in progress.
     #[must_use]
     pub fn is_quiescent(&self) -> bool {
         let members = self.newest().members().iter().map(|member| &member.pod_uid);
@@ -117,7 +117,7 @@ impl Operator {
         }
     }
 
-    /// Lets the pod in a slot become a member.
+    /// Makes the pod in a slot a member.
     pub fn join(&mut self, slot: usize) {
         let Some(uid) = self.pods.get(&slot) else { return };
         self.endpoints.entry(slot).or_insert_with(|| Endpoint {
@@ -130,7 +130,7 @@ impl Operator {
         });
     }
 
-    /// Lets the member in a slot give up its keys.
+    /// Starts draining the member in a slot.
     pub fn drain(&mut self, slot: usize) {
         if let Some(endpoint) = self.endpoints.get_mut(&slot) {
             endpoint.terminating = true;
@@ -142,8 +142,8 @@ impl Operator {
         self.endpoints.remove(&slot);
     }
 
-    /// Starts a new operator, which knows the ledger and the snapshots that reachable nodes use. Now and then the
-    /// ledger was restored from an older copy before.
+    /// Starts a new operator, which knows the ledger and the snapshots of the reachable nodes. Sometimes the ledger is
+    /// first restored from an old backup.
     pub fn take_over(&mut self, installed: impl Iterator<Item = Arc<Snapshot>>) {
         self.is_down = false;
         (self.known, self.settling, self.holds) = Default::default();

@@ -1,4 +1,4 @@
-//! The plan of a run, drawn from its seed: the size of the cluster, its settings, its load and its faults.
+//! The plan of a run, derived from its seed: cluster size, settings, load and faults.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::rng::SeededRng;
 /// The name of the only group.
 pub const GROUP: &str = "g";
 
-/// The most nodes of a cluster, and the number of slots for them. A node is addressed by its slot.
+/// The maximum cluster size, and thus the number of slots. A node is addressed by its slot.
 pub const MAX_NODES: usize = 7;
 
 /// The operator's index in tables of nodes.
@@ -27,7 +27,7 @@ pub struct Plan {
     pub seed: u64,
     /// The number of nodes at the beginning.
     pub nodes: usize,
-    /// The most nodes at any time.
+    /// The maximum number of nodes at any time.
     pub slots: usize,
     /// The number of keys.
     pub keys: usize,
@@ -39,31 +39,31 @@ pub struct Plan {
     pub ttl: Option<u64>,
     /// How long an expired value is served while it is refreshed or the source fails.
     pub stale: u64,
-    /// The last percent of a ttl, in which a hit refreshes the value.
+    /// The final percentage of the TTL, during which a hit refreshes the value.
     pub early_refresh_percent: u32,
-    /// The probability of a Get in each millisecond, in a thousand.
+    /// The probability of a Get in each millisecond, per mille.
     pub gets: u64,
-    /// The same for Removes and Sets.
+    /// The probability of a Remove or Set in each millisecond, per mille.
     pub removes: u64,
     /// The average time between two faults.
     pub between_faults: u64,
-    /// The most faults at a time.
+    /// The maximum number of faults at a time.
     pub max_faults: usize,
-    /// How long the cluster runs without faults, first and last.
+    /// How long the cluster runs without faults, at the start and at the end.
     pub steady_time: u64,
     /// How long it runs with faults in between.
     pub fault_time: u64,
-    /// Whether nodes that are cut off go on serving their copies.
+    /// Whether isolated nodes keep serving their copies.
     pub serve_stale: bool,
-    /// The share of purges, in a thousand, that later messages overtake.
+    /// The fraction (per mille) of purges that later messages overtake.
     pub late_purges: u64,
     /// A change whose counter is a multiple of this deletes the key, until the next change; 0 for no deletions.
     pub deletes: u64,
     /// How long "no such key" is cached; `None` if it is not.
     pub negative_ttl: Option<u64>,
-    /// Whether the group has no loader.
+    /// Whether the group is a key-value group.
     pub is_key_value: bool,
-    /// How many nodes hold an entry of such a group; `None`: all.
+    /// The number of replicas of each entry in a key-value group; `None` for all nodes.
     pub copies: Option<usize>,
 }
 
@@ -99,8 +99,8 @@ impl Plan {
         }
     }
 
-    /// The plan for a group without a loader. Such a group is lost with a majority of the nodes, so there is one fault
-    /// at a time, and enough time to copy all entries before the next.
+    /// The plan for a replicated key-value group. Such a group does not survive the loss of a majority, so there is one
+    /// fault at a time, with enough time to sync before the next.
     #[must_use]
     pub fn key_value(seed: u64) -> Self {
         let plan = Plan::of(seed);
@@ -121,8 +121,8 @@ impl Plan {
         }
     }
 
-    /// The plan for an Owned group without a loader. Every fourth seed has one copy, which may be lost. Keys change
-    /// less often, so that many keep their values through a fault or a change of the ring.
+    /// The plan for a partitioned key-value group. Every fourth seed has a single replica, which may be lost. Keys are
+    /// written less often, so that many keep their values across a fault or a ring change.
     #[must_use]
     pub fn owned_key_value(seed: u64) -> Self {
         let plan = Plan::key_value(seed);

@@ -1,8 +1,7 @@
-//! The reasons for which a node may load a key: it owns the key, a peer takes it for the owner, or it could not reach
-//! the owners.
+//! Checks that each load is justified: the node owns the key, a peer considers it the owner, or the owners were
+//! unreachable.
 //!
-//! Only the network of messages reports the calls between nodes. Over the real transport every load counts as
-//! justified.
+//! Only the message network reports calls between nodes. Over the real transport, every load counts as justified.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,12 +12,12 @@ use groupcache_ring::Version;
 
 use crate::plan::{MAX_NODES, Plan};
 
-/// The time limit of a fetch, in milliseconds: that of a load and a margin. For as long, a failure to reach an owner
-/// justifies a load.
+/// The fetch timeout in milliseconds: the load timeout plus a margin. A failure to reach an owner justifies a load for
+/// this long.
 const FETCH: u64 = 3200;
 
-/// How long views and failures are recorded, in milliseconds. A load begins within one load's time after the start of
-/// its flight, and a little later if former owners are asked first.
+/// How long views and failures are recorded, in milliseconds. A load starts within one load timeout of the start of its
+/// flight, or slightly later if previous owners are asked first.
 const RECORDED: u64 = 3 * FETCH;
 
 /// The tolerance between the clocks of the nodes and of the simulation, in milliseconds.
@@ -27,7 +26,7 @@ const SLACK: u64 = 5;
 /// The number of owners that are asked for a key.
 const OWNERS: usize = 2;
 
-/// The reasons of all nodes. Times are those of the simulation, less the time for which the node's machine has slept.
+/// The justifications of all nodes. Times are simulation time minus the time the node's host was suspended.
 #[derive(Debug)]
 pub struct Reasons {
     nodes: Vec<Node>,
@@ -37,7 +36,7 @@ pub struct Reasons {
 struct Node {
     /// True if the calls between this node and its peers are reported.
     reported: bool,
-    /// For how long its machine has slept in total.
+    /// How long its host has been suspended in total.
     slept: u64,
     /// When its process last resumed after a freeze, and how long the freeze lasted. Running calls continue as if no
     /// time had passed.
@@ -71,7 +70,7 @@ impl Reasons {
         node.unreachable.iter_mut().for_each(VecDeque::clear);
     }
 
-    /// Records that a node's machine has slept.
+    /// Records that a node's host was suspended.
     pub fn record_suspend(&mut self, node: usize, milliseconds: u64) {
         self.nodes[node].slept += milliseconds;
     }

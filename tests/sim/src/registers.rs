@@ -1,8 +1,8 @@
-//! The checks of a group without a loader: each key is a register that all nodes share.
+//! The checks for key-value groups, which treat each key as a register shared by all nodes.
 //!
-//! Two changes have an order if one had ended before the other was called. A Get answers the value of a Set, or "no
-//! such key" after a Remove. No other change may have followed that one and succeeded before the Get was called. A
-//! change that failed may be seen until a later one succeeds.
+//! Two writes are ordered if one ended before the other started. A Get returns the value of a Set, or "no such key"
+//! after a Remove. No later write may have succeeded before the Get started. A failed write may be visible until a
+//! later one succeeds.
 
 /// A Set or Remove of one key.
 #[derive(Clone, Copy, Debug)]
@@ -16,28 +16,28 @@ struct Write {
     succeeded_at: Option<u64>,
 }
 
-/// All changes, by key.
+/// All writes, by key.
 #[derive(Clone, Debug)]
 pub struct Registers {
     writes: Vec<Vec<Write>>,
-    /// By key: the number of callers that fill it in at this moment.
+    /// By key: the number of callers that are currently filling it.
     fills: Vec<u64>,
 }
 
 impl Registers {
-    /// Registers for so many keys, none of which exists.
+    /// Registers for this many keys, none of which exists.
     #[must_use]
     pub fn new(keys: usize) -> Self {
         let initial = Write { counter: 0, removes: true, called_at: 0, ended_by: 0, succeeded_at: Some(0) };
         Registers { writes: vec![vec![initial]; keys], fills: vec![0; keys] }
     }
 
-    /// Records that a change is called. It ends by `ended_by`, whatever its result is.
+    /// Records the start of a write. It ends by `ended_by`, whatever its result.
     pub fn begin_write(&mut self, key: usize, counter: u64, removes: bool, (now, ended_by): (u64, u64)) {
         self.writes[key].push(Write { counter, removes, called_at: now, ended_by, succeeded_at: None });
     }
 
-    /// Records the result of a change.
+    /// Records the result of a write.
     pub fn end_write(&mut self, key: usize, counter: u64, succeeded: bool, now: u64) {
         if let Some(write) = self.writes[key].iter_mut().find(|write| write.counter == counter) {
             write.ended_by = now;
@@ -73,7 +73,7 @@ impl Registers {
         })
     }
 
-    /// Records that a caller begins to fill a key in; returns how many callers do so now.
+    /// Records that a caller starts to fill a key; returns how many callers are now filling it.
     pub fn begin_fill(&mut self, key: usize) -> u64 {
         self.fills[key] += 1;
         self.fills[key]

@@ -1,4 +1,4 @@
-//! Random numbers from a seed: the same on every machine and in every version.
+//! Seeded random numbers that are the same on every platform and in every version.
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, SeedableRng};
@@ -27,7 +27,7 @@ impl SeededRng {
         self.number(0, count as u64) as usize
     }
 
-    /// True with a probability of `rate` in a thousand.
+    /// True with a probability of `rate` per mille.
     pub fn permille(&mut self, rate: u64) -> bool {
         self.number(0, 1000) < rate
     }

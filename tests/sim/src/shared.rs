@@ -1,4 +1,4 @@
-//! The parts of a run that all nodes share: the time, the source, the judge and the journal.
+//! The state that all nodes of a run share: the time, the database, the checker and the journal.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -23,9 +23,9 @@ pub struct Shared {
     interrupted: [AtomicU64; MAX_NODES],
     /// The number of Removes, Sets and Flushes whose callers wait.
     pub running_writes: AtomicUsize,
-    /// The source of truth, which loads read.
+    /// The database that loads read.
     pub database: Mutex<Database>,
-    /// The judge.
+    /// The checker.
     pub checker: Mutex<Checker>,
     journal: Mutex<Journal>,
 }

@@ -1,10 +1,10 @@
-//! The counts of runs, and the summary that the program prints.
+//! The stats of simulation runs, and the summary that the binary prints.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-/// The counts of one run, or of several.
+/// The stats of one or more runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RunStats {
     /// Runs.
@@ -21,21 +21,21 @@ pub struct RunStats {
     pub gets: u64,
     /// Gets that were answered.
     pub answered: u64,
-    /// Gets that the called node answered from main or hot.
+    /// Gets that the called node served from its main or hot cache.
     pub hits: u64,
-    /// Gets that it answered from hot.
+    /// Gets that it served from its hot cache.
     pub hot_hits: u64,
     /// Removes, Sets and Flushes that were called.
     pub removes: u64,
     /// Those that succeeded. All later Gets are checked against them.
     pub succeeded: u64,
-    /// Those that succeeded because an unreachable node was barred.
+    /// Those that succeeded because an unreachable node was fenced.
     pub fenced: u64,
     /// Those that succeeded, and during whose call a Get of the key was running.
     pub with_get: u64,
     /// Those that succeeded, and during which a fault or the view changed.
     pub across: u64,
-    /// The same, whatever their result was.
+    /// Those during which a fault or the view changed, whatever their result.
     pub called_across: u64,
     /// Those with enough time and without a fault: called and succeeded.
     pub steady: (u64, u64),
@@ -45,14 +45,14 @@ pub struct RunStats {
     pub unordered: u64,
     /// Gets that returned a removed value at a node that may serve stale copies.
     pub stale: u64,
-    /// Faults and changes of the membership, by kind.
+    /// Faults and membership changes, by kind.
     pub faults: BTreeMap<&'static str, u64>,
     /// The longest time by which a call missed its deadline, in milliseconds.
     pub latest: u64,
 }
 
 impl RunStats {
-    /// Adds the counts of another run.
+    /// Adds the stats of another run.
     pub fn add(&mut self, other: &RunStats) {
         let sums = [
             (&mut self.seeds, other.seeds),
@@ -92,7 +92,7 @@ impl RunStats {
         Duration::from_millis(self.simulated).as_secs_f64() / 3600.0
     }
 
-    /// Removes, Sets and Flushes during a change of faults or views, per minute of processor time.
+    /// Removes, Sets and Flushes during a change of faults or views, per minute of CPU time.
     #[must_use]
     pub fn writes_across_faults_per_minute(&self, cpu_time: Duration) -> f64 {
         self.called_across as f64 / cpu_time.as_secs_f64().max(1e-9) * 60.0
@@ -118,7 +118,7 @@ impl fmt::Display for RunStats {
         let RunStats { removes, succeeded, fenced, with_get, across, called_across, .. } = self;
         writeln!(
             f,
-            "Removes    {removes} called, {succeeded} succeeded and checked, {fenced} of them barred"
+            "Removes    {removes} called, {succeeded} succeeded and checked, {fenced} of them fenced"
         )?;
         writeln!(
             f,
@@ -139,7 +139,7 @@ impl fmt::Display for RunStats {
         )?;
         writeln!(
             f,
-            "           {} Gets were answered stale by a node that was cut off and may do so",
+            "           {} Gets were answered stale by a node that was isolated and may do so",
             self.stale
         )?;
         write!(f, "deadlines  overrun by {} ms at most", self.latest)

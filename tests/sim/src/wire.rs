@@ -1,7 +1,7 @@
-//! The real network: nodes with their own transport, on a simulated network that carries bytes.
+//! The wire network: nodes run their real transport over a simulated network that carries bytes.
 //!
-//! Both ports are the nodes' own, with all of their protocols, and links break as TCP connections do.
-//! [turmoil](https://docs.rs/turmoil) provides the network and the virtual time.
+//! Both ports are the real ones, with all their protocols, and links fail like TCP connections.
+//! [turmoil](https://docs.rs/turmoil) provides the network and virtual time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,18 +32,18 @@ pub mod snapshot;
 /// Slots for nodes that join later.
 const SPARE_SLOTS: usize = 1;
 
-/// The most nodes at the beginning. Each node costs processor time in every millisecond.
+/// The maximum initial number of nodes. Each node costs CPU time in every simulated millisecond.
 const MAX_FIRST_NODES: usize = 4;
 
 /// The limit of segments per connection, and of connections per port: more than a run needs.
 const SEGMENTS: usize = 4096;
 
-/// Machines on turmoil's network. One is for the operator, and one for all applications.
+/// Hosts on turmoil's network. One is for the operator, and one for all applications.
 pub struct WireNetwork {
     shared: Arc<Shared>,
     net: Sim<'static>,
     links: Links,
-    /// All machines that were ever started.
+    /// All hosts that were ever started.
     hosts: BTreeMap<usize, Arc<Mutex<WireHost>>>,
     calls: mpsc::UnboundedSender<Call>,
     pushes: mpsc::UnboundedSender<Push>,
@@ -65,13 +65,13 @@ impl Network for WireNetwork {
             slots: nodes + SPARE_SLOTS,
             bound: plan.bound.min(2000),
             window: plan.window + TRAVEL_TIME,
-            // Bytes cost more processor time than messages, and so does every millisecond of every machine. A phase of
-            // calm must be longer than its aftermath of four seconds.
+            // Bytes cost more CPU time than messages, and each host costs some in every millisecond. A steady phase
+            // must be longer than the recovery time of four seconds.
             gets: plan.gets / 4,
             removes: plan.removes * 2 / 3,
             steady_time: 8000,
             fault_time: 12_000,
-            // The checks cannot see from outside which node is cut off.
+            // The checks cannot see from outside which node is isolated.
             serve_stale: false,
             ..plan
         }

@@ -1,4 +1,4 @@
-//! The applications: the seed decides which calls they make, when and at which node.
+//! The client workload: the seed determines which calls are made, when, and at which node.
 
 use crate::plan::Plan;
 use crate::rng::SeededRng;
@@ -7,19 +7,19 @@ use crate::rng::SeededRng;
 const GET_TIMEOUTS: [u64; 8] = [5, 20, 100, 1000, 5000, 5000, 30_000, 30_000];
 const REMOVE_TIMEOUTS: [u64; 8] = [5, 100, 1000, 5000, 20_000, 20_000, 30_000, 30_000];
 
-/// The share of Removes, in a thousand, that Gets of the same key follow, and the milliseconds within which they do.
+/// The fraction of Removes (per mille) that are followed by Gets of the same key, and within how many milliseconds.
 const FOLLOWED: u64 = 300;
 const FOLLOWED_WITHIN: u64 = 40;
 
-/// The share of Gets, in a thousand, whose callers fill a missing key in. Only for groups without a loader.
+/// The fraction of Gets (per mille) whose callers fill a missing key. Key-value groups only.
 const FILLS: u64 = 100;
 
-/// The share of changes, in a thousand, whose callers repeat them at another node if they take too long, and the
-/// longest time that these callers wait, in milliseconds.
+/// The fraction of writes (per mille) that are retried at another node if they take too long, and the longest wait
+/// before such a retry, in milliseconds.
 const RETRIED: u64 = 400;
 const MAX_RETRY_TIMEOUT: u64 = 3000;
 
-/// The milliseconds after a change of the membership in which additional Removes are called.
+/// For how many milliseconds after a membership change extra Removes are issued.
 const REMOVES_AFTER_CHANGE: u64 = 300;
 
 /// The kind of a call.
@@ -33,11 +33,11 @@ pub enum Operation {
     Set,
     /// A Flush, which removes all keys.
     Flush,
-    /// A Get whose caller fills the key in if it is missing.
+    /// A Get whose caller fills the key if it is missing.
     Fill,
 }
 
-/// A call that an application is to make.
+/// A call for a client to make.
 #[derive(Clone, Debug)]
 pub struct CallSpec {
     /// The kind of the call.
@@ -48,22 +48,22 @@ pub struct CallSpec {
     pub node: usize,
     /// The time until the deadline, in milliseconds.
     pub timeout: u64,
-    /// The time after which the caller leaves, in milliseconds.
+    /// The time after which the caller cancels, in milliseconds.
     pub cancels_after: Option<u64>,
-    /// Whether the caller then makes the same change at another node.
+    /// Whether the caller then retries the write at another node.
     pub retries: bool,
 }
 
-/// Draws the calls of all applications.
+/// Generates the calls of all clients.
 #[derive(Debug)]
 pub struct Workload {
     rng: SeededRng,
-    /// For the callers that repeat their changes.
+    /// Decides which writes are retried.
     retry_rng: SeededRng,
     keys: usize,
     gets: u64,
     removes: u64,
-    /// The share of Gets, in a thousand, whose callers fill a missing key in.
+    /// The fraction of Gets (per mille) whose callers fill a missing key.
     fills: u64,
     /// Gets that follow a Remove: their times and keys.
     follow_ups: Vec<(u64, usize)>,
@@ -72,7 +72,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Callers as busy as planned.
+    /// Creates the workload of a plan.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
         let (keys, gets, removes) = (plan.keys, plan.gets, plan.removes);
@@ -108,7 +108,7 @@ impl Workload {
         for _ in 0..extra + usize::from(self.rng.permille(self.removes)) {
             let node = self.rng.one_of(running);
             let call = self.write(node);
-            // Applications that are notified of a change read the key while its purges are under way.
+            // Clients that are notified of a change read the key while its purges are in flight.
             if self.rng.permille(FOLLOWED) {
                 let gets = self.rng.number(1, 10);
                 self.follow_ups
@@ -119,7 +119,7 @@ impl Workload {
         calls
     }
 
-    /// Plans additional Removes for the time in which a change of the membership moves entries.
+    /// Schedules extra Removes for the time when a membership change is moving entries.
     pub fn membership_changes(&mut self, now: u64) {
         if self.rng.permille(500) {
             let removes = self.rng.number(2, 10);
@@ -127,7 +127,7 @@ impl Workload {
         }
     }
 
-    /// Adds one or several Gets of one key, at one node or at several, and now and then one for more keys.
+    /// Adds one or more Gets of a key, at one or more nodes, and occasionally a GetMany.
     fn add_gets(&mut self, running: &[usize], calls: &mut Vec<CallSpec>) {
         let burst = if self.rng.permille(40) { self.rng.number(2, 8) } else { 1 };
         let (key, same, first) = (self.key(), self.rng.permille(500), self.rng.one_of(running));

@@ -1,4 +1,4 @@
-//! One run: a cluster starts, works without faults, with faults and after repair, while its promises are checked.
+//! One run: a cluster starts and runs without faults, with faults, and after recovery, while being checked.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,33 +24,32 @@ mod faults;
 /// The time between two checks of all nodes, in milliseconds.
 const CHECK_INTERVAL: u64 = 50;
 
-/// Calm begins so many milliseconds after the last fault or adopted view. By then broken connections are noticed, which
-/// takes up to 4 s, and circuit breakers are closed.
+/// The steady state begins this many milliseconds after the last fault or view change. By then broken connections have
+/// been detected, which takes up to 4 s, and circuit breakers have closed.
 const STEADY_AFTER_FAULT: u64 = 6000;
 
-/// The same for a cluster that has just started.
+/// The corresponding delay for a cluster that has just started.
 const STEADY_AFTER_START: u64 = 1000;
 
-/// The time limit for starting and for healing, in milliseconds.
+/// The timeout for starting and for healing, in milliseconds.
 const STEADY_LIMIT: u64 = 90_000;
 
-/// The time after the last call by which nothing may be left of it, in milliseconds: longer than any deadline.
+/// How soon after the last call all its resources must be freed, in milliseconds. Longer than any deadline.
 const IDLE_LIMIT: u64 = 40_000;
 
 /// How much of the journal before the first violation is shown, in milliseconds.
 const JOURNAL_BEFORE: u64 = 60_000;
 
-/// The tasks of an idle process: heartbeats, catching up, and a heartbeat on its way to each grantor.
+/// The tasks of an idle process: the heartbeat loop, catching up, and a heartbeat in flight to each voter.
 const IDLE_TASKS: usize = 2 + 7;
 
-/// Additional tasks of an idle process if the group has no loader: one keeps the group whole, and may just have asked
-/// another node.
+/// Extra tasks of an idle process with a key-value group: one keeps the group in sync, and may have a call in flight.
 const REPLICATION_TASKS: usize = 2;
 
 /// The options of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Rules that are switched off.
+    /// Rules that are disabled.
     pub rules_off: Vec<Rule>,
     /// Whether to keep the journal's events for [`Outcome::journal`].
     pub keep_journal: bool,
@@ -61,15 +60,15 @@ pub struct Options {
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// The counts of the run.
+    /// The stats of the run.
     pub stats: RunStats,
-    /// The promises that were not kept.
+    /// The violations that were found.
     pub violations: Vec<Violation>,
     /// A hash of all events: runs with the same events have the same digest.
     pub digest: u64,
     /// The events before the first violation, if they were kept.
     pub journal: String,
-    /// The processor time of the run.
+    /// The CPU time of the run.
     pub cpu_time: Duration,
 }
 
@@ -82,7 +81,7 @@ pub fn run<N: Network>(seed: u64, options: &Options) -> Outcome {
     run_planned::<N>(N::plan(seed), options)
 }
 
-/// The same with another plan than the network's own.
+/// Like [`run`], with a custom plan.
 #[must_use]
 pub fn run_planned<N: Network>(plan: Plan, options: &Options) -> Outcome {
     let began = thread_cpu_time();
@@ -107,11 +106,11 @@ struct World<N> {
     operator: Operator,
     faults: Faults,
     workload: Workload,
-    /// The callers that will leave before their calls have ended.
+    /// The scheduled cancellations of calls in progress.
     cancellations: Vec<Cancellation>,
     /// When draining members leave, and their slots.
     leaving: Vec<(u64, usize)>,
-    /// How long there must have been no fault before calm begins.
+    /// How long there must be no fault before the steady state begins.
     steady_after: u64,
 }
 
@@ -156,7 +155,7 @@ impl<N: Network> World<N> {
         }
     }
 
-    /// Runs for so many milliseconds; false if there is a violation.
+    /// Runs for this many milliseconds; false if there is a violation.
     fn run_for(&mut self, milliseconds: u64, with_faults: bool) -> bool {
         (0..milliseconds).all(|_| {
             self.step(with_faults, true);
@@ -202,7 +201,7 @@ impl<N: Network> World<N> {
         self.network.call(call);
     }
 
-    /// Ends the patience of callers. Some make the same change at another node.
+    /// Cancels the calls whose callers have timed out. Some retry the write at another node.
     fn cancel_due_calls(&mut self, now: u64) {
         self.cancellations.retain(|cancellation| !cancellation.is_obsolete());
         let due: Vec<Cancellation> =
@@ -237,7 +236,7 @@ impl<N: Network> World<N> {
         self.running.iter().map(|slot| (*slot, self.network.process(*slot))).collect()
     }
 
-    /// Checks that nodes that are no members keep nothing, and whether there is calm.
+    /// Checks that non-members cache nothing, and updates the steady state.
     fn check_nodes(&mut self, now: u64) {
         let mut undisturbed =
             self.faults.present().next().is_none() && self.leaving.is_empty() && self.operator.is_quiescent();
@@ -245,7 +244,7 @@ impl<N: Network> World<N> {
         for (slot, process) in self.processes() {
             let entries = process.sizes.main_entries + process.sizes.hot_entries;
             if !process.member && entries > 0 {
-                let what = format!("n{slot} is Joining or no member, and keeps {entries} entries");
+                let what = format!("n{slot} is Joining or not a member, and keeps {entries} entries");
                 self.shared.checker.lock().report_violation(now, "G6", what);
             }
             let member = newest.member(&name(slot)).is_some();
@@ -254,7 +253,7 @@ impl<N: Network> World<N> {
         self.shared.checker.lock().update_steady(now, undisturbed, self.steady_after);
     }
 
-    /// Waits until there is calm; false if there is a violation or if it takes too long, which is a violation, too.
+    /// Waits for the steady state. Returns false on a violation, which includes taking too long.
     fn wait_until_steady(&mut self, phase: &str) -> bool {
         for _ in 0..STEADY_LIMIT {
             self.step(false, true);
@@ -291,8 +290,8 @@ impl<N: Network> World<N> {
         }
     }
 
-    /// Sets all keys at one node and crashes it meanwhile: other nodes must finish its changes. Returns false if calm
-    /// does not return.
+    /// Sets all keys at one node and crashes it midway, so that other nodes must complete its writes. Returns false if
+    /// the cluster does not return to the steady state.
     fn crash_during_writes(&mut self) -> bool {
         let member = self.processes().into_iter().find(|(_, process)| process.member && process.serves);
         let Some((node, _)) = member else { return false };
@@ -327,8 +326,8 @@ impl<N: Network> World<N> {
         })
     }
 
-    /// Waits until the members hold the same values of a group without a loader, each often enough; false, and a
-    /// violation, if they do not.
+    /// Waits until the members agree on the values of a key-value group and each has enough replicas. Otherwise reports
+    /// a violation and returns false.
     fn wait_until_nodes_agree(&mut self) -> bool {
         let mut values: Vec<(usize, Vec<Option<u64>>)> = Vec::new();
         for _ in 0..IDLE_LIMIT {
@@ -340,7 +339,7 @@ impl<N: Network> World<N> {
                     return held.windows(2).all(|it| it[0] == it[1]);
                 };
                 held.retain(Option::is_some);
-                // With one copy, a hot copy may outlive the value at its owner.
+                // With a single replica, a hot copy may outlive the value at its owner.
                 copies == 1 || (held.len() != 1 && held.windows(2).all(|pair| pair[0] == pair[1]))
             };
             if (0..self.shared.plan.keys).all(agree) {
@@ -349,16 +348,16 @@ impl<N: Network> World<N> {
             self.step(false, false);
         }
         let what = format!("{IDLE_LIMIT} ms after the last call nodes hold different values: {values:?}");
-        self.shared.checker.lock().report_violation(self.shared.now(), "alike", what);
+        self.shared.checker.lock().report_violation(self.shared.now(), "convergence", what);
         false
     }
 
-    /// Waits until no load or change is running and all processes are idle; false, and a violation, if that takes too
-    /// long.
+    /// Waits until no load or write is in progress and all processes are idle. On timeout, reports a violation and
+    /// returns false.
     fn wait_until_idle(&mut self, when: &str, is_idle: impl Fn(&ProcessState) -> bool) -> bool {
         for _ in 0..IDLE_LIMIT {
             self.step(false, false);
-            // Changes must have ended, too: a running Set may still store a value.
+            // Writes must have ended too, as a Set in progress may still store a value.
             let running =
                 self.shared.database.lock().running() + self.shared.running_writes.load(Ordering::Relaxed);
             if running == 0 && self.processes().iter().all(|(_, process)| is_idle(process)) {
@@ -366,7 +365,7 @@ impl<N: Network> World<N> {
             }
         }
         let what = format!("{IDLE_LIMIT} ms {when} nodes are not idle: {:?}", self.processes());
-        self.shared.checker.lock().report_violation(self.shared.now(), "base line", what);
+        self.shared.checker.lock().report_violation(self.shared.now(), "leak", what);
         false
     }
 
@@ -374,7 +373,7 @@ impl<N: Network> World<N> {
         for slot in self.running.clone() {
             self.crash(slot);
         }
-        // Calls that the network still holds report their end to the judge.
+        // Calls that the network still holds report their end to the checker.
         drop(self.network);
         let checker = self.shared.checker.lock();
         let mut stats = checker.stats.clone();

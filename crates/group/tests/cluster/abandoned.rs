@@ -1,4 +1,4 @@
-//! Loads that no Get waits for any more: the group's settings say whether they are finished or cancelled.
+//! Abandoned loads, which no Get waits for: the group's settings decide whether they finish or are cancelled.
 
 use std::time::Duration;
 

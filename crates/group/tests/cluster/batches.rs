@@ -1,4 +1,4 @@
-//! Calls of the loader for several keys. Each key still has a flight, waiters and purges of its own.
+//! Batched loader calls. Each key still has its own flight, waiters and purges.
 
 use std::time::Duration;
 
@@ -83,7 +83,7 @@ async fn a_batch_that_outlasts_its_caller_continues_and_is_cached() {
     run_tasks().await;
     cluster.source.hold_answers(false);
     for late in late {
-        assert!(late.await.unwrap()[0].is_ok(), "a later Get joins the batch that goes on");
+        assert!(late.await.unwrap()[0].is_ok(), "a later Get joins the batch in progress");
     }
     eventually(|| (0..2).all(|at| cluster.group(at).sizes().main_entries == 5)).await;
     assert_eq!(cluster.source.loads(), 10);

@@ -1,4 +1,4 @@
-//! Gets in tasks of their own, and checks of how all Gets ended.
+//! Helpers that spawn Gets as tasks and check how all Gets ended.
 
 use std::time::Duration;
 
@@ -31,14 +31,14 @@ impl Cluster {
     /// Waits until no node has a load, fetch or refresh in flight.
     pub(crate) async fn wait_until_idle(&self) {
         eventually(|| (0..self.nodes.len()).all(|at| self.group(at).sizes().flights == 0)).await;
-        // The Gets that wait for a flight need a few more turns of the runtime to finish.
+        // Gets that wait for a flight need a few more polls to finish.
         for _ in 0..10 {
             yield_now().await;
         }
     }
 }
 
-/// A deadline for Removes that wait until the grants of an unreachable node have run out.
+/// A deadline for Removes that wait until an unreachable node's lease has expired.
 pub(crate) fn long_deadline() -> Instant {
     Instant::now() + Duration::from_secs(30)
 }

@@ -1,4 +1,4 @@
-//! Fills: one caller in the cluster computes a missing value, and all others wait for it.
+//! Fill locks: one caller in the cluster computes a missing value while all others wait for it.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl Cluster {
         self.group(at).fill(Filling { key: key.clone(), token, outcome, ttl: None }, default_deadline()).await
     }
 
-    /// Gets a missing key, and returns the right to fill it in.
+    /// Gets a missing key, and returns its fill lock.
     async fn acquire_fill_lock(&self, at: usize, key: &Key) -> FillLock {
         match self.group(at).get_or_lock(key.clone(), default_deadline()).await.unwrap() {
             GetOrLock::Turn(lock) => lock,
@@ -108,7 +108,7 @@ async fn a_failed_fill_is_returned_to_its_caller_and_the_next_one_tries_immediat
     assert!(started.elapsed() < Duration::from_secs(1));
 }
 
-/// Catches: a value that takes longer than a turn is never stored, so that every caller computes it.
+/// Fails if a value that takes longer than the fill lock lasts is never stored, so that every caller computes it.
 #[tokio::test(start_paused = true)]
 async fn a_late_value_is_stored_unless_the_key_has_changed() {
     for is_changed in [false, true] {
@@ -138,7 +138,7 @@ async fn a_late_value_is_stored_unless_the_key_has_changed() {
     }
 }
 
-/// Catches: another caller computes the value, too, because the first one takes longer than a turn.
+/// Fails if a second caller computes the value because the first takes longer than the fill lock lasts.
 #[tokio::test(start_paused = true)]
 async fn a_fill_lock_lasts_as_long_as_its_caller_computes() {
     let cluster = replicated_cluster(3).await;
@@ -166,7 +166,11 @@ async fn callers_that_wait_at_one_node_share_their_requests_to_the_owner() {
     let before = cluster.network.count(Message::ReplicaRequest, "n0");
     let group = cluster.group(1);
     let get = || {
-        group.get_or_fill(key.clone(), || async { panic!("another caller has the turn") }, default_deadline())
+        group.get_or_fill(
+            key.clone(),
+            || async { panic!("another caller holds the fill lock") },
+            default_deadline(),
+        )
     };
     let fill = async {
         sleep(Duration::from_secs(2)).await;
@@ -187,10 +191,10 @@ async fn an_unresponsive_owner_is_replaced_by_the_second() {
     cluster.network.hold(Message::ReplicaRequest, "n0");
     let soon = Instant::now() + Duration::from_secs(1);
     let lock = cluster.group(1).get_or_lock(key.clone(), soon).await.unwrap();
-    assert!(matches!(lock, GetOrLock::Turn(_)), "the second owner gives the turn");
+    assert!(matches!(lock, GetOrLock::Turn(_)), "the second owner issues the fill lock");
 }
 
-/// Fails if a turn lasts longer than the call that has it.
+/// Fails if a fill lock outlives the call that holds it.
 #[tokio::test(start_paused = true)]
 async fn the_fill_lock_of_a_cancelled_caller_passes_to_the_next_one() {
     let cluster = replicated_cluster(3).await;
@@ -214,7 +218,7 @@ async fn the_fill_lock_of_a_cancelled_caller_passes_to_the_next_one() {
     assert!(started.elapsed() < Duration::from_secs(1));
 }
 
-/// Fails if a turn ends with the caller's Fill instead of with the change that it started.
+/// Fails if the fill lock is released when the caller's Fill ends instead of when its write completes.
 #[tokio::test(start_paused = true)]
 async fn a_fill_is_finished_after_its_caller_has_cancelled() {
     let cluster = replicated_cluster(3).await;

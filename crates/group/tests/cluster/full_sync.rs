@@ -1,4 +1,4 @@
-//! Nodes that copy all entries of a replicated group from another node, in several parts.
+//! Full sync: nodes copy all entries of a replicated group from a peer, in several parts.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use crate::network::{Cluster, GROUP, default_deadline, key, member};
 use crate::replicated::{replicated, replicated_cluster, wait_until_in_sync};
 
-/// A size of which several values fill one part of a copy.
+/// A value size at which a few values fill one part of a sync.
 const VALUE_BYTES: usize = 60 << 10;
 
 async fn set_large_values(cluster: &Cluster, count: usize) -> Vec<Key> {
@@ -27,7 +27,7 @@ async fn set_large_values(cluster: &Cluster, count: usize) -> Vec<Key> {
     keys
 }
 
-/// Fails if the source node drops a copy that is still being read for a new one, and starts again at a later part.
+/// Fails if the source node drops a sync in progress for a new one, and then restarts it at a later part.
 #[tokio::test(start_paused = true)]
 async fn many_nodes_that_start_together_all_sync_every_part() {
     let mut cluster = replicated_cluster(12).await;
@@ -69,13 +69,13 @@ async fn a_sync_in_progress_is_kept_and_only_a_first_part_starts_one() {
     sleep(Duration::from_secs(2)).await;
     assert!(parts(1, 1).await.unwrap() > 1);
     sleep(Duration::from_secs(2)).await;
-    assert_eq!(parts(5, 0).await, Some(0), "three copies are not read any more, and make room");
+    assert_eq!(parts(5, 0).await, Some(0), "three copies are not read any more, and are evicted");
     assert!(parts(1, 1).await.unwrap() > 1 && parts(2, 1).await.is_none());
 }
 
-/// Node 2 alone gets a Flush whose coordinator then disappears. Afterwards it joins again.
+/// Only node 2 receives a Flush, whose coordinator then disappears. Afterwards the node rejoins.
 ///
-/// Fails if the node's record of changes outlives its entries.
+/// Fails if the node's record of writes outlives its entries.
 #[tokio::test(start_paused = true)]
 async fn a_node_that_returns_gets_the_entries_of_the_others() {
     let mut cluster = replicated_cluster(3).await;
@@ -95,8 +95,8 @@ async fn a_node_that_returns_gets_the_entries_of_the_others() {
     assert_eq!(cluster.group(2).sizes().main_entries, 0);
     let members = |last| vec![member(0, State::Active), member(1, State::Active), member(2, last)];
     cluster.adopt(2, members(State::Joining));
-    // The node must not claim to have the group. If the others lost their entries meanwhile, they would treat its
-    // incomplete copy as the whole group.
+    // The node must not claim to be in sync. If the others lost their entries meanwhile, they would treat its partial
+    // copy as complete.
     let answer = ask(&cluster.nodes[2], "n0", ReplicaQuestion::Standing).await;
     let ReplicaAnswer::Standing(standing) = answer else { panic!("this is not the answer to the question") };
     assert!(!standing.remembers);

@@ -1,4 +1,4 @@
-//! Gets: shared loads, unreachable owners, failed loads, and callers that leave early.
+//! Gets: request coalescing, unreachable owners, failed loads, and cancelled callers.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ async fn nodes_without_a_lease_load_a_key_once_at_a_time() {
     assert_eq!(cluster.source.loads(), 1);
     cluster.source.hold_answers(false);
     for get in gets {
-        assert!(!get.await.unwrap().unwrap().keep, "a node without grants keeps nothing");
+        assert!(!get.await.unwrap().unwrap().keep, "a node without a lease keeps nothing");
     }
     assert_eq!(cluster.source.loads(), 2, "the load in flight, and one for all Gets that came during it");
 }

@@ -1,4 +1,4 @@
-//! Taking over: a new owner copies its keys from the former owner, the most recently used first.
+//! Handoff: a new owner copies its keys from the previous owner, most recently used first.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn prevent_peeks(cluster: &Cluster) {
     }
 }
 
-/// Waits until the node has taken over at least `count` entries.
+/// Waits until the node has received at least `count` entries by handoff.
 pub(crate) async fn wait_for_handoff(cluster: &Cluster, at: usize, count: u64) {
     for _ in 0..1_000 {
         if cluster.group(at).stats().taken_over >= count {
@@ -88,7 +88,7 @@ async fn large_values_are_handed_off_in_several_calls() {
     );
 }
 
-/// The former owner reads the value before the purge, and the new owner gets it after the purge.
+/// The previous owner reads the value before the purge, and the new owner gets it after the purge.
 #[tokio::test(start_paused = true)]
 async fn k1_a_handoff_does_not_undo_a_remove() {
     let mut cluster = three_active_and_one_joining(settings()).await;
@@ -118,7 +118,7 @@ async fn k2_a_key_inside_its_window_is_not_handed_off() {
     let (group, removed) = (cluster.group(3), keys[0].clone());
     let remove = tokio::spawn(async move { group.remove(vec![removed], None, default_deadline()).await });
     cluster.network.wait_for_messages(Message::Purge, "n0", 1).await;
-    // The former owner still has the old value when it is asked.
+    // The previous owner still has the old value when it is asked.
     cluster.network.release(Message::PeekMany, "n0");
     wait_for_handoff(&cluster, 3, 2).await;
     cluster.network.release(Message::Purge, "n0");
@@ -171,7 +171,7 @@ async fn a_change_of_the_ring_replaces_the_handoff_in_progress() {
     cluster.network.release(Message::Keys, "n0");
     wait_for_handoff(&cluster, 3, 2).await;
     tokio::time::sleep(Duration::from_secs(20)).await;
-    assert_eq!(cluster.group(3).stats().offered, 2, "only the later take-over gets them");
+    assert_eq!(cluster.group(3).stats().offered, 2, "only the later handoff gets them");
     assert!(!cluster.group(3).is_taking_over());
 }
 
@@ -188,6 +188,6 @@ async fn an_unreachable_member_is_asked_again_and_an_unresponsive_one_is_skipped
     cluster.network.wait_for_messages(Message::Keys, "n0", 3).await;
     cluster.network.release(Message::Keys, "n0");
     wait_for_handoff(&cluster, 3, 5).await;
-    // The silent member does not keep the last one from being asked.
+    // The unresponsive member does not prevent the last one from being asked.
     cluster.network.wait_for_messages(Message::Keys, "n2", 1).await;
 }

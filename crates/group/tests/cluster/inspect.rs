@@ -1,4 +1,4 @@
-//! What a group tells of its most used keys, of one key, and of a failed Remove.
+//! Inspection: what a group reports about its hottest keys, a single key, and a failed Remove.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Sources that answer old values for a while, or give versions to their values. Outdated values are not kept.
+//! Sources that lag behind or version their values. Outdated values are not cached.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

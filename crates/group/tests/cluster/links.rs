@@ -1,4 +1,4 @@
-//! Connects the nodes of a cluster with each other over the network of the test, and starts their processes.
+//! Starts the nodes of a cluster and connects them through the test network.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -76,7 +76,7 @@ fn kinds(request: &Request) -> (Message, Option<Message>) {
         Request::PeekMany(_) => (Message::PeekMany, Some(Message::PeekManyReply)),
         Request::Keys(_) => (Message::Keys, None),
         Request::Heartbeat(_) => (Message::Heartbeat, None),
-        Request::Bar(_) => (Message::Bar, None),
+        Request::Bar(_) => (Message::Fence, None),
         _ => (Message::ReplicaRequest, None),
     }
 }
@@ -96,7 +96,7 @@ impl Cluster {
         groups
     }
 
-    /// Replaces the process of a node by a new one, which has no entries and no grants.
+    /// Replaces a node's process with a new one, which has no entries and no lease.
     pub(crate) fn replace_process(&mut self, at: usize, sequence: u64, settings: &Settings) {
         self.heartbeats.remove(at).abort();
         let groups = self.start_process(at, settings, DEFAULT_BOUND);

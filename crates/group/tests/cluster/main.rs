@@ -1,7 +1,7 @@
-//! Clusters of several nodes in one process, with a source that counts its loads and messages that tests can hold back.
+//! In-process clusters, with a source that counts its loads and a network on which tests can hold messages.
 //!
-//! Some tests have the rule that they check as a prefix: `k1_` and others stand for rules in
-//! `crates/group/src/rules.rs`, `p1_` and `p2_` for promises in `docs/reliability.md`.
+//! Some test names start with what they check: `k1_` and the like are rules in `crates/group/src/rules.rs`, and `p1_`
+//! and `p2_` are guarantees in `docs/reliability.md`.
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 
 mod abandoned;

@@ -23,7 +23,7 @@ async fn concurrent_gets_of_many_keys_load_each_key_once_in_batches() {
     let cluster = Cluster::start(3).await;
     cluster.source.set_max_keys(10);
     let keys = numbered(100);
-    // Each call has a task of its own, as in a node. The calls for many keys start first.
+    // Each call has its own task, as in a node. The calls for many keys start first.
     let many = (0..50).map(|n| {
         let (group, keys) = (cluster.group(n % 3), keys.clone());
         tokio::spawn(
@@ -231,6 +231,6 @@ async fn results_end_where_the_values_would_exceed_the_byte_limit() {
     }
     eventually(|| cluster.group(0).sizes().flights == 0).await;
     let stats = cluster.group(0).stats();
-    assert_eq!(stats.abandoned, 0, "no caller has left");
+    assert_eq!(stats.abandoned, 0, "no caller has cancelled");
     assert_all_gets_ended(&stats);
 }

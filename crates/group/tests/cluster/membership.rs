@@ -182,6 +182,6 @@ async fn a_get_waits_for_a_missing_lease_only_once_and_only_briefly() {
     assert_eq!(
         late.unwrap_err(),
         GetError::DeadlineExceeded,
-        "the deadline is shorter than the wait for grants"
+        "the deadline is shorter than the wait for a lease"
     );
 }

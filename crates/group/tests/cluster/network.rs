@@ -24,8 +24,7 @@ use crate::source::Source;
 pub(crate) const GROUP: &str = "g";
 pub(crate) const WINDOW: Duration = Duration::from_secs(1);
 
-/// The kinds of messages between nodes. Tests hold messages of one kind on their way to one node, or replies on their
-/// way back.
+/// The kinds of messages between nodes. Tests can hold one kind of request to a node, or the replies from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Message {
     Fetch,
@@ -37,7 +36,7 @@ pub(crate) enum Message {
     Peek,
     PeekReply,
     Heartbeat,
-    Bar,
+    Fence,
     Keys,
     PeekMany,
     PeekManyReply,
@@ -53,7 +52,7 @@ const REQUESTS: [Message; 10] = [
     Message::Store,
     Message::Peek,
     Message::Heartbeat,
-    Message::Bar,
+    Message::Fence,
     Message::Keys,
     Message::PeekMany,
     Message::ReplicaRequest,
@@ -74,7 +73,7 @@ pub(crate) struct Network {
     max_delays: Mutex<HashMap<Message, u64>>,
     /// The clock of each node.
     clocks: Mutex<HashMap<String, Arc<PausableClock>>>,
-    /// The most results that an owner returns for one call with several keys.
+    /// The maximum number of results that an owner returns for one call with several keys.
     pub(crate) max_fetch_results: AtomicUsize,
 }
 
@@ -97,7 +96,7 @@ enum LinkState {
     #[default]
     Open,
     Held,
-    /// Calls fail at once, as if the node were unreachable.
+    /// Calls fail immediately, as if the node were unreachable.
     Blocked,
 }
 
@@ -114,7 +113,7 @@ impl Network {
         self.link(message, node).send_modify(|(_, state)| *state = new);
     }
 
-    /// Holds messages of this kind on their way to the node, until [`Network::release`].
+    /// Holds messages of this kind in transit to the node, until [`Network::release`].
     pub(crate) fn hold(&self, message: Message, node: &str) {
         self.set_state(message, node, LinkState::Held);
     }
@@ -129,7 +128,7 @@ impl Network {
         self.set_state(message, node, LinkState::Blocked);
     }
 
-    /// Holds all messages by which nodes get grants or learn of newer memberships.
+    /// Holds all messages by which nodes renew leases or learn of newer memberships.
     pub(crate) fn hold_heartbeats(&self) {
         let nodes: Vec<String> = self.nodes.lock().keys().cloned().collect();
         for node in nodes {
@@ -151,13 +150,13 @@ impl Network {
         Clock::new(move || clock.now())
     }
 
-    /// Pauses a node as a host pauses a virtual machine: it is isolated, and its clocks stand still.
+    /// Pauses a node as a hypervisor pauses a VM: it is isolated, and its clocks stop.
     pub(crate) fn pause(&self, node: &str) {
         self.isolate(node);
         self.clocks.lock()[node].0.lock().1 = Some(Instant::now());
     }
 
-    /// Lets a paused node go on. Its clock does not show that it was paused.
+    /// Lets a paused node continue. Its clock does not show that it was paused.
     pub(crate) fn resume(&self, node: &str) {
         let clock = self.clocks.lock()[node].clone();
         let (total_pause, paused_since) = &mut *clock.0.lock();
@@ -224,7 +223,7 @@ impl Network {
     }
 }
 
-/// The runtime's clock without the pauses: their total length so far, and the start of the present one.
+/// The runtime's clock without the pauses: their total length so far, and the start of the current one.
 #[derive(Default)]
 struct PausableClock(Mutex<(Duration, Option<Instant>)>);
 
@@ -241,7 +240,7 @@ pub(crate) struct Cluster {
     pub(crate) source: Arc<Source>,
     pub(crate) nodes: Vec<Arc<Groups>>,
     pub(crate) members: Vec<Member>,
-    /// The task of each node that renews its grants.
+    /// Each node's lease renewal task.
     pub(crate) heartbeats: Vec<AbortHandle>,
 }
 
@@ -289,7 +288,7 @@ impl Cluster {
         cluster
     }
 
-    /// Nodes that have only just started: none has a grant yet, and none gives one.
+    /// Nodes that have only just started: none holds or renews a lease yet.
     pub(crate) fn just_started(count: usize, settings: &Settings) -> Self {
         Self::just_started_with_bound(count, settings, DEFAULT_BOUND)
     }
@@ -307,7 +306,7 @@ impl Cluster {
         cluster
     }
 
-    /// Waits until every node that may keep entries has the grants to serve them.
+    /// Waits until every node that may cache entries holds a lease.
     pub(crate) async fn wait_until_serving(&self) {
         let may_keep = |node: &Groups| node.view().unwrap().may_keep();
         let serves = |node: &Groups| node.leases().serves_now();
@@ -333,7 +332,7 @@ impl Cluster {
         self.keys_owned_by(owners, 1).remove(0)
     }
 
-    /// Several keys as [`Cluster::key_owned_by`] finds one.
+    /// Like [`Cluster::key_owned_by`], for several keys.
     pub(crate) fn keys_owned_by(&self, owners: &[usize], count: usize) -> Vec<Key> {
         let ring = Ring::new(&self.members);
         let keys = (0..100_000).map(|n| key(&format!("key-{n}")));
@@ -356,8 +355,8 @@ impl Cluster {
     }
 }
 
-/// Advances the clock in steps so short that nodes renew their grants meanwhile. After one long step they would behave
-/// as after a sleep of the machine.
+/// Advances the clock in steps short enough for nodes to renew their leases. One long step would look like a host
+/// suspend.
 pub(crate) async fn advance_in_steps(time: Duration) {
     const STEP: Duration = Duration::from_millis(500);
     let end = Instant::now() + time;

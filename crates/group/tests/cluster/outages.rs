@@ -1,4 +1,4 @@
-//! Removes while a node is unreachable: they bar the node, and succeed once its grants have run out.
+//! Removes while a node is unreachable: they fence the node, and succeed once its lease has expired.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ async fn a_remove_succeeds_once_an_unreachable_node_has_lost_its_lease() {
     assert_eq!(counter(&cluster.get(0, &key).await.unwrap()), 1);
 }
 
-/// Catches: a fixed membership in which every Set and Remove waits for a member that has ended.
+/// Fails if, with a fixed membership, every Set and Remove waits for a dead member.
 #[tokio::test(start_paused = true)]
 async fn only_the_first_remove_waits_for_an_unresponsive_node() {
     for is_frozen in [false, true] {
@@ -56,7 +56,7 @@ async fn only_the_first_remove_waits_for_an_unresponsive_node() {
             cluster.remove(at, &key).await.unwrap();
             assert!(started.elapsed() <= WINDOW / 8, "{:?}", started.elapsed());
         }
-        // Sets are still stored, except at the silent node. It holds nothing that could be served.
+        // Sets are still stored, except at the unresponsive node. It holds nothing that could be served.
         for owner in [1, 2] {
             let owned = cluster.key_owned_by(&[owner]);
             let value = Bytes::copy_from_slice(&7u64.to_le_bytes());
@@ -64,7 +64,7 @@ async fn only_the_first_remove_waits_for_an_unresponsive_node() {
             let expected = if owner == 1 { 7 } else { 0 };
             assert_eq!(counter(&cluster.get(0, &owned).await.unwrap()), expected);
         }
-        // Once it is back, it is purged again instead of barred.
+        // Once it is back, it is purged again instead of fenced.
         cluster.network.rejoin("n2");
         cluster.wait_until_serving().await;
         let purged = cluster.group(2).stats().purged_keys;
@@ -98,7 +98,7 @@ async fn without_enough_voters_a_remove_fails_and_names_the_unreachable_nodes() 
     let key = key("k");
     cluster.network.isolate("n1");
     cluster.network.hold(Message::Purge, "n2");
-    cluster.network.hold(Message::Bar, "n2");
+    cluster.network.hold(Message::Fence, "n2");
     let started = Instant::now();
     let nodes = failed_nodes(cluster.group(0).remove(vec![key], None, long_deadline()).await);
     assert_eq!(nodes.iter().map(|(node, _)| &**node).collect::<Vec<_>>(), ["n1", "n2"]);
@@ -168,7 +168,7 @@ async fn keys_of_an_isolated_owner_are_loaded_once_even_if_the_ring_changes() {
     assert_eq!(cluster.source.loads(), 20);
 }
 
-/// Fails if a grantor goes on granting to a node after a Remove has waited until that node's grants had run out.
+/// Fails if a voter keeps renewing a node's lease after a Remove has waited for that lease to expire.
 #[tokio::test(start_paused = true)]
 async fn a_paused_host_serves_removed_values_only_until_its_next_heartbeat() {
     let cluster = Cluster::start(3).await;
@@ -178,7 +178,7 @@ async fn a_paused_host_serves_removed_values_only_until_its_next_heartbeat() {
     cluster.source.bump(&key);
     cluster.group(0).remove(vec![key.clone()], None, long_deadline()).await.unwrap();
     cluster.network.resume("n2");
-    // By its own clock, which stood still, its grants are still valid.
+    // By its own clock, which was stopped, its lease is still valid.
     assert_eq!(counter(&cluster.get(2, &key).await.unwrap()), 0);
     advance_in_steps(DEFAULT_BOUND / 6).await;
     assert_eq!(counter(&cluster.get(2, &key).await.unwrap()), 1);
@@ -187,7 +187,7 @@ async fn a_paused_host_serves_removed_values_only_until_its_next_heartbeat() {
     assert_eq!(cluster.group(2).stats().lapses, 1);
 }
 
-/// Fails if a node still counts the grants of grantors that have barred it since.
+/// Fails if a node still counts renewals from voters that have since fenced it.
 #[tokio::test(start_paused = true)]
 async fn a_fenced_node_stops_serving_copies_but_does_not_drop_them_immediately() {
     let cluster = Cluster::start(3).await;
@@ -197,7 +197,7 @@ async fn a_fenced_node_stops_serving_copies_but_does_not_drop_them_immediately()
     let (group, removed) = (cluster.group(0), key.clone());
     let remove = tokio::spawn(async move { group.remove(vec![removed], None, long_deadline()).await });
     advance_in_steps(WINDOW + DEFAULT_BOUND / 5).await;
-    assert!(!cluster.nodes[2].leases().serves(Instant::now()), "before its grants have run out");
+    assert!(!cluster.nodes[2].leases().serves(Instant::now()), "before its lease has expired");
     assert_eq!((cluster.group(2).stats().lapses, cluster.group(2).sizes().main_entries), (0, 1));
     cluster.network.release(Message::Purge, "n2");
     remove.await.unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! Owned groups without a loader: each entry is at its holders, moves with the ring, and never comes back once removed.
+//! Partitioned key-value groups: each entry is stored on its replicas, moves with the ring, and stays removed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,11 +28,11 @@ fn keys(count: usize) -> Vec<Key> {
 }
 
 impl Cluster {
-    /// Starts nodes that have an empty group without a loader, and waits until each may answer for its part.
+    /// Starts nodes with an empty key-value group, and waits until each can serve its partition.
     pub(crate) async fn key_value_cluster(count: usize, settings: Settings) -> Cluster {
         let cluster = Cluster::with_settings(count, settings).await;
         cluster.wait_for_partitions().await;
-        // The nodes remember the changes of the last seconds only from now on.
+        // Nodes only record recent writes from this point on.
         sleep(WINDOW * 5).await;
         cluster
     }
@@ -150,7 +150,7 @@ async fn a_popular_key_is_copied_and_every_write_reaches_the_copy() {
     }
 }
 
-/// Catches: a hot copy of the former value, which was on its way while the key changed.
+/// Fails if a hot copy of the previous value, in transit while the key was written, is cached.
 #[tokio::test(start_paused = true)]
 async fn a_copy_that_arrives_after_a_write_is_not_kept() {
     let cluster = Cluster::key_value_cluster(3, owned(1)).await;
@@ -229,7 +229,7 @@ async fn with_two_copies_no_value_is_lost_when_nodes_are_lost_one_by_one() {
         cluster.network.rejoin(&name);
         cluster.wait_for_partitions().await;
         cluster.wait_for_entries(120).await;
-        // A node is ready only when it gives grants, too.
+        // A node is only ready once it also renews leases.
         sleep(DEFAULT_BOUND * 2).await;
     }
     cluster.assert_values(&[0, 1, 2], &keys[..3], Some("two")).await;

@@ -1,4 +1,4 @@
-//! Peeks: a new owner looks at the former owner's entry before it loads a key, and never gets an old value that way.
+//! Peeks: a new owner checks the previous owner's cache before loading a key, and never gets an old value that way.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(crate) fn four_active_members() -> Vec<Member> {
     (0..4).map(|at| member(at, State::Active)).collect()
 }
 
-/// Prevents nodes from listing their keys to others, so that no entries are taken over.
+/// Prevents nodes from listing their keys to others, which disables handoff.
 pub(crate) fn prevent_handoff(cluster: &Cluster) {
     for node in ["n0", "n1", "n2", "n3"] {
         cluster.network.block(Message::Keys, node);
@@ -44,7 +44,7 @@ pub(crate) fn keys_that_move(count: usize) -> Vec<Key> {
     (0..).map(|n| key(&format!("key-{n}"))).filter(is_moved).take(count).collect()
 }
 
-/// Makes a fourth node the owner of `count` keys, and returns them. Their former owner holds the first `loaded` of
+/// Makes a fourth node the owner of `count` keys, and returns them. Their previous owner holds the first `loaded` of
 /// them.
 pub(crate) async fn with_moved_keys(count: usize, loaded: usize) -> (Cluster, Vec<Key>) {
     let mut cluster = three_active_and_one_joining(settings()).await;
@@ -103,7 +103,7 @@ async fn a_key_without_an_entry_is_loaded_and_peeks_end_after_a_minute() {
 #[tokio::test(start_paused = true)]
 async fn an_unresponsive_previous_owner_delays_one_get_and_is_not_asked_for_a_second() {
     let (cluster, keys) = with_moved_keys(30, 0).await;
-    // The former owner accepts calls but never answers.
+    // The previous owner accepts calls but never answers.
     cluster.network.hold(Message::Peek, "n0");
     let started = Instant::now();
     for key in &keys[..20] {
@@ -159,7 +159,7 @@ async fn k2_no_node_peeks_for_a_key_inside_its_window() {
     let (group, removed) = (cluster.group(3), key.clone());
     let remove = tokio::spawn(async move { group.remove(vec![removed], None, default_deadline()).await });
     cluster.network.wait_for_messages(Message::Purge, "n0", 1).await;
-    // The former owner still has the old value.
+    // The previous owner still has the old value.
     assert_eq!(cluster.get(3, key).await.unwrap().source, Source::Loader);
     cluster.network.release(Message::Purge, "n0");
     remove.await.unwrap().unwrap();
@@ -184,7 +184,7 @@ async fn a_node_without_a_lease_answers_no_peek() {
     let key = cluster.key_owned_by(&[0]);
     cluster.get(0, &key).await.unwrap();
     assert!(cluster.group(0).held(key.as_bytes()).is_some());
-    // It still has its entries, but no grants under the new membership.
+    // It still has its entries, but no lease under the new membership.
     cluster.network.hold_heartbeats();
     cluster.adopt(2, four_active_members()[..2].to_vec());
     assert_eq!(cluster.group(0).sizes().main_entries, 1);
@@ -193,7 +193,7 @@ async fn a_node_without_a_lease_answers_no_peek() {
     assert!(cluster.group(0).keys_owned_by("n1", 10).await.is_none());
 }
 
-/// Other Gets may join a load of a node without grants until it calls the loader. They must not get an entry from
+/// Other Gets may join a load of a node without a lease until it calls the loader. They must not get an entry from
 /// before their own call.
 #[tokio::test(start_paused = true)]
 async fn k3_a_load_that_was_queued_without_a_lease_does_not_peek_when_it_arrives() {
@@ -203,7 +203,7 @@ async fn k3_a_load_that_was_queued_without_a_lease_does_not_peek_when_it_arrives
     cluster.get(0, key).await.unwrap();
     cluster.network.hold_heartbeats();
     cluster.adopt(4, four_active_members());
-    // By then Gets do not wait for grants any more.
+    // By then Gets no longer wait for a lease.
     tokio::time::sleep(Duration::from_millis(100)).await;
     let group = cluster.group(3);
     let mut get = Box::pin(group.get(key.clone(), Origin::Client, default_deadline()));
@@ -232,7 +232,7 @@ async fn k3_a_load_that_was_queued_with_a_lease_does_not_peek_once_it_is_lost() 
     assert_eq!(group.stats().peeks, 0);
 }
 
-/// Lets a new owner load a key while the former owner still has an older value, and then asks the new owner again.
+/// Lets a new owner load a key while the previous owner still has an older value, and then asks the new owner again.
 /// `first_get` is the first Get at the new owner, whose result it does not keep for long.
 async fn peeks_bring_no_older_value(first_get: impl AsyncFn(&Cluster, &Key)) {
     let short = Settings { negative_ttl: Some(Duration::from_secs(5)), ..settings() };
@@ -243,7 +243,7 @@ async fn peeks_bring_no_older_value(first_get: impl AsyncFn(&Cluster, &Key)) {
     cluster.source.bump(key);
     cluster.adopt(4, four_active_members());
     cluster.wait_until_serving().await;
-    // The former owner does not answer the first peek.
+    // The previous owner does not answer the first peek.
     cluster.network.hold(Message::Peek, "n0");
     cluster.network.hold(Message::PeekMany, "n0");
     first_get(&cluster, key).await;

@@ -1,4 +1,4 @@
-//! Peeks for many keys: one call to the former owner for all of them, with the same checks as for one key.
+//! Peeks for many keys: one call to the previous owner for all of them, with the same checks as for one key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,7 +76,7 @@ async fn k2_a_peek_for_many_keys_leaves_out_a_key_inside_its_window() {
     let (group, removed) = (cluster.group(3), keys[0].clone());
     let remove = tokio::spawn(async move { group.remove(vec![removed], None, default_deadline()).await });
     cluster.network.wait_for_messages(Message::Purge, "n0", 1).await;
-    // The former owner still has the old value.
+    // The previous owner still has the old value.
     let answers = cluster.spawn_get_many(3, &keys, default_deadline()).await.unwrap();
     let sources: Vec<Source> = answers.iter().map(|answer| answer.as_ref().unwrap().source).collect();
     assert_eq!(sources, [Source::Loader, Source::Peer, Source::Peer]);
@@ -85,7 +85,7 @@ async fn k2_a_peek_for_many_keys_leaves_out_a_key_inside_its_window() {
     remove.await.unwrap().unwrap();
 }
 
-/// Puts a view of these members in force, of which the first one grants and is this node.
+/// Adopts a view of these members. The first is this node and the only voter.
 fn adopt(groups: &Groups, sequence: u64, names: &[&str]) {
     let version = Version::new(1, sequence);
     let members = names.iter().map(|name| Member::active(*name, format!("{name}:1"))).collect();
@@ -98,7 +98,7 @@ fn grant_lease(groups: &Groups) {
     groups.granted("a", term, Instant::now(), Duration::from_secs(5));
 }
 
-/// Catches: an answer at once, which is a refusal while a new view waits for its grants.
+/// Fails if the node answers immediately, which means a rejection until it has a lease under the new view.
 #[tokio::test(start_paused = true)]
 async fn a_peek_at_many_keys_waits_briefly_for_the_lease_under_a_new_view() {
     let groups = Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime()));

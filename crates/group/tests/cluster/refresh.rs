@@ -39,7 +39,7 @@ async fn a_hit_late_in_the_ttl_starts_one_refresh_and_does_not_wait_for_it() {
     cluster.wait_until_idle().await;
     let renewed = cluster.get(1, &key).await.unwrap();
     assert_eq!((renewed.source, counter(&renewed)), (Source::Main, 1));
-    assert!(renewed.entry.remaining(Instant::now()).unwrap() > MINUTE / 2, "its ttl starts anew");
+    assert!(renewed.entry.remaining(Instant::now()).unwrap() > MINUTE / 2, "its TTL is reset");
 }
 
 #[tokio::test(start_paused = true)]
@@ -115,7 +115,7 @@ async fn a_thousand_keys_written_together_do_not_expire_together() {
     assert!(most < 2 * 1_000 / 12, "{most} loads in one of twelve slices");
 }
 
-/// Fails if a refresh peeks at the former owner as other loads do.
+/// Fails if a refresh peeks at the previous owner as other loads do.
 #[tokio::test(start_paused = true)]
 async fn a_refresh_asks_the_source_and_not_the_previous_owner() {
     let settings = Settings { ttl: Some(MINUTE), early_refresh_percent: 50, ..settings() };
@@ -124,7 +124,7 @@ async fn a_refresh_asks_the_source_and_not_the_previous_owner() {
     cluster.get(0, key).await.unwrap();
     cluster.adopt(4, four_active_members());
     cluster.wait_until_serving().await;
-    // The value comes from the former owner, which keeps it.
+    // The value comes from the previous owner, which keeps it.
     assert_eq!(cluster.get(3, key).await.unwrap().source, Source::Peer);
     assert_eq!(cluster.get(3, key).await.unwrap().source, Source::Main);
     cluster.source.bump(key);

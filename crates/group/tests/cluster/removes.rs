@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use crate::network::{Cluster, Message, WINDOW, default_deadline, eventually, key, member, settings, view};
 use crate::source::{Response, counter};
 
-/// Starts a Remove in a task of its own.
+/// Starts a Remove in its own task.
 fn spawn_remove(cluster: &Cluster, at: usize, key: &Key) -> JoinHandle<Result<(), RemoveError>> {
     let (group, key) = (cluster.group(at), key.clone());
     tokio::spawn(async move { group.remove(vec![key], None, default_deadline()).await })
@@ -157,7 +157,7 @@ async fn a_load_in_the_window_is_shared_and_kept() {
     assert_eq!(cluster.get(0, &key).await.unwrap().source, Source::Main);
 }
 
-/// Found by `stress` on a machine that did not run the coordinator for longer than a window.
+/// Found by `stress` on a host that did not schedule the coordinator for longer than a window.
 #[tokio::test(start_paused = true)]
 async fn an_acknowledgement_that_is_read_after_the_window_does_not_count() {
     let cluster = Cluster::start(2).await;

@@ -59,7 +59,7 @@ async fn remove_during_change(
     (cluster, key, result)
 }
 
-/// The group gets another name, and keeps the former one as an alias.
+/// The group gets another name, and keeps the previous one as an alias.
 const RENAMED: (Names, Names) = (&[("users", &[])], &[("people", &["users"])]);
 /// An alias moves from one group to another.
 const MOVED: (Names, Names) = (&[("a", &["x"]), ("b", &[])], &[("a", &[]), ("b", &["x"])]);
@@ -97,7 +97,7 @@ async fn once_all_nodes_have_the_new_names_a_remove_takes_one_round() {
     assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
-/// The node is asked again, and the Remove does not wait for its grants to run out.
+/// The node is asked again, and the Remove does not wait for its lease to expire.
 #[tokio::test(start_paused = true)]
 async fn a_node_that_gets_the_new_names_a_moment_later_is_not_fenced() {
     let cluster = Cluster::start(3).await;

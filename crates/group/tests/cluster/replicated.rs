@@ -1,4 +1,4 @@
-//! Replicated groups without a loader: every node holds all entries, and all agree on the result of each change.
+//! Replicated key-value groups: every node holds all entries, and all agree on the result of each write.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +13,14 @@ use tokio::time::{Instant, sleep};
 
 use crate::network::{Cluster, Message, WINDOW, advance_in_steps, default_deadline, key, settings};
 
-/// Longer than a change takes, and longer than other nodes wait before they finish a change of a dead coordinator.
+/// Longer than a write takes, and longer than other nodes wait before completing a dead coordinator's write.
 const LONG: Duration = Duration::from_secs(60);
 
 pub(crate) fn replicated() -> Settings {
     Settings { mode: Mode::Replicated, ..settings() }
 }
 
-/// Starts nodes that have an empty replicated group, and waits until each may answer for all of it.
+/// Starts nodes with an empty replicated group, and waits until each is in sync.
 pub(crate) async fn replicated_cluster(count: usize) -> Cluster {
     let cluster = Cluster::with_settings(count, replicated()).await;
     for at in 0..count {
@@ -45,7 +45,7 @@ impl Cluster {
         self.group(at).set(key.clone(), value, None, None, default_deadline()).await.is_ok()
     }
 
-    /// Sends one step of a change to a node, as a coordinator does. Returns the highest number that the node knows.
+    /// Sends one step of a write to a node, as a coordinator does. Returns the highest version that the node has seen.
     pub(crate) async fn send_step(&self, at: usize, key: &Key, change: Change) -> u64 {
         let request = PurgeRequest {
             what: PurgeTarget::Keys([key.clone()].into()),
@@ -141,7 +141,7 @@ async fn an_isolated_node_cannot_write_and_catches_up_before_it_answers_again() 
     cluster.assert_value_everywhere(&stays, Some("old")).await;
 }
 
-/// No change can succeed while no node has grants, for example because the machine of all was paused. So no entry can
+/// No write can succeed while no node holds a lease, for example because their shared host was paused. So no entry can
 /// be outdated afterwards.
 #[tokio::test(start_paused = true)]
 async fn entries_survive_a_time_without_a_lease_at_all_nodes() {
@@ -201,7 +201,7 @@ async fn all_nodes_agree_on_a_write_whose_coordinator_was_lost_half_way() {
     });
     cluster.network.wait_for_messages(Message::Purge, "n1", counts[0] + 1).await;
     cluster.network.wait_for_messages(Message::Purge, "n2", counts[1] + 1).await;
-    // Both other nodes get the number of the change. The change itself reaches only n1; the message to n2 is lost.
+    // Both other nodes learn the write's version. The write itself reaches only n1; the message to n2 is lost.
     cluster.network.hold(Message::Purge, "n2");
     cluster.network.release(Message::Purge, "n1");
     cluster.network.wait_for_messages(Message::Purge, "n2", counts[1] + 2).await;
@@ -213,7 +213,7 @@ async fn all_nodes_agree_on_a_write_whose_coordinator_was_lost_half_way() {
     let cached = |at: usize| {
         cluster.group(at).cached(key.as_bytes(), Origin::Client).map(|answer| answer.entry.outcome)
     };
-    assert_ne!(cached(1), cached(2), "only one node has the change");
+    assert_ne!(cached(1), cached(2), "only one node has the write");
     sleep(LONG).await;
     cluster.network.rejoin("n0");
     wait_until_in_sync(&cluster, 0).await;
@@ -232,17 +232,17 @@ async fn writes_succeed_although_a_node_is_lost() {
     assert_eq!(cluster.get(0, &key).await.unwrap().entry.outcome, Outcome::NotFound);
 }
 
-/// Catches: a change that bars the lost node when it is announced, and again before it is made.
+/// Fails if a write fences the lost node when it is announced, and again before it is applied.
 #[tokio::test(start_paused = true)]
 async fn a_write_fences_a_lost_node_once() {
     let cluster = replicated_cluster(3).await;
     cluster.network.isolate("n2");
-    let before = cluster.network.count(Message::Bar, "n1");
+    let before = cluster.network.count(Message::Fence, "n1");
     assert!(cluster.put(0, &key("k"), "value").await);
-    // The second message lifts the bar.
-    cluster.network.wait_for_messages(Message::Bar, "n1", before + 2).await;
+    // The second message unfences the node.
+    cluster.network.wait_for_messages(Message::Fence, "n1", before + 2).await;
     sleep(WINDOW).await;
-    assert_eq!(cluster.network.count(Message::Bar, "n1"), before + 2);
+    assert_eq!(cluster.network.count(Message::Fence, "n1"), before + 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -251,7 +251,7 @@ async fn new_limits_for_bytes_and_keys_apply_and_keep_the_entries_that_fit() {
     for n in 0..100 {
         assert!(cluster.put(0, &key(&format!("key-{n}")), "value").await);
     }
-    // The former cache is freed by a thread of its own.
+    // The old cache is freed on a separate thread.
     let wait_for_entries = async |entries| {
         let started = std::time::Instant::now();
         while cluster.group(0).sizes().main_entries != entries {
@@ -268,7 +268,7 @@ async fn new_limits_for_bytes_and_keys_apply_and_keep_the_entries_that_fit() {
     wait_for_entries(40).await;
 }
 
-/// In a replicated group with a loader, nodes do not copy all entries, but each keeps the keys that it was asked for.
+/// In a replicated read-through group, nodes do not sync all entries. Each caches the keys that it was asked for.
 #[tokio::test(start_paused = true)]
 async fn in_a_read_through_group_each_node_keeps_the_keys_that_it_was_asked_for() {
     let cluster = Cluster::start(3).await;
@@ -287,7 +287,7 @@ async fn in_a_read_through_group_each_node_keeps_the_keys_that_it_was_asked_for(
     assert_eq!(cluster.source.loads(), 1);
 }
 
-/// Catches: a Set that waited in a broken connection, and is stored by a node that has missed the Remove after it.
+/// Fails if a Set that was stuck in a broken connection is stored by a node that missed the subsequent Remove.
 #[tokio::test(start_paused = true)]
 async fn a_late_message_brings_no_removed_key_back_to_a_node_that_has_synced() {
     for is_restarted in [false, true] {
@@ -307,7 +307,7 @@ async fn a_late_message_brings_no_removed_key_back_to_a_node_that_has_synced() {
         cluster.wait_until_serving().await;
         wait_until_in_sync(&cluster, 2).await;
 
-        // The coordinator of the Set may have known the number of the Remove from its announcement.
+        // The Set's coordinator may have learned the Remove's version from its announcement.
         for as_of in [set, remove] {
             cluster.send_step(2, &key, change(set, as_of, Step::Store(entry.clone()))).await;
             cluster.assert_value_everywhere(&key, None).await;

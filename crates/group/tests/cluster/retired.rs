@@ -1,4 +1,5 @@
-//! Groups that are removed from the configuration: their memory is freed at once, even if calls are still in flight.
+//! Groups that are removed from the configuration: their memory is freed immediately, even if calls are still in
+//! flight.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Callers that give up, and repeat their call at another node: the late call must not undo the repeated one.
+//! Callers that cancel and retry at another node: the cancelled call must not undo the retry.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use tokio::time::sleep;
 use crate::network::{Cluster, Message, WINDOW, default_deadline, key, settings};
 use crate::replicated::{replicated, replicated_cluster, wait_until_in_sync};
 
-/// Longer than a change takes, and longer than other nodes wait before they finish a change of a dead coordinator.
+/// Longer than a write takes, and longer than other nodes wait before completing a dead coordinator's write.
 const LONG: Duration = Duration::from_secs(60);
 
-/// Calls a Set at n0, and leaves while its first messages are on their way.
+/// Starts a Set at n0, and cancels it while its first messages are in transit.
 async fn set_and_cancel(cluster: &Cluster, key: &Key) {
     let counts = ["n1", "n2"].map(|name| (name, cluster.network.count(Message::Purge, name)));
     counts.iter().for_each(|(name, _)| cluster.network.hold(Message::Purge, name));
     let (group, key) = (cluster.group(0), key.clone());
     let set = tokio::spawn(async move {
-        group.set(key, "of a departed caller".into(), None, None, default_deadline()).await
+        group.set(key, "of a cancelled caller".into(), None, None, default_deadline()).await
     });
     for (name, count) in counts {
         cluster.network.wait_for_messages(Message::Purge, name, count + 1).await;
@@ -37,11 +37,11 @@ async fn a_set_whose_caller_cancels_before_all_nodes_know_of_it_stores_nothing()
     set_and_cancel(&cluster, &key).await;
     sleep(LONG).await;
     cluster.assert_value_everywhere(&key, Some("newer")).await;
-    assert!(cluster.put(2, &key, "newest").await, "the abandoned change blocks no later one");
+    assert!(cluster.put(2, &key, "newest").await, "the abandoned write blocks no later one");
     cluster.assert_value_everywhere(&key, Some("newest")).await;
 }
 
-/// The same in a group with a loader, where the Set has removed the former value already.
+/// In a read-through group, the Set has already removed the previous value.
 #[tokio::test(start_paused = true)]
 async fn a_set_whose_caller_cancels_only_removes_the_key_from_a_read_through_group() {
     let cluster = Cluster::with_settings(3, Settings { ttl: None, ..settings() }).await;
@@ -55,7 +55,7 @@ async fn a_set_whose_caller_cancels_only_removes_the_key_from_a_read_through_gro
     }
 }
 
-/// Fails if a node that is copying the group makes the others remove entries that it does not have yet.
+/// Fails if a syncing node makes the others remove entries that it does not have yet.
 #[tokio::test(start_paused = true)]
 async fn acknowledged_values_stay_while_the_successor_of_their_coordinator_syncs() {
     let mut cluster = replicated_cluster(3).await;
@@ -63,8 +63,8 @@ async fn acknowledged_values_stay_while_the_successor_of_their_coordinator_syncs
     for key in &keys {
         assert!(cluster.put(0, key, "value").await);
     }
-    // The other nodes do not learn that these changes are complete. The new process learns of a later one, forgets what
-    // it knew to begin its copy, and gets no part of it for a minute.
+    // The other nodes do not learn that these writes are complete. The new process learns of a later one, discards its
+    // state to start a sync, and receives no part of it for a minute.
     cluster.replace_process(0, 1, &replicated());
     assert!(cluster.put(1, &key("another"), "value").await);
     cluster.wait_until_serving().await;

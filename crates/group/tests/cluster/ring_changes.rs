@@ -1,4 +1,4 @@
-//! Changes the ring again and again in virtual time, and checks that no Get returns a removed value.
+//! Changes the ring repeatedly in virtual time, and checks that no Get returns a removed value.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -19,7 +19,7 @@ const NODES: usize = 4;
 const KEYS: usize = 300;
 const WRITERS: usize = 8;
 const READERS: usize = 6;
-/// Changes of the ring in one run.
+/// Ring changes in one run.
 const CHANGES: u64 = 8;
 /// A short window and a short bound, so that much is kept, moved and purged in little time.
 const WINDOW: Duration = Duration::from_millis(25);
@@ -124,7 +124,7 @@ fn check_results(run: &Run, seed_number: u64) {
     let sum = |of: fn(&Stats) -> u64| (0..NODES).map(|at| of(&cluster.group(at).stats())).sum::<u64>();
     let (removes, failed) = (run.removes.get(), run.failed_removes.get());
     println!(
-        "seed {seed_number}: {} reads, {} stale; {removes} Removes, {failed} failed; {} loads; {} peeks found, {} taken over, {} fenced",
+        "seed {seed_number}: {} reads, {} stale; {removes} Removes, {failed} failed; {} loads; {} peeks found, {} handed off, {} fenced",
         run.reads.get(),
         run.stale.get(),
         cluster.source.loads(),

@@ -1,4 +1,4 @@
-//! Sets: the owner keeps the new value, unless a Remove or another change may be newer.
+//! Sets: the owner stores the new value, unless a Remove or another write may be newer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ async fn a_set_that_needs_a_second_round_only_purges() {
     assert_eq!(cluster.source.loads(), 1);
 }
 
-/// On a machine that slept for an hour, the clock of the entries is an hour ahead of the runtime's clock.
+/// After a host was suspended for an hour, the entries' clock is an hour ahead of the runtime's.
 #[tokio::test(start_paused = true)]
 async fn after_a_host_suspend_entries_still_live_for_their_ttl() {
     let clock = Clock::new(|| Instant::now() + Duration::from_secs(3600));
@@ -63,7 +63,7 @@ async fn after_a_host_suspend_entries_still_live_for_their_ttl() {
     assert_eq!(get().await, AnswerSource::Loader);
 }
 
-/// Fails if a Set reports success although the owner refused the value.
+/// Fails if a Set reports success although the owner rejected the value.
 #[tokio::test(start_paused = true)]
 async fn a_set_with_an_older_version_than_the_last_remove_fails() {
     for flush in [false, true] {
@@ -88,7 +88,7 @@ async fn a_set_with_an_older_version_than_the_last_remove_fails() {
     }
 }
 
-/// Fails if a Set succeeds although the cache has no room for the value.
+/// Fails if a Set succeeds although the value does not fit in the cache.
 #[tokio::test(start_paused = true)]
 async fn a_small_cache_keeps_values_up_to_the_limit_and_rejects_larger_ones() {
     let small = Settings { max_bytes: 4 << 20, ..settings() };
@@ -111,7 +111,7 @@ async fn a_small_cache_keeps_values_up_to_the_limit_and_rejects_larger_ones() {
     assert!(matches!(refused, Err(SetError::TooLarge { limit: 400_000..600_000, .. })), "{refused:?}");
 }
 
-/// Fails if the cache still reserves room for one value according to the first limit.
+/// Fails if the cache still reserves memory for one value according to the original limit.
 #[tokio::test(start_paused = true)]
 async fn a_raised_value_limit_applies_to_the_existing_cache() {
     let low = Settings { max_bytes: 4 << 20, max_value_bytes: 1 << 10, ..settings() };

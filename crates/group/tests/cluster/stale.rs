@@ -102,7 +102,7 @@ async fn a_key_has_one_refresh_at_a_time_and_a_failed_one_is_retried_after_a_sec
     assert_eq!(
         (cluster.source.loads(), cluster.group(0).stats().refresh_failures),
         (2, 1),
-        "not retried at once"
+        "not retried immediately"
     );
     advance_in_steps(Duration::from_secs(1)).await;
     assert_eq!(get(&cluster, 0, &key).await.0, Source::Stale);

@@ -16,7 +16,7 @@ const NODES: usize = 3;
 const KEYS: usize = 48;
 const WRITERS: usize = 2;
 const READERS: usize = 8;
-/// The most keys of one GetMany, and of one call of the loader.
+/// The maximum number of keys per GetMany and per loader call.
 const MAX_KEYS: usize = 4;
 const RUN_TIME: Duration = Duration::from_secs(3);
 

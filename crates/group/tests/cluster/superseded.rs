@@ -1,4 +1,4 @@
-//! A new answer of the source ends the older entry, even if the new one is not kept.
+//! A new result from the source invalidates the older entry, even if the new one is not cached.
 //!
 //! Neither a refresh nor a failed load brings the older value back.
 
@@ -118,7 +118,7 @@ async fn a_newer_answer_of_the_owner_ends_the_hot_copy() {
     assert!(cluster.get(0, &key).await.is_err());
 }
 
-/// Fails if a node without grants drops every entry that it loads again.
+/// Fails if a node without a lease drops every entry that it loads again.
 #[tokio::test(start_paused = true)]
 async fn a_node_without_a_lease_drops_only_entries_that_have_changed() {
     let mut cluster = Cluster::start(3).await;
@@ -130,7 +130,7 @@ async fn a_node_without_a_lease_drops_only_entries_that_have_changed() {
     let mut members = cluster.members.clone();
     members.push(member(3, State::Joining));
     cluster.adopt(2, members);
-    // By then Gets do not wait for grants under the new membership any more.
+    // By then Gets no longer wait for a lease under the new membership.
     tokio::time::sleep(Duration::from_millis(100)).await;
     cluster.source.bump(&keys[0]);
     for key in &keys {

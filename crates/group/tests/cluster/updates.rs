@@ -1,4 +1,4 @@
-//! Atomic changes of a group without a loader: no update is lost or made twice, whatever else changes the key.
+//! Atomic updates in a key-value group: none is lost or applied twice, whatever else writes the key.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -66,7 +66,7 @@ async fn apply_updates(settings: Settings) {
     }
 }
 
-/// Catches: a Set that is acknowledged, and neither contained in a later update nor after it.
+/// Fails if an acknowledged Set is ordered neither before a later update, which would contain it, nor after it.
 #[tokio::test(start_paused = true)]
 async fn an_update_and_a_set_of_a_key_are_serialized() {
     for settings in [replicated(), owned(1), owned(2)] {
@@ -98,8 +98,8 @@ async fn update_and_set(settings: Settings) {
     }
 }
 
-/// Catches: a Set that one node has made and another has refused, and that is made anew after an update has used its
-/// value (W9); a refused change that waits for a whole window; and an owner whose own caller gets every turn.
+/// Fails if a Set that one node applied and another rejected is applied again after an update has used its value (W9),
+/// if a rejected write waits for a full window, or if the owner's own caller always gets the update lock.
 #[tokio::test(start_paused = true)]
 async fn the_value_of_a_set_is_taken_at_most_once() {
     for (seed, settings) in (0..9).zip([replicated(), owned(1), owned(2)].into_iter().cycle()) {
@@ -134,7 +134,7 @@ async fn the_value_of_a_set_is_taken_at_most_once() {
     }
 }
 
-/// Catches: a value that comes back with its frozen owner, because it was missing when it was to be taken.
+/// Fails if a value comes back with its frozen owner because it was missing when a caller tried to take it.
 #[tokio::test(start_paused = true)]
 async fn a_key_that_is_taken_while_its_only_replica_is_away_stays_removed() {
     let cluster = Cluster::key_value_cluster(3, owned(1)).await;
@@ -150,7 +150,7 @@ async fn a_key_that_is_taken_while_its_only_replica_is_away_stays_removed() {
     assert_eq!(cluster.words(&key).await, Vec::<String>::new());
 }
 
-/// Catches: an update that is lost or made twice because the coordinator, or the owner that gives the turns, is lost.
+/// Fails if an update is lost or applied twice when the coordinator, or the owner that issues update locks, is lost.
 #[tokio::test(start_paused = true)]
 async fn updates_continue_while_nodes_are_lost_one_by_one() {
     for settings in [replicated(), owned(2)] {
@@ -186,15 +186,15 @@ async fn update_while_nodes_are_lost(settings: Settings) {
             wait_until_in_sync(&cluster, at).await;
         }
     }
-    // Longer than the nodes wait before they complete a change of a lost coordinator.
+    // Longer than nodes wait before completing a lost coordinator's write.
     let until = Instant::now() + Duration::from_secs(60);
     tokio::time::sleep_until(until).await;
     let words = cluster.words(&key).await;
-    assert!(made.iter().all(|word| words.contains(word)), "{made:?} were made, and there are {words:?}");
+    assert!(made.iter().all(|word| words.contains(word)), "{made:?} were applied, and there are {words:?}");
     assert!(words.iter().all(|word| made.contains(word) || unknown.contains(word)));
     let mut distinct = words.clone();
     distinct.sort();
     distinct.dedup();
     assert_eq!(distinct.len(), words.len(), "{words:?}");
-    assert!(made.len() > 25, "{} were made", made.len());
+    assert!(made.len() > 25, "{} were applied", made.len());
 }

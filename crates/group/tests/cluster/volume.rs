@@ -1,4 +1,4 @@
-//! Many Sets at once: every value is stored, although all keys share the bounded record of purges.
+//! Many concurrent Sets: every value is stored, although all keys share the bounded record of purges.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::source::{Response, counter};
 /// More purges than are kept on record.
 const PURGES: usize = 40_000;
 
-/// The number of Sets of [`every_set_is_stored`], unless the variable `GROUPCACHE_SETS` says another one.
+/// The number of Sets in [`every_set_is_stored`], unless `GROUPCACHE_SETS` overrides it.
 const SETS: usize = 20_000;
 
 /// As many keys as one round sets. Afterwards the group is emptied.
@@ -23,7 +23,7 @@ const ROUND: usize = 100_000;
 /// Sets that run at the same time: as many as a node coordinates.
 const CONCURRENCY: usize = 1_000;
 
-/// Windows that stay open for the whole test, so that all purges need room.
+/// Windows that stay open for the entire test, so that all purges must be recorded.
 fn settings_with_long_windows() -> Settings {
     Settings { purge_timeout: Duration::from_secs(60), ..settings() }
 }
@@ -36,7 +36,7 @@ fn purge_others(cluster: &Cluster, at: usize) {
     }
 }
 
-/// Catches: a Set that is acknowledged and not stored, because many other keys were purged at its owner meanwhile.
+/// Fails if an acknowledged Set is not stored because many other keys were purged at its owner meanwhile.
 #[tokio::test(start_paused = true)]
 async fn purges_of_other_keys_do_not_affect_a_set() {
     let cluster = Cluster::with_settings(3, settings_with_long_windows()).await;

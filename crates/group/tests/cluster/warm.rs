@@ -1,4 +1,4 @@
-//! Changes of the ring cause few additional loads, because new owners get the entries of the former ones.
+//! Ring changes cause few extra loads, because new owners receive the entries of the previous ones.
 
 use groupcache_group::value::Key;
 use groupcache_ring::{Member, State};
@@ -9,7 +9,7 @@ use crate::peeks::{four_active_members, three_active_and_one_joining};
 
 const KEYS: usize = 2_000;
 
-/// The most additional loads for a change: one key in twenty.
+/// The maximum number of additional loads for a change: one key in twenty.
 const MAX_ADDED: usize = KEYS / 20;
 
 /// How long a pod still answers after it was told to stop.

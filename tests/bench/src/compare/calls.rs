@@ -89,7 +89,7 @@ impl<C: Clone + Send + 'static> Callers<C> {
         Ok(Callers { runtime, client, order: order.into(), names })
     }
 
-    /// Starts the callers, which call again and again until the time is over. `keys` is the number of keys per call.
+    /// Starts the callers, which call in a loop until the time is up. `keys` is the number of keys per call.
     fn round<F, R>(&self, callers: usize, length: Duration, keys: usize, call: F) -> anyhow::Result<Round>
     where
         F: Fn(C, Vec<u32>, Vec<Bytes>) -> R + Copy + Send + 'static,

@@ -12,7 +12,7 @@ use groupcache_process::telemetry::{self, LogFormat, TelemetryArgs};
 use crate::compare::rounds::Workload;
 use crate::compare::{self, Row, Settings, page, table};
 
-/// How long each contestant works in a round, without and with `--quick`.
+/// How long each system under test works in a round, without and with `--quick`.
 const LENGTH: Duration = Duration::from_millis(500);
 const QUICK_LENGTH: Duration = Duration::from_millis(100);
 
@@ -25,19 +25,19 @@ pub struct Compare {
     /// Measure only these rows
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Row>,
-    /// Measure roughly: at most 2 short rounds, and the row `cluster` only if `--only` names it
+    /// Get rough results: at most 2 short rounds, and the `cluster` row only if `--only` names it
     #[arg(long)]
     quick: bool,
-    /// Number of rounds. The caches take turns, and the table shows the median of each
+    /// Number of rounds. The systems are interleaved, and the table shows the median of each
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
-    /// Number of keys. The default number does not fit into the caches of a processor
+    /// Number of keys. The default working set does not fit in the CPU caches
     #[arg(long, default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(1_000..=1_000_000))]
     keys: u32,
-    /// The program of tests/bench/go. With it, redis-server and memcached are measured, too
+    /// The binary built from tests/bench/go. With it, redis-server and memcached are measured too
     #[arg(long, value_name = "PROGRAM")]
     go: Option<PathBuf>,
-    /// The folder with the program and the libraries of e2e/languages. Without it, the row `languages` is left out
+    /// The directory with the binary and the libraries of e2e/languages. Without it, the `languages` row is skipped
     #[arg(long, value_name = "FOLDER")]
     languages: Option<PathBuf>,
     /// Replace the table in this page
@@ -49,9 +49,10 @@ impl Compare {
     /// Runs the comparison, and prints the table or one JSON document.
     ///
     /// # Errors
-    /// If a contestant fails, or the page cannot be written.
+    /// If a system under test fails, or the page cannot be written.
     pub fn run(&self, json: bool) -> anyhow::Result<()> {
-        // As in applications. Without a log, each span of tonic's client would be offered to the crate `log`.
+        // As in an application. Without a subscriber, each span of tonic's client would be forwarded to the `log`
+        // crate.
         telemetry::init(&TelemetryArgs { filter: "error".to_owned(), format: LogFormat::Text })?;
         let is_left_out = |row: &Row| match row {
             // Its fifty nodes need half a minute to start and to connect.
@@ -88,7 +89,7 @@ impl Compare {
     }
 }
 
-/// Describes the machine, the number of rounds and the versions of the servers, for the line below the table.
+/// Describes the host, the number of rounds and the versions of the servers, for the line below the table.
 fn environment(rounds: usize, with_servers: bool) -> String {
     let cores = available_parallelism().map_or(1, NonZero::get);
     let information = std::fs::read_to_string(Path::new("/proc/cpuinfo")).unwrap_or_default();

@@ -1,6 +1,6 @@
-//! Sends Gets to servers over HTTP and the protocols of Redis and memcached, and checks the values.
+//! The load generator for the HTTP, Redis and memcached protocols. It also verifies the values.
 //!
-//! The code is the same for all protocols, so that the figures differ only by the cost of the servers.
+//! All protocols share this code, so that results differ only in the cost of the servers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ impl Connections {
         Ok(Connections { runtime, connections })
     }
 
-    /// Sends requests until the time is over; returns the number of values.
+    /// Sends requests until the time is up; returns the number of values.
     pub(super) fn round(&mut self, length: Duration) -> anyhow::Result<Round> {
         let (runtime, connections) = (&self.runtime, &mut self.connections);
         timed(length, |stop| {
@@ -96,7 +96,7 @@ impl Connection {
             self.next = (self.next + 1) % self.requests.len();
             let request = &self.requests[self.next];
             self.stream.write_all(&request.bytes).await?;
-            // The part of the buffer that has arrived and was not read yet.
+            // The part of the buffer that has been received but not yet parsed.
             let mut arrived = 0..0;
             for index in &request.indexes {
                 let (value, rest) = loop {

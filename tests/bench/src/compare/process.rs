@@ -1,4 +1,4 @@
-//! Starts contestants and servers as processes, and ends them with the comparison.
+//! Starts drivers and servers as child processes, which are killed when the comparison ends.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -15,7 +15,7 @@ use crate::driver::{Ready, Round};
 /// How long a server may take to start.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The number of clock ticks per second, the unit in which Linux reports the processor time of a process.
+/// The number of clock ticks per second, the unit in which Linux reports the CPU time of a process.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// The loopback address of the servers. Outgoing connections use 127.0.0.1, so that they cannot take a server's port
@@ -48,14 +48,14 @@ impl ChildProcess {
         Ok(program)
     }
 
-    /// The processor time that the process has used, in seconds.
+    /// The CPU time that the process has used, in seconds.
     pub(super) fn cpu_time(&self) -> anyhow::Result<f64> {
         let stat =
             std::fs::read_to_string(format!("/proc/{}/stat", self.0.id())).context("a process has ended")?;
-        // The name of the program is in brackets, and may contain spaces.
+        // The binary's name is in parentheses and may contain spaces.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks = |at: usize| fields.get(at).and_then(|field| field.parse::<f64>().ok());
-        let ticks = ticks(11).zip(ticks(12)).context("reading the processor time of a process")?;
+        let ticks = ticks(11).zip(ticks(12)).context("reading the CPU time of a process")?;
         Ok((ticks.0 + ticks.1) / TICKS_PER_SECOND)
     }
 }
@@ -68,7 +68,7 @@ impl Drop for ChildProcess {
     }
 }
 
-/// A contestant in its own process, which runs a round on request; see [`crate::driver`].
+/// A driver process, which runs a round on request; see [`crate::driver`].
 #[derive(Debug)]
 pub(super) struct Process {
     /// The process.
@@ -80,7 +80,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// Starts a contestant and waits until it is ready.
+    /// Starts a driver and waits until it is ready.
     pub(super) fn start(command: &mut Command) -> anyhow::Result<Self> {
         let mut program = ChildProcess::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
         let pipes = program.0.stdin.take().zip(program.0.stdout.take());
@@ -92,7 +92,7 @@ impl Process {
 
     /// Runs a round of this length with this number of callers.
     pub(super) fn round(&mut self, callers: usize, length: Duration) -> anyhow::Result<Round> {
-        writeln!(self.input, "{callers} {}", length.as_millis()).context("a contestant has ended")?;
+        writeln!(self.input, "{callers} {}", length.as_millis()).context("a driver has exited")?;
         read_line(&mut self.output)
     }
 }
@@ -100,18 +100,18 @@ impl Process {
 fn read_line<T: serde::de::DeserializeOwned>(output: &mut impl BufRead) -> anyhow::Result<T> {
     let mut line = String::new();
     output.read_line(&mut line)?;
-    ensure!(!line.is_empty(), "a contestant has ended; its error is above");
-    serde_json::from_str(&line).with_context(|| format!("reading the output {line:?} of a contestant"))
+    ensure!(!line.is_empty(), "a driver has exited; its error is above");
+    serde_json::from_str(&line).with_context(|| format!("reading the output {line:?} of a driver"))
 }
 
-/// The command of a contestant written in Rust, which is part of this program.
+/// The command for a Rust driver, which is part of this binary.
 pub(super) fn rust_driver() -> anyhow::Result<Command> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("driver");
     Ok(command)
 }
 
-/// The Go libraries, with their names as arguments of the program in `tests/bench/go`.
+/// The Go libraries, with their names as arguments of the binary in `tests/bench/go`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum GoLibrary {
     Golang,
@@ -120,7 +120,7 @@ pub(super) enum GoLibrary {
     Otter,
 }
 
-/// The parts that a process with a Go library can take, with their names as arguments.
+/// The roles of the Go driver, named as on its command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum GoRole {
     /// Gets cached keys.
@@ -131,7 +131,7 @@ pub(super) enum GoRole {
     Asker,
 }
 
-/// The command of a contestant written in Go.
+/// The command for the Go driver.
 pub(super) fn go_driver(program: &Path, role: GoRole, library: GoLibrary, keys: usize) -> Command {
     let mut command = Command::new(program);
     command.args(

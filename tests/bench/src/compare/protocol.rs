@@ -6,7 +6,7 @@ use anyhow::{Context, bail, ensure};
 
 use crate::keys;
 
-/// The maximum number of headers in a response. All contestants send fewer.
+/// The maximum number of headers in a response. All systems under test send fewer.
 const MAX_HEADERS: usize = 32;
 
 /// A protocol of a server.
@@ -14,16 +14,16 @@ const MAX_HEADERS: usize = 32;
 pub(super) enum Protocol {
     /// HTTP/1.1, with the part of the path before the key. The value is the end of the body.
     Http(&'static str),
-    /// The protocol of Redis.
+    /// The Redis protocol.
     Redis,
-    /// Changes in the protocol of Redis, whose replies are one line. With `waits`, each is followed by a `WAIT` for one
+    /// Writes over the Redis protocol, with one-line replies. With `waits`, each is followed by a `WAIT` for one
     /// replica.
     RedisWrites { waits: bool },
     /// The text protocol of memcached.
     Memcached,
 }
 
-/// The name of a key in Redis, and at a node's port for Redis.
+/// The name of a key in Redis, and at a node's Redis port.
 pub(super) fn redis_key(index: usize) -> String {
     format!("{}:{}", keys::GROUP, keys::name(index))
 }
@@ -44,7 +44,7 @@ impl Protocol {
         indexes.iter().map(get).collect::<String>().into_bytes()
     }
 
-    /// One request of Redis for all of these keys.
+    /// One Redis request for all of these keys.
     pub(super) fn redis_get_many(indexes: &[u32]) -> Vec<u8> {
         let keys: Vec<String> = indexes.iter().map(|index| redis_key(*index as usize)).collect();
         command(&std::iter::once("MGET").chain(keys.iter().map(String::as_str)).collect::<Vec<_>>())
@@ -79,7 +79,7 @@ impl Protocol {
         }
     }
 
-    /// Whether this is a right value, or reply, for the key with this index.
+    /// Whether this is the correct value or reply for the key with this index.
     pub(super) fn is_right(self, value: &[u8], index: usize) -> bool {
         match self {
             Protocol::RedisWrites { .. } => value == b"+OK" || value.starts_with(b":") || value == b"$-1",
@@ -88,7 +88,7 @@ impl Protocol {
     }
 }
 
-/// A command of Redis.
+/// A Redis command.
 pub(super) fn command(words: &[&str]) -> String {
     let words: Vec<String> = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
     format!("*{}\r\n{}", words.len(), words.concat())
@@ -131,7 +131,7 @@ fn redis(arrived: &[u8]) -> anyhow::Result<Option<(Range<usize>, usize)>> {
 fn redis_write(arrived: &[u8], waits: bool) -> anyhow::Result<Option<(Range<usize>, usize)>> {
     let Some(reply) = line_end(arrived, 0) else { return Ok(None) };
     let Some(end) = (if waits { line_end(arrived, reply + 2) } else { Some(reply) }) else { return Ok(None) };
-    ensure!(!waits || matches!(&arrived[reply + 2..end], b":1" | b":2"), "no replica has a change");
+    ensure!(!waits || matches!(&arrived[reply + 2..end], b":1" | b":2"), "no replica acknowledged a write");
     Ok(Some((0..reply, end + 2)))
 }
 

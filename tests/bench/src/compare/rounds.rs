@@ -1,18 +1,18 @@
-//! Runs the rounds, in which the contestants take turns, and computes medians, spreads and ratios.
+//! Runs the systems under test in interleaved rounds, and computes medians, ranges and ratios.
 
 use std::time::Duration;
 
 use anyhow::Context;
 use serde::Serialize;
 
-/// The result of one round of a contestant.
+/// The result of one round of a system under test.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reading {
-    /// The figure to compare.
+    /// The metric to compare.
     pub value: f64,
-    /// The server's processor time for each key, in microseconds.
+    /// The server's CPU time for each key, in microseconds.
     pub server: Option<f64>,
-    /// The client's processor time for each key, in microseconds.
+    /// The client's CPU time for each key, in microseconds.
     pub client: Option<f64>,
 }
 
@@ -25,7 +25,7 @@ pub struct SystemUnderTest<'a> {
 }
 
 impl SystemUnderTest<'_> {
-    /// The same contestant, compared by the processor time of its server.
+    /// The same system under test, compared by the CPU time of its server.
     #[must_use]
     pub fn by_server_time(self) -> Self {
         let SystemUnderTest { name, mut round } = self;
@@ -39,7 +39,7 @@ impl SystemUnderTest<'_> {
 
 impl std::fmt::Debug for SystemUnderTest<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Contestant").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("SystemUnderTest").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
@@ -50,27 +50,27 @@ pub struct Workload {
     pub name: String,
     /// The unit of the medians.
     pub unit: &'static str,
-    /// The results of the contestants, in the order in which they took turns.
+    /// The results of the systems under test, in execution order.
     #[serde(rename = "contestants")]
     pub systems: Vec<SystemResult>,
 }
 
-/// The result of a contestant.
+/// The result of a system under test.
 #[derive(Clone, Debug, Serialize)]
 pub struct SystemResult {
-    /// The name of the contestant.
+    /// The name of the system under test.
     pub name: String,
-    /// The median of the ratios between the contestant and the reference in the same round.
+    /// The median of the per-round ratios to the baseline.
     pub ratio: f64,
-    /// Whether this is the reference, with which the others are compared.
+    /// Whether this is the baseline for the ratios.
     pub is_reference: bool,
     /// The median of all rounds.
     pub median: f64,
     /// The lowest and the highest round.
     pub spread: (f64, f64),
-    /// The server's processor time for each key, in microseconds.
+    /// The server's CPU time for each key, in microseconds.
     pub server_us: Option<f64>,
-    /// The client's processor time for each key, in microseconds.
+    /// The client's CPU time for each key, in microseconds.
     pub client_us: Option<f64>,
 }
 
@@ -81,15 +81,15 @@ pub struct Rounds {
     pub count: usize,
     /// The number of rounds before them, which warm up caches and connections.
     pub discarded: usize,
-    /// How long each contestant works in a round.
+    /// How long each system under test works in a round.
     pub length: Duration,
 }
 
-/// Measures the contestants. The reference is the contestant of `references` with the highest median. Without one, it
-/// is the first contestant.
+/// Measures the systems under test. The baseline is the one in `references` with the highest median, or else the first
+/// one.
 ///
 /// # Errors
-/// If a contestant fails.
+/// If a system under test fails.
 pub fn measure(
     name: &str,
     unit: &'static str,
@@ -138,7 +138,7 @@ fn median_of_some(values: impl Iterator<Item = Option<f64>>) -> Option<f64> {
 mod tests {
     use super::*;
 
-    /// A contestant with these values; the first one is discarded.
+    /// A system under test with these values; the first one is discarded.
     fn system(name: &str, values: [f64; 4]) -> SystemUnderTest<'static> {
         let mut values = values.into_iter();
         let round = move |_| Ok(Reading { value: values.next().unwrap(), ..Reading::default() });
@@ -153,7 +153,7 @@ mod tests {
             system("fast", [0.0, 10.0, 20.0, 10.0]),
         ];
         let rounds = Rounds { count: 3, discarded: 1, length: Duration::ZERO };
-        let workload = measure("w", "Gets/s", &mut systems, &["slow", "fast"], rounds).unwrap();
+        let workload = measure("w", "requests/s", &mut systems, &["slow", "fast"], rounds).unwrap();
         let [ours, slow, fast] = &workload.systems[..] else { panic!("there are not three results") };
         assert_eq!((ours.ratio, ours.median, ours.spread), (2.0, 20.0, (10.0, 60.0)));
         assert_eq!((slow.ratio, fast.ratio, fast.is_reference), (0.1, 1.0, true));

@@ -1,9 +1,9 @@
-//! Formats the figures as a Markdown table.
+//! Formats the results as a Markdown table.
 
 use crate::compare::rounds::{SystemResult, Workload};
 
 const HEADER: [&str; 7] =
-    ["work", "contestant", "server µs", "ratio", "median", "lowest-highest", "client µs"];
+    ["workload", "system under test", "server µs", "ratio", "median", "min-max", "client µs"];
 
 /// The table of all workloads.
 #[must_use]
@@ -73,12 +73,12 @@ mod tests {
             client_us: None,
         };
         let systems = vec![result("this cache", 1.5, false), result("other", 1.0, true)];
-        let table = table(&[Workload { name: "Get".to_owned(), unit: "Gets/s", systems }]);
+        let table = table(&[Workload { name: "Get".to_owned(), unit: "requests/s", systems }]);
         let cells: Vec<Vec<&str>> =
             table.lines().map(|line| line.split('|').map(str::trim).collect()).collect();
         assert_eq!(
             cells[2],
-            ["", "Get", "this cache", "1.2", "**1.50**", "123 k Gets/s", "1.0 k-2.50 M", "", ""]
+            ["", "Get", "this cache", "1.2", "**1.50**", "123 k requests/s", "1.0 k-2.50 M", "", ""]
         );
         assert_eq!(cells[3][1..5], ["", "other", "1.2", "1"]);
     }

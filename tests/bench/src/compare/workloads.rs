@@ -1,4 +1,4 @@
-//! The workloads and their contestants.
+//! The workloads and their systems under test.
 
 use std::path::Path;
 use std::process::Command;
@@ -27,17 +27,17 @@ const GO_GROUPCACHES: [(GoLibrary, &str); 3] = [
     (GoLibrary::GroupcacheGo, "groupcache-go v3"),
 ];
 
-/// The reference of most workloads.
+/// The baseline of most workloads.
 const GOLANG: &str = "golang/groupcache";
 
-/// The look-up with which a node answers hits. It uses the same store as `Group::get`.
+/// The lookup with which a node serves hits. It uses the same store as `Group::get`.
 const CACHED: &str = "this cache, Group::cached";
 
 /// The row `memory` has this many times the keys of other rows, so that the other memory of a process does not matter.
 const MEMORY_KEYS_FACTOR: usize = 2;
 
-/// The row `memory` has one round for this many rounds of other rows, because it starts new processes in each round.
-/// That takes longer, and the figures vary less.
+/// The `memory` row runs one round for this many rounds of other rows. It starts new processes in each round, which is
+/// slow, and its results vary less.
 const MEMORY_ROUNDS_DIVISOR: usize = 3;
 
 /// The size of a key.
@@ -78,10 +78,10 @@ fn embedded(bench: &Bench, count: usize) -> anyhow::Result<Vec<(&'static str, Co
         all.extend(GO_GROUPCACHES.map(|(library, name)| go(program, name, library)));
     }
     all.push(rust("groupcache for Rust", Store::Groupcache)?);
-    all.push(rust("quick_cache, a store alone", Store::QuickCache)?);
-    all.push(rust("moka, a store alone", Store::Moka)?);
+    all.push(rust("quick_cache, store only", Store::QuickCache)?);
+    all.push(rust("moka, store only", Store::Moka)?);
     if let Some(program) = &bench.settings.go {
-        all.push(go(program, "otter for Go, a store alone", GoLibrary::Otter));
+        all.push(go(program, "otter for Go, store only", GoLibrary::Otter));
     }
     Ok(all)
 }
@@ -102,12 +102,12 @@ fn hit(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
         done(rounds::measure(name, unit, &mut systems, &[GOLANG], bench.rounds())?);
         anyhow::Ok(())
     };
-    // Processor time, because it does not depend on other programs on the machine.
-    measure("Get in the process, 1 thread (less is better)", "ns", 1, |round| {
+    // CPU time, because it does not depend on other load on the host.
+    measure("In-process Get, CPU time, 1 thread (lower is better)", "ns", 1, |round| {
         round.cpu_seconds * 1e9 / round.operations as f64
     })?;
-    // Gets per second, because threads that wait for a lock use no processor time.
-    measure("Get in the process, 2 threads", "Gets/s", 2, per_second)
+    // Throughput, because threads that wait for a lock use no CPU time.
+    measure("In-process Get, throughput, 2 threads", "requests/s", 2, per_second)
 }
 
 fn per_second(round: Round) -> f64 {
@@ -129,12 +129,12 @@ fn memory(bench: &Bench) -> anyhow::Result<Workload> {
         discarded: 0,
         ..bench.rounds()
     };
-    let name = "Memory of an entry beyond key and value (less is better)";
+    let name = "Memory overhead per entry (lower is better)";
     rounds::measure(name, "bytes", &mut systems.collect::<Vec<_>>(), &[GOLANG], rounds)
 }
 
 impl Bench {
-    /// The rounds of contestants that keep running. The first round is a warm-up.
+    /// The rounds of systems under test that keep running. The first round is a warm-up.
     fn rounds(&self) -> Rounds {
         Rounds { count: self.settings.rounds, discarded: 1, length: self.settings.length }
     }

@@ -1,5 +1,4 @@
-//! The libraries of the servers alone: tonic and hyper answer Gets from a map. A node cannot do less than they do,
-//! unless it goes around them.
+//! Baselines in which bare tonic and hyper serve Gets from a map. A node can only beat them by bypassing them.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -80,7 +79,7 @@ impl NamedService for Values {
     const NAME: &'static str = "groupcache.v1.CacheService";
 }
 
-/// Does what the code does that tonic generates for a call.
+/// Equivalent to the code that tonic generates for a call.
 impl Service<http::Request<tonic::body::Body>> for Values {
     type Response = http::Response<tonic::body::Body>;
     type Error = Infallible;

@@ -22,9 +22,9 @@ use crate::keys;
 /// A cache in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Store {
-    /// `Group::get` of this cache by texts, as in applications that embed it.
+    /// This cache's `Group::get` with string keys, as in applications that embed it.
     Get,
-    /// `Group::cached` of this cache, the look-up with which a node answers hits.
+    /// This cache's `Group::cached`, the lookup with which a node serves hits.
     Cached,
     /// The Rust crate groupcache.
     Groupcache,
@@ -71,7 +71,7 @@ pub(super) fn run(store: Store, count: usize, order: &Path) -> anyhow::Result<()
 fn get_all(indexes: KeySequence<'_>, is_found: impl Fn(usize) -> bool) -> anyhow::Result<u64> {
     let mut count = 0;
     for index in indexes {
-        ensure!(black_box(is_found(index)), "a Get of key {index} is no hit, or its value is wrong");
+        ensure!(black_box(is_found(index)), "a Get of key {index} missed, or its value is wrong");
         count += 1;
     }
     Ok(count)
@@ -153,7 +153,7 @@ fn get(count: usize, runtime: &Arc<Runtime>, filled: &mut dyn FnMut()) -> anyhow
     let runtime = Arc::clone(runtime);
     Ok(Box::new(move |indexes| {
         let deadline = soon();
-        // A hit never waits. Entering the runtime once for all Gets does not change the figures.
+        // A hit never waits. Entering the runtime once for all Gets does not change the results.
         runtime.block_on(async {
             let mut count = 0;
             for index in indexes {

@@ -1,4 +1,4 @@
-//! The loader of all contestants. Each key is loaded once, while the caches are filled.
+//! The loader of all systems under test. Each key is loaded once, while the caches are filled.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,18 +9,18 @@ use groupcache_group::loader::{FnLoader, LoadError, LoadRequest, Loaded, Loader}
 
 use crate::keys;
 
-/// With this before it, a key takes [`SLOW_LOAD`] to load, and is never cached.
+/// A key with this prefix takes [`SLOW_LOAD`] to load and is never cached.
 pub(crate) const SLOW_PREFIX: &str = "slow:";
 pub(crate) const SLOW_LOAD: Duration = Duration::from_millis(50);
 
-/// A loader that can be ended.
+/// A loader that can be disabled.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BenchLoader {
     ended: Arc<AtomicBool>,
 }
 
 impl BenchLoader {
-    /// Makes every later load fail, so that a Get that is no hit is noticed.
+    /// Makes every later load fail, so that a miss is detected.
     pub(super) fn end(&self) {
         self.ended.store(true, Ordering::Relaxed);
     }

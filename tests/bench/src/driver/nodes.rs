@@ -1,6 +1,6 @@
-//! The contestant with nodes of this cache.
+//! The driver for nodes of this cache.
 //!
-//! This process has some nodes of a ring. They serve other processes, and the first node gets keys that other nodes
+//! This process runs some of a ring's nodes. They serve other processes, and the first one gets keys that its peers
 //! own.
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -40,8 +40,7 @@ const MAX_BYTES: u64 = 256 << 20;
 /// The number of keys of other nodes that are used.
 const REMOTE_KEYS: usize = 10_000;
 
-/// How long a node waits for another silent node. It is long, because many nodes share this machine, and none may be
-/// skipped.
+/// The idle timeout for peers. It is long because many nodes share this host, and none may be skipped.
 const PEER_IDLE_TIMEOUT: IdleTimeout =
     IdleTimeout { first: Duration::from_secs(5), next: Duration::from_secs(5) };
 
@@ -98,8 +97,7 @@ pub(super) fn run(
     })
 }
 
-/// Runs all members, with a group that has no loader: Owned with `copies`, else Replicated.
-/// Other processes make the calls.
+/// Runs all members with a key-value group: Owned if `copies` is set, else Replicated. Other processes make the calls.
 pub(super) fn run_key_value(copies: Option<usize>, members: &[SocketAddr]) -> anyhow::Result<()> {
     let runtime = runtime::build()?;
     let group = match copies {
@@ -126,7 +124,7 @@ fn ready(nodes: &[Node]) -> Ready {
     }
 }
 
-/// Gets one key after the other from its owner, until the time is over. Returns the number of Gets.
+/// Gets keys from their owners, one at a time, until the time is up. Returns the number of Gets.
 async fn get_remote(
     group: &Arc<Group>,
     remote: &[Key],
@@ -198,7 +196,7 @@ async fn fill(count: usize, first: usize, nodes: &[Node], ring: &Ring) -> anyhow
         let Some(owner) = owner else { continue };
         let group = owner.groups().get(keys::GROUP).context("the group is missing")?;
         let started = Wall::now();
-        // A new node keeps no values until it has grants from others.
+        // A new node caches nothing until it holds a lease.
         while group.cached(name.as_bytes(), Origin::Client).is_none() {
             ensure!(
                 started.elapsed() < TIMEOUT,

@@ -1,4 +1,4 @@
-//! The contestant with the Rust crate `groupcache`.
+//! The driver for the Rust crate `groupcache`.
 
 use std::error::Error;
 use std::hint::black_box;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// A function that gets a sequence of keys, and returns the number of Gets.
 pub(super) type Gets = Box<dyn Fn(KeySequence<'_>) -> anyhow::Result<u64> + Send + Sync>;
 
-/// The indexes of the keys that one caller gets. The sequence repeats, and ends when the time is over.
+/// The indexes of the keys that one caller gets. The sequence repeats, and ends when the time is up.
 #[derive(Debug)]
 pub(super) struct KeySequence<'a> {
     order: &'a [u32],

@@ -1,4 +1,4 @@
-//! An application in the node's own process, like those that embed the library.
+//! An in-process client, like an application that embeds the library.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The links between nodes: messages take time, may be late, and may be held, lost or refused.
+//! The links between nodes, which can delay, hold, drop or refuse messages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::shared::Shared;
 /// The nodes and the operator.
 const ENDPOINTS: usize = MAX_NODES + 1;
 
-/// A call or an answer of a node, with the time of its clock, which differs from those of the others.
+/// A request or reply, stamped with the sender's clock, which differs from those of other nodes.
 #[derive(Clone, Debug)]
 pub struct Sent<T> {
     /// The content.
@@ -29,7 +29,7 @@ pub struct Sent<T> {
 }
 
 impl<T> Sent<T> {
-    /// The content, after `entries` has found the entries in it, whose times become those of a clock that shows `now`.
+    /// Returns the content, with the times of the entries that `entries` finds converted to a clock that reads `now`.
     pub fn received(mut self, now: Instant, entries: impl FnOnce(&mut T) -> Vec<&mut Entry>) -> T {
         for entry in entries(&mut self.content) {
             let age = self.at.saturating_duration_since(entry.loaded);
@@ -54,7 +54,7 @@ pub enum Request {
 /// The reply to a call.
 #[derive(Clone, Debug)]
 pub enum Reply {
-    /// A sign of life: the answer follows.
+    /// A keepalive: the answer will follow.
     Pending,
     /// The result of a call between groups.
     Peer(Sent<Result<peer::Reply, PeerError>>),
@@ -77,7 +77,7 @@ pub enum Body {
     Cancel,
 }
 
-/// A message on its way.
+/// A message in transit.
 #[derive(Clone, Debug)]
 pub struct Message {
     /// The call that it belongs to.
@@ -111,11 +111,11 @@ pub struct Delivery {
     links: [[Link; ENDPOINTS]; ENDPOINTS],
     /// The time in milliseconds by which messages to and from a node are delayed.
     slow: [u64; ENDPOINTS],
-    /// The share of messages, in a thousand, to and from a node that are lost.
+    /// The fraction (per mille) of the messages to and from a node that is lost.
     loss: [u64; ENDPOINTS],
     /// The process at each node; 0 for none.
     processes: [u64; ENDPOINTS],
-    /// True while now and then a message takes very long.
+    /// True while messages are occasionally delayed for a long time.
     stragglers: bool,
     window: u64,
     late_purges: u64,
@@ -126,7 +126,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Links that are all open.
+    /// Starts with all links open.
     #[must_use]
     pub fn new(shared: &Arc<Shared>) -> Self {
         let plan = &shared.plan;
@@ -284,12 +284,12 @@ impl Delivery {
         }
     }
 
-    /// Notes that a process ends. About half of the nodes that wait for its replies notice that at once, if the link is
+    /// Records that a process exits. About half of the nodes waiting for its replies notice immediately, if the link is
     /// open.
     ///
-    /// Call this before the process's tasks are dropped. The runtime drops them in an order that depends on earlier
-    /// runs in the same program, and each dropped task cancels its calls. These cancellations are collected, and
-    /// [`Delivery::send_cancellations`] sends them in the order of the calls.
+    /// Call this before dropping the process's tasks. The runtime drops them in an order that depends on earlier runs
+    /// in the same OS process, and each dropped task cancels its calls. To stay deterministic, the cancellations are
+    /// collected, and [`Delivery::send_cancellations`] sends them in call order.
     pub fn process_ends(&mut self, node: usize) {
         self.processes[node] = 0;
         let callers = self.pending.iter().filter(|(_, pending)| pending.to == node);

@@ -1,4 +1,4 @@
-//! Which Gets may return stale values: those at a node that is cut off and goes on serving its copies.
+//! Decides which Gets are exempt from P1: those at a node that has lost its lease and serves stale copies.
 
 use crate::messages::node::Node;
 
@@ -7,15 +7,15 @@ use crate::messages::node::Node;
 pub struct Exemption {
     /// True if it served stale copies.
     stale: bool,
-    /// True if its grants had run out, but it had not noticed yet.
+    /// True if its lease had expired, but it had not noticed yet.
     expiring: bool,
-    /// How often it had lost its grants and got new ones.
+    /// How often it had lost its lease and acquired a new one.
     expiries: u64,
     called: u64,
 }
 
 impl Exemption {
-    /// The present state of a node.
+    /// The current state of a node.
     #[must_use]
     pub fn at_call(node: &Node) -> Self {
         let covered = node.groups.leases().covered_until();
@@ -26,8 +26,8 @@ impl Exemption {
     /// True if a Get that was called in this state and is answered now may return a stale value.
     #[must_use]
     pub fn applies(self, node: &Node) -> bool {
-        // A node that was frozen during the call notices only afterwards that its grants had run out, and may have new
-        // ones by now.
+        // A node that was frozen during the call only notices afterwards that its lease expired, and may hold a new one
+        // by now.
         let unaware = self.expiring || node.shared.interrupted(node.me) >= self.called;
         self.stale || (unaware && (serves_stale(node) || expiries(node) > self.expiries))
     }
@@ -37,7 +37,7 @@ fn serves_stale(node: &Node) -> bool {
     node.group().is_some_and(|group| group.serves_stale())
 }
 
-/// 0 if nodes that are cut off serve nothing stale.
+/// 0 unless isolated nodes serve stale copies.
 fn expiries(node: &Node) -> u64 {
     node.group().filter(|_| node.shared.plan.serve_stale).map_or(0, |group| group.stats().lapses)
 }

@@ -1,4 +1,4 @@
-//! The machine of a node. It runs the node's process in a runtime of its own, which can crash, freeze and sleep.
+//! A node's host. It runs the node in a dedicated runtime, which can be crashed, frozen and suspended.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,30 +16,30 @@ use crate::messages::node::Node;
 use crate::network::Pod;
 use crate::shared::Shared;
 
-/// The state of a machine.
+/// The state of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HostState {
     /// The process runs.
     Running,
-    /// The process has been stopped for so many milliseconds. Its clocks go on.
+    /// The process has been paused for this many milliseconds. Its clocks keep running.
     Frozen(u64),
-    /// The machine has slept for so many milliseconds. Only its boot-time clock goes on.
+    /// The host has been suspended for this many milliseconds. Only its boot-time clock keeps running.
     Suspended(u64),
     /// There is no process.
     Down,
 }
 
-/// A machine for the nodes of one slot.
+/// A host for the nodes of one slot.
 pub struct Host {
     /// The slot.
     pub slot: usize,
-    /// The present state.
+    /// The current state.
     pub state: HostState,
     runtime: Option<Runtime>,
     node: Option<Arc<Node>>,
     /// The time by which its clock is ahead, in milliseconds.
     skew: u64,
-    /// How much too fast its clock runs, in millionths.
+    /// How fast its clock runs, in parts per million above normal.
     drift: u64,
     slept: Arc<AtomicU64>,
 }
@@ -51,7 +51,7 @@ impl fmt::Debug for Host {
 }
 
 impl Host {
-    /// A machine without a process. Its clock is ahead by `skew` milliseconds, and runs `drift` millionths too fast.
+    /// A host without a process. Its clock is `skew` milliseconds ahead and runs `drift` parts per million too fast.
     #[must_use]
     pub fn new(slot: usize, skew: u64, drift: u64) -> Self {
         Host { slot, state: HostState::Down, runtime: None, node: None, skew, drift, slept: Arc::default() }
@@ -97,7 +97,7 @@ impl Host {
         }
     }
 
-    /// Freezes the process, puts the machine to sleep, or resumes it, as these faults require.
+    /// Freezes the process, suspends the host, or resumes it, according to these faults.
     pub fn apply_faults(&mut self, shared: &Shared, faults: &Faults) {
         let stopped = faults.present().find_map(|fault| match fault {
             Fault::Frozen(slot) if slot == self.slot => Some(HostState::Frozen(0)),
@@ -111,7 +111,7 @@ impl Host {
         }
     }
 
-    /// Continues the process. After a freeze all of its clocks have advanced, after a sleep only the boot-time clock.
+    /// Resumes the process. After a freeze all its clocks have advanced; after a suspend, only the boot-time clock.
     fn resume(&mut self, shared: &Shared) {
         shared.interrupt(self.slot);
         match std::mem::replace(&mut self.state, HostState::Running) {

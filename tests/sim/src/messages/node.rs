@@ -1,4 +1,4 @@
-//! The process of one node: its groups, and how it gets memberships.
+//! A node's process: its groups, and how it obtains memberships.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::shared::{Shared, name};
 /// The number of announced versions that may wait to be fetched.
 const ANNOUNCEMENTS: usize = 64;
 
-/// The time limit for fetching a snapshot from a peer.
+/// The timeout for fetching a snapshot from a peer.
 const PULL: Duration = Duration::from_secs(1);
 
 /// A running process.
@@ -97,7 +97,7 @@ impl Node {
         self.groups.version()
     }
 
-    /// Adopts a snapshot if it is newer than the present one.
+    /// Adopts a snapshot if it is newer than the current one.
     pub fn adopt(&self, snapshot: &Arc<Snapshot>) {
         if snapshot.version() <= self.version() {
             return;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::messages::delivery::{Delivery, Reply, Request, Sent};
 use crate::shared::{Shared, node_of};
 
-/// The time limit for the first sign of life of an owner, and for each further one.
+/// The timeouts for an owner's first keepalive and for each later one.
 const FIRST_KEEPALIVE: Duration = Duration::from_millis(150);
 const NEXT_KEEPALIVE: Duration = Duration::from_millis(1500);
 
@@ -78,7 +78,7 @@ impl MessagePeers {
         MessagePeers { shared, delivery, me, clock, announcements }
     }
 
-    /// Sends a call, and waits for its answer. A peer that is asked for a key has to show signs of life.
+    /// Sends a call and waits for the answer. A peer that is asked for a key must send keepalives.
     async fn send(&self, peer: &Member, call: Call) -> Result<peer::Reply, PeerError> {
         let (to, version, deadline) = (node_of(&peer.name), call.version, call.deadline);
         let is_fetch = matches!(call.request, peer::Request::Fetch(_));
@@ -90,8 +90,7 @@ impl MessagePeers {
         loop {
             let Ok(reply) = timeout_at(next_keepalive_by.min(deadline), call.answer()).await else {
                 let late = Instant::now() >= deadline;
-                let timed_out =
-                    || PeerError::Unreachable(format!("no sign of life from {}", peer.name).into());
+                let timed_out = || PeerError::Unreachable(format!("peer {} timed out", peer.name).into());
                 return Err(if late { PeerError::DeadlineExceeded } else { timed_out() });
             };
             match reply {

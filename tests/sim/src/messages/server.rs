@@ -1,4 +1,4 @@
-//! Handles the calls of other nodes, in the same order of steps as the real cluster port.
+//! Handles calls from peers, following the same steps as the real cluster port.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use crate::messages::node::Node;
 use crate::network::PushAck;
 use crate::shared::{Shared, name};
 
-/// A fetch without an answer sends a sign of life after the first of these times, and again each time after the second.
+/// A pending fetch sends its first keepalive after the first interval, and further ones at the second.
 const FIRST_KEEPALIVE: Duration = Duration::from_millis(50);
 const NEXT_KEEPALIVE: Duration = Duration::from_secs(1);
 
-/// The time limit for fetching the newer membership of a caller.
+/// The timeout for fetching the newer membership of a caller.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
 /// Starts a task that answers a call.
@@ -75,7 +75,7 @@ fn fetched_key(call: &Call) -> Option<Key> {
     if let peer::Request::Fetch(FetchRequest { key }) = &call.request { Some(key.clone()) } else { None }
 }
 
-/// Waits for the answer to a fetch, and sends signs of life meanwhile.
+/// Waits for the answer to a fetch, and sends keepalives meanwhile.
 async fn fetch(
     node: &Node,
     key: &Key,
@@ -83,7 +83,7 @@ async fn fetch(
     send_pending: impl Fn(),
 ) -> Result<peer::Reply, PeerError> {
     let _get = PeerGet::begin(node, key);
-    // Without a loader a node searches other nodes instead, which answer at once.
+    // In a key-value group a node asks other nodes instead of loading, and they answer immediately.
     let has_loader = !node.shared.plan.is_key_value;
     let mut next_keepalive = Instant::now() + FIRST_KEEPALIVE;
     let mut idle = 0;
@@ -108,7 +108,7 @@ async fn fetch(
     }
 }
 
-/// A key that a peer waits for. The judge counts it until it is dropped.
+/// A key that a peer waits for. The checker counts it until it is dropped.
 struct PeerGet {
     shared: Arc<Shared>,
     node: usize,
@@ -130,13 +130,13 @@ impl Drop for PeerGet {
     }
 }
 
-/// The version of the present view if another node owns the key by it; `None` if this node does, or none.
+/// The current view's version if another node owns the key in it; `None` if this node or no node does.
 fn foreign_owner(node: &Node, key: &Key) -> Option<Version> {
     let view = node.groups.view()?;
     matches!(view.owner(key.as_bytes()), Some(Place::Peer(_))).then(|| view.version())
 }
 
-/// K6: checks that a peer was answered from main or by a load. An owner may also peek at former owners.
+/// K6: checks that a peer was served from the main cache or by a load. An owner may also peek at previous owners.
 fn check_source(node: &Node, key: &Key, source: Source, owner_before: Option<Version>) {
     let further =
         source == Source::Peer && owner_before.is_some() && owner_before == foreign_owner(node, key);
@@ -146,9 +146,9 @@ fn check_source(node: &Node, key: &Key, source: Source, owner_before: Option<Ver
     }
 }
 
-/// Checks that a peer's Get waits for a load at this node. Otherwise nodes might wait for each other in a circle. There
-/// is no load for a moment between two loads, so it is a violation only if there is none at two checks in a row.
-/// Returns the number of such checks so far.
+/// Checks that a peer's Get is waiting for a load at this node, as nodes could otherwise deadlock. There is a short gap
+/// between two loads, so only two consecutive checks without a load are a violation. Returns the number of consecutive
+/// such checks.
 fn check_progress(node: &Node, key: &Key, idle: u32) -> u32 {
     if node.shared.database.lock().is_loading(node.shared.key_index(key), node.me) {
         return 0;
@@ -156,7 +156,7 @@ fn check_progress(node: &Node, key: &Key, idle: u32) -> u32 {
     if idle > 0 {
         let flights = node.group().map_or(0, |group| group.sizes().flights);
         let what = format!("n{} waits for {key:?} and loads nothing ({flights} flights)", node.me);
-        node.shared.checker.lock().report_violation(node.shared.now(), "circle", what);
+        node.shared.checker.lock().report_violation(node.shared.now(), "deadlock", what);
     }
     idle + 1
 }

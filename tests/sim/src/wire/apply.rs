@@ -1,4 +1,4 @@
-//! The operator's machine: it sends snapshots to nodes with the call Apply, and passes their acknowledgements on.
+//! The operator's host, which sends snapshots to nodes with the Apply call and forwards their acknowledgements.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::wire::connection;
 use crate::wire::ports::CLUSTER_PORT;
 use crate::wire::snapshot::to_wire;
 
-/// The time limit of a push.
+/// The timeout of a push.
 const PUSH: Duration = Duration::from_millis(800);
 
 /// Sends pushes until the channel is closed.
@@ -49,11 +49,11 @@ async fn apply(shared: &Shared, Push { slot, uid, snapshot }: Push) -> Option<Pu
         ..ApplyRequest::default()
     };
     let answer = client.apply(request).await.ok()?.into_inner();
-    // Pushes for the pod that was here before are refused with this text, which is in `crates/member/src/control.rs`.
+    // A push meant for this slot's previous pod is rejected with this text, from `crates/member/src/control.rs`.
     let is_unexpected = |fault: &String| !fault.starts_with("this is the pod");
     if answer.outcome() == ApplyOutcome::Refused {
         if answer.faults.iter().any(is_unexpected) {
-            let what = format!("n{slot} refused a snapshot: {:?}", answer.faults);
+            let what = format!("n{slot} rejected a snapshot: {:?}", answer.faults);
             shared.checker.lock().report_violation(shared.now(), "adopt", what);
         }
         return None;

@@ -1,4 +1,4 @@
-//! The applications: they run on a machine of their own, and call nodes through the data port.
+//! The clients, which run on their own host and call nodes through the data port.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -25,7 +25,7 @@ use crate::shared::name;
 use crate::wire::connection::{self, Connection};
 use crate::wire::ports::DATA_PORT;
 
-/// A call without a response is given up so long after its deadline, when the judge has enough to report it.
+/// A call without a response is abandoned this long after its deadline, which is enough for the checker to report it.
 const GIVE_UP: Duration = Duration::from_secs(1);
 
 /// The connections that all applications share, by node.
@@ -34,7 +34,7 @@ type Connections = Arc<Mutex<BTreeMap<usize, Connection>>>;
 /// Runs calls until the channel is closed.
 ///
 /// # Errors
-/// Never: the judge checks the results of calls.
+/// Never: call results go to the checker.
 pub async fn run(mut calls: mpsc::UnboundedReceiver<Call>) -> turmoil::Result {
     let connections = Connections::default();
     while let Some(call) = calls.recv().await {

@@ -1,4 +1,4 @@
-//! An HTTP/2 connection without timeouts of its own: only the node ends a call, so that the judge can check when.
+//! An HTTP/2 connection without client-side timeouts, so that the checker sees when the node ends a call.
 
 use std::io;
 use std::task::{Context, Poll};

@@ -1,4 +1,4 @@
-//! Applies the present faults to the links of the simulated network.
+//! Applies the current faults to the links of the simulated network.
 
 use std::time::Duration;
 
@@ -11,24 +11,24 @@ use crate::shared::name;
 /// The longest time that a message takes without a fault.
 pub const NORMAL_LATENCY: Duration = Duration::from_millis(4);
 
-/// The name of the operator's machine.
+/// The name of the operator's host.
 pub const OPERATOR_HOST: &str = "operator";
 
-/// The state of a link between two machines, in both directions.
+/// The state of a link between two hosts, in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum LinkState {
     #[default]
     Open,
     /// Messages wait until the link is open again.
     Held,
-    /// Messages from the first machine are lost.
+    /// Messages from the first host are lost.
     FirstBlackholed,
-    /// Messages from the second machine are lost.
+    /// Messages from the second host are lost.
     SecondBlackholed,
     Cut,
 }
 
-/// A link with its present settings.
+/// A link with its current settings.
 #[derive(Debug)]
 struct HostLink {
     one: usize,
@@ -39,12 +39,12 @@ struct HostLink {
     lossy: bool,
 }
 
-/// All links with their present settings.
+/// All links with their current settings.
 #[derive(Debug, Default)]
 pub struct Links(Vec<HostLink>);
 
 impl Links {
-    /// Adds a machine, with links to all others and to the operator.
+    /// Adds a host, with links to all others and to the operator.
     pub fn add_host(&mut self, slot: usize) {
         let operators = self.0.iter().filter(|link| link.other == OPERATOR);
         let others: Vec<usize> = operators.map(|link| link.one).chain([OPERATOR]).collect();
@@ -58,7 +58,7 @@ impl Links {
         self.0.extend(others.into_iter().map(link));
     }
 
-    /// Changes every link as the present faults require.
+    /// Changes every link as the current faults require.
     pub fn apply_faults(&mut self, net: &mut Sim<'_>, faults: &Faults, plan: &Plan) {
         for link in &mut self.0 {
             let state = link_state(faults, link.one, link.other);
@@ -84,13 +84,13 @@ impl Links {
     }
 }
 
-/// The name of a machine.
+/// The name of a host.
 fn host(slot: usize) -> String {
     if slot == OPERATOR { OPERATOR_HOST.to_owned() } else { name(slot) }
 }
 
 fn link_state(faults: &Faults, one: usize, other: usize) -> LinkState {
-    // turmoil cannot stop a process. Holding its links looks the same from outside: it answers nothing, and later
+    // turmoil cannot pause a process. Holding its links looks the same from outside: it answers nothing, and later
     // everything.
     let stopped = faults.present().any(|fault| match fault {
         Fault::Frozen(node) | Fault::Suspended(node) => node == one || node == other,

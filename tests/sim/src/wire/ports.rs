@@ -1,4 +1,4 @@
-//! The two ends of the node's transport on the simulated network: listeners and connections.
+//! Adapts the node's transport to the simulated network: listeners and outgoing connections.
 
 use std::io;
 
@@ -14,11 +14,11 @@ pub const CLUSTER_PORT: u16 = 1;
 /// The data port of every node.
 pub const DATA_PORT: u16 = 2;
 
-/// A listening port of a simulated machine.
+/// A listening port of a simulated host.
 pub struct Port(TcpListener);
 
 impl Port {
-    /// Opens a port of this machine.
+    /// Opens a port of this host.
     ///
     /// # Errors
     /// If it is open already.

@@ -1,4 +1,4 @@
-//! One node: the same parts as in the real program, on the simulated network, and with a loader in this process.
+//! A node with the same components as the real binary, on the simulated network and with an in-process loader.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -45,7 +45,7 @@ const MAX_CONNECTIONS: usize = 1024;
 /// The time between two updates of [`WireHost::state`].
 const STATE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The pod of a machine, and the state of its process.
+/// The pod of a host, and the state of its process.
 #[derive(Clone, Debug)]
 pub struct WireHost {
     pod: Pod,
@@ -56,7 +56,7 @@ pub struct WireHost {
 }
 
 impl WireHost {
-    /// The machine for the first process of a node.
+    /// The host for the first process of a node.
     #[must_use]
     pub fn new(pod: &Pod) -> Self {
         WireHost { pod: pod.clone(), boot: (pod.slot as u64 + 1) << 32, state: ProcessState::default() }
@@ -162,7 +162,7 @@ fn install(groups: &Arc<Groups>, peers: &Arc<TonicPeers>, shared: &Arc<Shared>, 
     })
 }
 
-/// Writes every adopted snapshot to the disk, and reports it to the judge.
+/// Writes every adopted snapshot to the disk, and reports it to the checker.
 async fn save_memberships(shared: Arc<Shared>, pod: Pod, membership: Arc<Membership>) {
     let mut installed = membership.subscribe();
     loop {

@@ -1,4 +1,4 @@
-//! Memberships in the form in which the real operator sends them, with the configuration of the nodes.
+//! Memberships and node configuration in the wire format that the real operator sends.
 
 use groupcache_proto::cluster::{self, Configuration, SignedSnapshot};
 use groupcache_proto::convert;
@@ -6,7 +6,7 @@ use groupcache_ring::Snapshot;
 
 use crate::plan::{GROUP, Plan};
 
-/// The time in milliseconds by which the judge extends the purge timeout, because messages travel.
+/// The allowance for message latency that the checker adds to the purge timeout, in milliseconds.
 pub const TRAVEL_TIME: u64 = 30;
 
 /// The snapshot as a message for nodes.
@@ -40,7 +40,7 @@ pub fn configuration(plan: &Plan) -> Configuration {
             name: "source".into(),
             kind: Some(kind),
             timeout_ms: 2750,
-            // The breaker has tests of its own. With its defaults it would stay open after the fault that opened it.
+            // The breaker has its own tests. With its defaults it would stay open after the fault that opened it.
             circuit_breaker: Some(cluster::CircuitBreaker {
                 failure_percent: 100,
                 window_seconds: 1,

@@ -1,4 +1,4 @@
-//! Begins and ends the faults of a run, and changes its membership.
+//! Starts and ends the faults of a run, and changes its membership.
 
 use crate::database::SourceFault;
 use crate::faults::Fault;
@@ -7,11 +7,11 @@ use crate::plan::OPERATOR;
 use crate::shared::name;
 use crate::world::World;
 
-/// A membership that has only so many members is not made smaller.
+/// The membership never shrinks below this size.
 const MIN_MEMBERS: usize = 3;
 
 impl<N: Network> World<N> {
-    /// Ends faults whose time is over. When the next event is due, begins a fault or changes the membership.
+    /// Ends faults whose time is up. When the next event is due, begins a fault or changes the membership.
     pub(super) fn update_faults(&mut self, now: u64) {
         for fault in self.faults.take_ended(now, false) {
             self.end_fault(fault);
@@ -56,7 +56,7 @@ impl<N: Network> World<N> {
         self.apply_faults();
     }
 
-    /// Applies the present faults to nodes, to links and to the source.
+    /// Applies the current faults to nodes, to links and to the source.
     fn apply_faults(&mut self) {
         self.network.apply_faults(&self.faults);
         let source_faults = self.faults.present().filter_map(|fault| match fault {
@@ -75,7 +75,7 @@ impl<N: Network> World<N> {
         self.start(slot);
     }
 
-    /// Lets a random node join, drain, or leave at once.
+    /// Makes a random node join, drain, or leave abruptly.
     fn change_membership(&mut self, now: u64) {
         let newest = self.operator.newest();
         let rng = self.faults.rng();

@@ -1,4 +1,4 @@
-//! A node that may serve stale copies is told apart from one that may not.
+//! The checker distinguishes nodes that may serve stale copies from those that may not.
 
 use std::sync::Arc;
 
@@ -11,14 +11,14 @@ use groupcache_sim::plan::Plan;
 use groupcache_sim::shared::Shared;
 use parking_lot::Mutex;
 
-/// A membership of two nodes with one grantor.
+/// A membership of two nodes with one voter.
 fn membership(voter: &str, sequence: u64) -> Arc<Snapshot> {
     let version = Version::new(1, sequence);
     let members = ["n0", "n1"].map(|name| Member::active(name, format!("{name}:1"))).to_vec();
     Arc::new(Snapshot::new("uid", version, version, vec![voter.into()], members).expect("a membership"))
 }
 
-/// Catches: every node without grants.
+/// Fails if every node without a lease is exempt.
 #[test]
 fn only_a_node_whose_lease_has_expired_may_serve_stale_copies() {
     let plan = Plan { serve_stale: true, ..Plan::of(1) };
@@ -27,14 +27,14 @@ fn only_a_node_whose_lease_has_expired_may_serve_stale_copies() {
     host.start(&shared, &Arc::new(Mutex::new(Delivery::new(&shared))), &pod);
     let serves = |host: &Host| host.with_node(|node| node.groups.leases().serves(node.clock.now())).unwrap();
     let may_be_stale = |host: &Host| host.with_node(|node| Exemption::at_call(node).applies(node)).unwrap();
-    // As a grantor it grants nothing at first, not even to itself.
+    // A new voter initially renews no lease, not even its own.
     while !serves(&host) {
         assert!(!may_be_stale(&host));
         shared.advance();
         host.tick();
     }
     assert!(!may_be_stale(&host));
-    // The new grantor never answers.
+    // The new voter never answers.
     host.with_node(|node| node.adopt(&membership("n1", 2)));
     let adopted = shared.now();
     while !may_be_stale(&host) {
@@ -42,5 +42,5 @@ fn only_a_node_whose_lease_has_expired_may_serve_stale_copies() {
         shared.advance();
         host.tick();
     }
-    assert!(shared.now() > adopted + shared.plan.bound / 2, "it waits for grants");
+    assert!(shared.now() > adopted + shared.plan.bound / 2, "it waits for a lease");
 }

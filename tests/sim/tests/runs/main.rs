@@ -1,4 +1,4 @@
-//! Whole runs: the same seed gives the same run, promises are kept, and the judge notices when they are not.
+//! Complete runs: they are reproducible, the guarantees hold, and the checker detects violations.
 
 mod exemption;
 mod wire;
@@ -29,8 +29,8 @@ fn earlier_runs_in_the_same_process_do_not_change_a_run() {
     let seed = 13;
     let first = run(seed);
     for _ in 0..3 {
-        // tokio numbers the tasks of a whole program, and a runtime that is shut down drops its tasks in an order that
-        // depends on these numbers.
+        // tokio numbers tasks per process, and a runtime that shuts down drops its tasks in an order that depends on
+        // these numbers.
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(async { tokio::spawn(async {}).await }).expect("a task");
         assert_eq!(run(seed).digest, first.digest);

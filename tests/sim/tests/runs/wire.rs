@@ -1,16 +1,16 @@
-//! The same promises over the real transport.
+//! The same guarantees over the real transport.
 
 use groupcache_group::simulation::Rule;
 use groupcache_sim::world::Options;
 use groupcache_sim::{mutations, wire};
 
-/// A seed with partitions, held links and a change of grantors. `cargo xtask sim --wire` runs more of them.
+/// A seed with partitions, held links and a change of voters. `cargo xtask sim --wire` runs more of them.
 const SEED: u64 = 1;
 
-/// The number of repeated runs, of which one must be the same; nearly always the first one is.
+/// How often to repeat a run until it matches the first. The first repetition almost always does.
 const REPEATS: usize = 3;
 
-/// One of so many seeds must break a promise when a rule is off.
+/// With a rule disabled, one of this many seeds must violate a guarantee.
 const MAX_SEEDS: u64 = 5;
 
 #[test]
@@ -21,7 +21,7 @@ fn a_run_over_the_wire_has_no_violation_and_is_reproducible() {
     assert!(first.violations.is_empty(), "{:?}", first.violations);
     assert!(stats.events > 1000 && stats.succeeded > 100 && stats.hot_hits > 100, "{stats}");
     assert_eq!(stats.steady.0, stats.steady.1, "a Remove failed without a fault");
-    // On a very busy machine a run may differ, because the HTTP/2 library also uses the real clock.
+    // On a very busy host a run may differ, because the HTTP/2 library also uses the real clock.
     let again = (0..REPEATS).map(|_| run()).find(|again| again.digest == first.digest);
     assert_eq!(again.map(|again| again.stats), Some(first.stats));
 }

@@ -13,12 +13,12 @@ use crate::compare::rounds::{self, Workload};
 use crate::compare::workloads::wire::{CLIENTS, server_system, start_alone, start_node};
 use crate::driver::alone::Library;
 
-/// The rounds by which a warm-up is longer than others: Java compiles its code only after thousands of calls.
+/// The length of the warm-up, in rounds. Java only JIT-compiles its code after thousands of calls.
 const WARM_UP_ROUNDS: u32 = 16;
 
 const TONIC: &str = "tonic alone";
 
-/// The commands of the clients by their names. `libraries`: the folder with what they need.
+/// The clients' names and commands. `libraries` is the directory with their dependencies.
 fn clients(bench: &Bench, libraries: &Path, address: SocketAddr) -> [(&'static str, Command); 3] {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let (mut java, mut python) = (Command::new("java"), Command::new("python3"));
@@ -52,7 +52,7 @@ pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::
             server_system(TONIC, &tonic.program, start(at_tonic)?),
         ];
         let name = format!("Get over gRPC by {name}, {CLIENTS} callers on one connection");
-        done(rounds::measure(&name, "Gets/s", &mut systems, &[TONIC], bench.rounds())?);
+        done(rounds::measure(&name, "requests/s", &mut systems, &[TONIC], bench.rounds())?);
     }
     Ok(())
 }

@@ -81,13 +81,13 @@ pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Res
                 Ok(Reading { value: per_second(requester.round(callers, length)?), ..Reading::default() })
             }),
         });
-        let name = format!("Get of a key that another process owns, {callers} callers");
+        let name = format!("Get of a key owned by a peer, {callers} callers");
         let references = GO_GROUPCACHES.map(|(_, name)| name);
         let mut systems: Vec<_> = systems.collect();
-        // For one caller it shows what a round trip on this machine takes.
+        // With one caller, this shows the round-trip latency on this host.
         let redis = redis.as_ref().filter(|_| callers == 1);
         systems.extend(redis.map(|redis| redis_system(bench, redis, callers)).transpose()?);
-        done(rounds::measure(&name, "Gets/s", &mut systems, &references, bench.rounds())?);
+        done(rounds::measure(&name, "requests/s", &mut systems, &references, bench.rounds())?);
     }
     Ok(())
 }
@@ -127,7 +127,7 @@ pub(super) fn clusters(bench: &Bench) -> anyhow::Result<Workload> {
         server_system(&format!("{count} nodes"), &cluster.program, |length| connections.round(length))
             .by_server_time()
     });
-    let name = "Processor time of a Get whose key another node owns, all nodes (less is better)";
+    let name = "CPU time of a forwarded Get, all nodes (lower is better)";
     let mut systems: Vec<_> = systems.collect();
     rounds::measure(name, "µs", &mut systems, &["3 nodes"], bench.rounds())
 }

@@ -1,4 +1,4 @@
-//! Many callers that share one connection to the port for Redis, as with ioredis or Lettuce, while some Gets miss.
+//! Many callers that share one connection to the Redis port, as with ioredis or Lettuce, while some Gets miss.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -17,7 +17,7 @@ use crate::keys;
 /// Each caller sends its next Get when it has the reply to the last one.
 const CALLERS: usize = 500;
 
-/// One of so many Gets is for a key that has to be loaded.
+/// One in this many Gets is for a key that has to be loaded.
 const MISS_EVERY: usize = 100;
 
 pub(super) fn measure(bench: &Bench) -> anyhow::Result<Workload> {
@@ -30,11 +30,11 @@ pub(super) fn measure(bench: &Bench) -> anyhow::Result<Workload> {
     };
     let (hits, misses) = ("only hits", format!("1 % misses of {} ms", SLOW_LOAD.as_millis()));
     let mut systems = [system((&*misses, true))?, system((hits, false))?];
-    let name = format!("Get over the protocol of Redis, {CALLERS} callers on one connection");
-    rounds::measure(&name, "Gets/s", &mut systems, &[hits], bench.rounds())
+    let name = format!("Get over the Redis protocol, {CALLERS} callers on one connection");
+    rounds::measure(&name, "requests/s", &mut systems, &[hits], bench.rounds())
 }
 
-/// Gets keys until the time is over, and waits for the last replies. Returns their number.
+/// Gets keys until the time is up, and waits for the last replies. Returns their number.
 fn call(stream: &mut TcpStream, order: &[u32], misses: bool, stop: &AtomicBool) -> anyhow::Result<u64> {
     let index = |number: usize| order[number % order.len()];
     let request = |number: usize| match misses && number.is_multiple_of(MISS_EVERY) {

@@ -1,4 +1,4 @@
-//! The cost of traces: the same hits at a node without a collector, and at one with it.
+//! The overhead of tracing: the same hits at a node with and without a collector.
 
 use std::cell::Cell;
 use std::net::Ipv4Addr;
@@ -21,7 +21,7 @@ use crate::compare::protocol::Protocol;
 use crate::compare::rounds::{self, Workload};
 use crate::compare::workloads::wire::{protocol_system, start_node};
 
-/// Every request has a `traceparent`. One of so many is sampled.
+/// Every request has a `traceparent`. One in this many is sampled.
 const SAMPLE_EVERY: u64 = 100;
 
 const OFF: &str = "without a collector";
@@ -46,7 +46,7 @@ pub(super) fn measure(bench: &Bench) -> anyhow::Result<Workload> {
         protocol_system("1 % sampled", (&on.program, on_address), protocol, &requests)?.by_server_time(),
         protocol_system(OFF, (&off.program, off_address), protocol, &requests)?.by_server_time(),
     ];
-    let name = "Processor time of a hit over HTTP with traces (less is better)";
+    let name = "CPU time of an HTTP hit with tracing (lower is better)";
     let workload = rounds::measure(name, "µs", &mut systems, &[OFF], bench.rounds())?;
     // Short runs end before the first batch is due.
     ensure!(bench.settings.rounds < 9 || batches.load(Ordering::Relaxed) > 0, "the node has sent no spans");

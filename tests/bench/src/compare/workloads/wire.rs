@@ -21,14 +21,14 @@ use crate::driver::alone::Library;
 /// The number of clients. Each waits for a response before it sends the next request.
 pub(super) const CLIENTS: usize = 64;
 
-/// The number of requests that a client sends at once in a pipeline, a usual setting of redis-benchmark.
+/// The pipeline depth, a common setting of redis-benchmark.
 const PIPELINE: usize = 16;
 
 /// The number of keys in a Get of many keys.
 const MANY: usize = 100;
 
 pub(super) const REDIS: &str = "redis-server";
-const MEMCACHED: &str = "memcached, its own protocol";
+const MEMCACHED: &str = "memcached, native protocol";
 
 /// A server and its address.
 pub(super) struct Server {
@@ -36,7 +36,7 @@ pub(super) struct Server {
     pub(super) address: SocketAddr,
 }
 
-/// Starts a node. Returns the address of its data port, which serves HTTP and gRPC, and of its port for Redis.
+/// Starts a node. Returns the address of its data port, which serves HTTP and gRPC, and of its Redis port.
 pub(super) fn start_node(keys: usize, flags: &[&str]) -> anyhow::Result<(Process, SocketAddr, SocketAddr)> {
     let mut command = process::rust_driver()?;
     command.args(["nodes", &keys.to_string(), "0", "1"]).arg(free_ports(1)?[0].to_string());
@@ -73,7 +73,7 @@ pub(super) fn start_redis(bench: &Bench) -> anyhow::Result<Option<Server>> {
     bench.settings.go.as_ref().map(start).transpose()
 }
 
-/// redis-server as a contestant, with so many clients that get single keys.
+/// redis-server as a system under test, with this many clients that get single keys.
 pub(super) fn redis_system<'a>(
     bench: &Bench,
     redis: &'a Server,
@@ -95,7 +95,7 @@ fn start_memcached(keys: usize) -> anyhow::Result<Server> {
     Ok(Server { program, address })
 }
 
-/// A contestant with a server. `round` sends the Gets.
+/// A system under test that consists of one server. `round` sends the Gets.
 pub(super) fn server_system<'a>(
     name: &str,
     server: &'a ChildProcess,
@@ -104,7 +104,7 @@ pub(super) fn server_system<'a>(
     multi_server_system(name, vec![server], round)
 }
 
-/// The same with servers that work together.
+/// A system under test that consists of several servers.
 pub(super) fn multi_server_system<'a>(
     name: &str,
     servers: Vec<&'a ChildProcess>,
@@ -121,7 +121,7 @@ pub(super) fn multi_server_system<'a>(
     SystemUnderTest { name: name.to_owned(), round: Box::new(round) }
 }
 
-/// A contestant with a server that gets its requests over [`Connections`].
+/// A system under test with a server that gets its requests over [`Connections`].
 pub(super) fn protocol_system<'a>(
     name: &str,
     (server, address): (&'a ChildProcess, SocketAddr),
@@ -139,13 +139,13 @@ pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Res
     let redis = start_redis(bench)?;
     done(over_http(bench, (&node.program, data), redis.as_ref())?);
     let stores = redis.map(|redis| anyhow::Ok((redis, start_memcached(bench.settings.keys)?))).transpose()?;
-    let pipelined = format!("the same, {PIPELINE} Gets at once");
-    for (name, keys) in [("Get over the protocol of Redis", 1), (&pipelined, PIPELINE)] {
+    let pipelined = format!("Get over the Redis protocol, pipeline of {PIPELINE}");
+    for (name, keys) in [("Get over the Redis protocol", 1), (&pipelined, PIPELINE)] {
         let requests = |protocol: Protocol| requests(&bench.order, keys, |indexes| protocol.gets(indexes));
         let (redis_gets, memcached_gets) = (requests(Protocol::Redis), requests(Protocol::Memcached));
         let node_port = (&node.program, redis_port);
         let mut systems =
-            vec![protocol_system("this cache, port for Redis", node_port, Protocol::Redis, &redis_gets)?];
+            vec![protocol_system("this cache, Redis port", node_port, Protocol::Redis, &redis_gets)?];
         if let Some((redis, memcached)) = &stores {
             systems.push(protocol_system(
                 REDIS,
@@ -157,7 +157,7 @@ pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Res
             systems.push(protocol_system(MEMCACHED, memcached, Protocol::Memcached, &memcached_gets)?);
         }
         let name = format!("{name}, {CLIENTS} clients");
-        done(rounds::measure(&name, "Gets/s", &mut systems, &[REDIS], bench.rounds())?);
+        done(rounds::measure(&name, "requests/s", &mut systems, &[REDIS], bench.rounds())?);
     }
     Ok(())
 }
@@ -187,7 +187,7 @@ fn over_http(
         server_system("tonic alone, gRPC, one connection", &tonic.program, |length| {
             tonic_grpc.get(CLIENTS, length)
         }),
-        server_system("this cache, its Rust client", node, |length| client.get(CLIENTS, length)),
+        server_system("this cache, Rust client", node, |length| client.get(CLIENTS, length)),
     ];
     if let Some((golang, address)) = &golang {
         let (protocol, requests) = single_gets(Protocol::Http("/_groupcache/bench/"));
@@ -195,10 +195,10 @@ fn over_http(
     }
     systems.extend(redis.map(|redis| redis_system(bench, redis, CLIENTS)).transpose()?);
     let name = format!("Get from a node, {CLIENTS} clients");
-    rounds::measure(&name, "Gets/s", &mut systems, &[GOLANG], bench.rounds())
+    rounds::measure(&name, "requests/s", &mut systems, &[GOLANG], bench.rounds())
 }
 
-/// Gets of many keys at once.
+/// Batched Gets.
 pub(super) fn many(bench: &Bench) -> anyhow::Result<Workload> {
     let (node, data, redis_port) = start_node(bench.settings.keys, &[])?;
     let client = Callers::rust_client(data, &bench.order)?;
@@ -206,7 +206,7 @@ pub(super) fn many(bench: &Bench) -> anyhow::Result<Workload> {
     let redis = start_redis(bench)?;
     let system = |name, server| protocol_system(name, server, Protocol::Redis, &requests);
     let mut systems = vec![
-        server_system("this cache, its Rust client", &node.program, |length| {
+        server_system("this cache, Rust client", &node.program, |length| {
             client.get_many(CLIENTS, length, MANY)
         }),
         system("this cache, MGET", (&node.program, redis_port))?,
@@ -214,6 +214,6 @@ pub(super) fn many(bench: &Bench) -> anyhow::Result<Workload> {
     if let Some(redis) = &redis {
         systems.push(system("redis-server, MGET", (&redis.program, redis.address))?);
     }
-    let name = format!("Get of {MANY} keys at once, {CLIENTS} clients");
+    let name = format!("Get of {MANY} keys per batch, {CLIENTS} clients");
     rounds::measure(&name, "keys/s", &mut systems, &["redis-server, MGET"], bench.rounds())
 }

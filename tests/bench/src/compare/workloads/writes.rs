@@ -1,4 +1,4 @@
-//! Changes that reach several servers before they are answered: three nodes, and redis-server with two replicas.
+//! Synchronously replicated writes: three nodes, and redis-server with two replicas.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -18,10 +18,10 @@ const SERVERS: usize = 3;
 
 const REDIS: &str = "redis-server, 2 replicas, WAIT 1";
 
-/// Starts a redis-server and its replicas, and waits until these follow it. The first is the primary.
+/// Starts a redis-server with replicas, and waits until they are in sync. The first server is the primary.
 fn start_replicated_redis(bench: &Bench) -> anyhow::Result<Vec<Server>> {
     let folder = bench.folder.path().display().to_string();
-    // Replicas get their first copy at once.
+    // Start the replicas' initial sync without delay.
     let mut all = vec![start_empty_redis(&["--repl-diskless-sync-delay", "0"])?];
     let primary = all[0].address;
     let (host, port) = (primary.ip().to_string(), primary.port().to_string());
@@ -32,18 +32,18 @@ fn start_replicated_redis(bench: &Bench) -> anyhow::Result<Vec<Server>> {
     let (mut stream, mut reply) = (TcpStream::connect(primary)?, [0; 4]);
     stream.write_all(command(&["WAIT", "2", "30000"]).as_bytes())?;
     stream.read_exact(&mut reply)?;
-    ensure!(&reply == b":2\r\n", "the replicas of redis-server do not follow it");
+    ensure!(&reply == b":2\r\n", "the replicas of redis-server are not in sync");
     Ok(all)
 }
 
-/// Measures each command. The clients are spread over the nodes, and seldom change the same key.
+/// Measures each command. The clients are spread over the nodes and rarely write the same key.
 pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
     let start = |flags: &[&str]| {
         let members = free_ports(SERVERS)?.into_iter().map(|address| address.to_string());
         Process::start(process::rust_driver()?.arg("without-loader").args(flags).args(members))
     };
     let nodes = [
-        ("this cache, Owned, 2 copies", start(&["--copies", "2"])?),
+        ("this cache, Owned, 2 replicas", start(&["--copies", "2"])?),
         ("this cache, Replicated", start(&[])?),
     ];
     let redis = bench.settings.go.as_ref().map(|_| start_replicated_redis(bench)).transpose()?;
@@ -66,7 +66,7 @@ pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::
         for (name, programs, addresses, waits) in &clusters {
             let wait = if *waits { command(&["WAIT", "1", "30000"]) } else { String::new() };
             let requests = requests(&order, 1, |indexes| {
-                // Each command has keys of its own.
+                // Each command has its own keys.
                 let key = redis_key(number * REQUESTS + indexes[0] as usize);
                 (command(&[&[verb, &key], arguments].concat()) + &wait).into_bytes()
             });
@@ -77,7 +77,7 @@ pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::
                 .push(multi_server_system(name, programs.clone(), move |length| connections.round(length)));
         }
         let name = format!("{name} at {SERVERS} servers, {CLIENTS} clients");
-        done(rounds::measure(&name, "changes/s", &mut systems, &[REDIS], bench.rounds())?);
+        done(rounds::measure(&name, "writes/s", &mut systems, &[REDIS], bench.rounds())?);
     }
     Ok(())
 }
