@@ -25,6 +25,9 @@ const LIMIT: &str = "256Mi";
 const MAX_KIB: u64 = 256 * 1024 * 9 / 10;
 const MIB: usize = 1 << 20;
 const GET_TIMEOUT: Duration = Duration::from_secs(10);
+/// How `groupcachectl` reports the two rejections of a GetMany: a memory budget is exhausted, or the values exceed the
+/// size limit of one response.
+const REJECTIONS: [&str; 2] = ["the cache is overloaded", "3932160 bytes"];
 
 /// One node whose group has the largest possible budget.
 fn start_node(scenario: &str) -> Result<Nodes> {
@@ -46,15 +49,31 @@ fn peak(nodes: &mut Nodes) -> Result<u64> {
     Ok(line.trim().trim_end_matches(" kB").parse()?)
 }
 
-/// Gets several keys in one call; returns the number of values, at least one.
+/// Gets several keys in one call. Returns the number of values; the node has rejected the other keys.
+///
+/// # Errors
+/// When a key or the call fails for any reason other than a rejection by the node.
 fn get_many(node: SocketAddr, keys: &[String]) -> Result<usize> {
     let mut command = Command::new(settings::path("GROUPCACHECTL")?);
     command.args(["--address", &node.to_string(), "--deadline", "20s", "get-many", "sized"]).args(keys);
     let output = program::run(&mut command, None)?;
-    let has_value = |(line, key): &(&str, &String)| line.starts_with(&format!("{key}\t{key}"));
-    let answered = output.stdout.lines().zip(keys).filter(has_value).count();
-    ensure!(answered > 0, "{:.1000}{:.1000}", output.stdout, output.stderr);
-    Ok(answered)
+    let is_rejection = |error: &str| REJECTIONS.iter().any(|text| error.contains(text));
+    if output.stdout.is_empty() && is_rejection(&output.stderr) {
+        return Ok(0);
+    }
+    let lines: Vec<&str> = output.stdout.lines().collect();
+    ensure!(lines.len() == keys.len(), "get-many failed: {:.1000}{:.1000}", output.stdout, output.stderr);
+    let mut values = 0;
+    for (line, key) in lines.into_iter().zip(keys) {
+        let result = line.strip_prefix(&format!("{key}\t")).unwrap_or_default();
+        // A value repeats its key, and is cut off at the size that the key asks for.
+        if !result.is_empty() && (result.starts_with(key) || key.starts_with(result)) {
+            values += 1;
+        } else {
+            ensure!(is_rejection(result), "get-many failed for {key}: {line:.1000}");
+        }
+    }
+    Ok(values)
 }
 
 /// Opens a connection that sends a Get and does not read the answer.
@@ -75,6 +94,7 @@ fn a_node_stays_within_its_memory() {
     let keys: Vec<_> =
         [format!("{SLOW_PREFIX}{MIB}")].into_iter().chain((1..1000).map(|n| format!("{MIB}-{n}"))).collect();
     let answered = get_many(address, &keys).unwrap();
+    assert!(answered > 0, "the node rejected all keys of the GetMany");
     let many = peak(&mut nodes).unwrap();
     assert!(many <= MAX_KIB, "{many} KiB after a GetMany");
 

@@ -85,8 +85,8 @@ fn batch_reader(node: SocketAddr, seed: u64, tally: &Tally) -> Result<()> {
     let mut keys = keys(seed);
     while tally.is_running() {
         let batch: Vec<_> = keys.by_ref().take(100).collect();
-        // A call that finds no room fails as a whole, with an error that says so.
-        tally.refused.fetch_add(u64::from(get_many(node, &batch).is_err()), Ordering::Relaxed);
+        // A call counts as rejected if the node rejected all of its keys.
+        tally.refused.fetch_add(u64::from(get_many(node, &batch)? == 0), Ordering::Relaxed);
     }
     Ok(())
 }
