@@ -28,6 +28,8 @@ pub struct ClusterSpec {
     pub drain_seconds: u32,
     /// Names of groups with their ttl in seconds; all of them use `loader`.
     pub groups: Vec<(&'static str, u32)>,
+    /// Further entries of `spec.groups`, each as a YAML flow mapping.
+    pub extra_groups: &'static [&'static str],
     /// The loader of every group: a gRPC target, or a URL with `{key}`.
     pub loader: String,
     /// The URL of the source behind the group `counters`, for scenarios with a checker.
@@ -52,6 +54,7 @@ impl ClusterSpec {
             replicas: 3,
             drain_seconds: 35,
             groups: vec![("unicode", 3600)],
+            extra_groups: &[],
             loader,
             counters: None,
             bound_seconds: 5,
@@ -87,6 +90,9 @@ impl ClusterSpec {
         {
             let max = self.max_bytes;
             line(format!("    - {{name: {name}, maxBytes: {max}, ttlSeconds: {ttl}, loaderName: {loader}}}"));
+        }
+        for group in self.extra_groups {
+            line(format!("    - {group}"));
         }
         yaml
     }

@@ -15,6 +15,7 @@ pub mod counting;
 pub mod delayed_write;
 pub mod diagnostics;
 pub mod echo;
+pub mod entries;
 pub mod fleet;
 pub mod forward;
 pub mod go_fleet;

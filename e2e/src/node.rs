@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ pub struct Node {
 
 /// How nodes find each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Discovery {
+pub enum Discovery {
     /// Each node gets the same list of members.
     List,
     /// By gossip, beginning with the address of the first node.
@@ -112,7 +112,7 @@ impl Nodes {
             let proxy = Some(Proxy::to(ports.cluster)?);
             nodes.push(Node { name: name.to_string(), proxy, host: None, ports, process: None });
         }
-        Self::launch_all(flags, scenario, nodes, configuration, Discovery::List)
+        Self::launch_all(&current_binary()?, flags, scenario, nodes, configuration, Discovery::List)
     }
 
     /// The same with each node in one of these network namespaces, at its own address.
@@ -120,7 +120,7 @@ impl Nodes {
     /// # Errors
     /// When one does not get ready; the error names its log.
     pub fn start_at(hosts: &[LanHost], scenario: &str, configuration: &Value) -> Result<Self> {
-        Self::start_in(hosts, scenario, configuration, Discovery::List)
+        Self::start_binary(&current_binary()?, hosts, scenario, configuration, Discovery::List)
     }
 
     /// The same with nodes that find each other by gossip, from the address of the first one.
@@ -128,10 +128,15 @@ impl Nodes {
     /// # Errors
     /// When one does not get ready; the error names its log.
     pub fn join_at(hosts: &[LanHost], scenario: &str, configuration: &Value) -> Result<Self> {
-        Self::start_in(hosts, scenario, configuration, Discovery::Gossip)
+        Self::start_binary(&current_binary()?, hosts, scenario, configuration, Discovery::Gossip)
     }
 
-    fn start_in(
+    /// Starts nodes from a given binary, such as that of another release, each in one of these network namespaces.
+    ///
+    /// # Errors
+    /// When one does not get ready; the error names its log.
+    pub fn start_binary(
+        binary: &Path,
         hosts: &[LanHost],
         scenario: &str,
         configuration: &Value,
@@ -143,7 +148,7 @@ impl Nodes {
             Node { name: host.name.clone(), proxy: None, host: Some(host.clone()), ports, process: None }
         };
         let nodes = hosts.iter().map(node).collect();
-        Self::launch_all(&["--memory-limit", MEMORY_LIMIT], scenario, nodes, configuration, discovery)
+        Self::launch_all(binary, &["--memory-limit", MEMORY_LIMIT], scenario, nodes, configuration, discovery)
     }
 
     /// The same on loopback, with each node at addresses of its own: data, cluster and admin.
@@ -157,10 +162,12 @@ impl Nodes {
             Node { name: name.to_string(), proxy: None, host: None, ports, process: None }
         };
         let nodes = ('a'..).zip(addresses).zip(redis).map(node).collect();
-        Self::launch_all(&["--memory-limit", MEMORY_LIMIT], scenario, nodes, configuration, Discovery::List)
+        let flags = ["--memory-limit", MEMORY_LIMIT];
+        Self::launch_all(&current_binary()?, &flags, scenario, nodes, configuration, Discovery::List)
     }
 
     fn launch_all(
+        binary: &Path,
         flags: &[&str],
         scenario: &str,
         nodes: Vec<Node>,
@@ -174,7 +181,7 @@ impl Nodes {
         fs::write(nodes.folder.path().join("groups.json"), configuration.to_string())
             .context("writing the groups")?;
         for index in 0..nodes.nodes.len() {
-            nodes.launch(index)?;
+            nodes.launch_binary(binary, index)?;
         }
         for node in &nodes.nodes {
             node.wait_ready()?;
@@ -218,19 +225,14 @@ impl Nodes {
     /// # Errors
     /// When it cannot be started.
     pub fn launch(&mut self, index: usize) -> Result<()> {
-        let redis = self.nodes[index].ports.redis.to_string();
-        self.launch_with(&settings::path("GROUPCACHE_NODE")?, index, &["--redis-address", &redis])
+        self.launch_binary(&current_binary()?, index)
     }
 
-    /// The same with the program of another release, without a port for Redis clients.
+    /// Like [`Nodes::launch`], with a given binary, such as that of another release.
     ///
     /// # Errors
     /// When it cannot be started.
-    pub fn launch_program(&mut self, program: &Path, index: usize) -> Result<()> {
-        self.launch_with(program, index, &[])
-    }
-
-    fn launch_with(&mut self, program: &Path, index: usize, flags: &[&str]) -> Result<()> {
+    pub fn launch_binary(&mut self, binary: &Path, index: usize) -> Result<()> {
         let folder = self.folder.path();
         let members: Vec<String> =
             self.nodes.iter().map(|node| format!("{}={}", node.name, node.peer_address())).collect();
@@ -245,13 +247,13 @@ impl Nodes {
         };
         let node = &mut self.nodes[index];
         let mut command = match &node.host {
-            Some(host) => host.command(program),
-            None => Command::new(program),
+            Some(host) => host.command(binary),
+            None => Command::new(binary),
         };
         command
             .args(["--name", &node.name, "--drain-delay", DRAIN])
             .args(&self.flags)
-            .args(flags)
+            .args(["--redis-address", &node.ports.redis.to_string()])
             .args(["--data-address", &node.ports.data.to_string()])
             .args(["--cluster-address", &node.ports.cluster.to_string()])
             .args(["--admin-address", &node.ports.admin.to_string()])
@@ -263,6 +265,11 @@ impl Nodes {
             Some(ChildProcess::start(&format!("{}-node-{}", self.scenario, node.name), &mut command)?);
         Ok(())
     }
+}
+
+/// The node binary under test.
+fn current_binary() -> Result<PathBuf> {
+    settings::path("GROUPCACHE_NODE")
 }
 
 impl Node {

@@ -31,12 +31,12 @@ impl Release {
         Self::from_settings("")
     }
 
-    /// The release from which upgrades begin.
+    /// The previous release, from which upgrades start.
     ///
     /// # Errors
     /// When the scenario has no settings for it.
-    pub fn earlier() -> Result<Self> {
-        Self::from_settings("FIRST_RELEASE_")
+    pub fn previous() -> Result<Self> {
+        Self::from_settings("PREVIOUS_RELEASE_")
     }
 
     fn from_settings(prefix: &str) -> Result<Self> {

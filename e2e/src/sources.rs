@@ -58,7 +58,15 @@ impl Sources {
     /// # Errors
     /// When the cluster's network cannot be entered.
     pub fn check(&self, fleet: &Fleet) -> Result<Check> {
-        self.machines.run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), "counters", CHECK_LOAD)))
+        self.check_group(fleet, "counters")
+    }
+
+    /// Like [`Sources::check`], for another group that uses the loader `counters`.
+    ///
+    /// # Errors
+    /// As [`Sources::check`].
+    pub fn check_group(&self, fleet: &Fleet, group: &str) -> Result<Check> {
+        self.machines.run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), group, CHECK_LOAD)))
     }
 
     /// The same with a token, for nodes that require one now or later.

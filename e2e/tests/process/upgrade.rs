@@ -1,61 +1,110 @@
-//! Nodes of an earlier release and of this one in one ring, while each is replaced by the other.
+//! A rolling upgrade from the previous release to this one and back, under load and with every kind of group.
 
-use std::net::SocketAddr;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
+use groupcache_e2e::caller::Address;
 use groupcache_e2e::checker::{Check, Load};
 use groupcache_e2e::counting::CountingSource;
-use groupcache_e2e::load;
-use groupcache_e2e::node::Nodes;
+use groupcache_e2e::entries::Entries;
+use groupcache_e2e::lan::Lan;
+use groupcache_e2e::node::{Discovery, Node, Nodes};
 use groupcache_e2e::scenario::Scenario;
-use groupcache_e2e::settings;
-use serde_json::json;
+use groupcache_e2e::{load, settings};
+use serde_json::{Value, json};
+
+use crate::joined::wait_for_owners;
 
 const NODES: usize = 3;
 const LOAD: Load = Load { keys: 8, removers: 1, readers: 2, pause: Duration::from_millis(5), token: None };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
+/// The Owned and the Replicated read-through group in which the checker looks for stale reads.
+const READ_THROUGH_GROUPS: [&str; 2] = ["counters", "replicated-counters"];
+/// The Owned key-value group with two replicas, and the Replicated one.
+const KEY_VALUE_GROUPS: [&str; 2] = ["sessions", "flags"];
 
-fn upgrade() -> Result<String> {
-    let (counters, keys) = (CountingSource::start(LOAD_TIME)?, CountingSource::start(Duration::ZERO)?);
-    let configuration = json!({
+fn configuration(counters: &CountingSource, keys: &CountingSource) -> Value {
+    json!({
+        "resources": {"limits": {"memory": "512Mi"}},
         "groups": [
-            {"name": "counters", "loader": "counters", "maxBytes": "16Mi"},
-            {"name": "unicode", "loader": "keys", "maxBytes": "16Mi"},
+            {"name": "unicode", "loaderName": "keys", "maxBytes": "16Mi"},
+            {"name": READ_THROUGH_GROUPS[0], "loaderName": "counters", "maxBytes": "16Mi"},
+            {"name": READ_THROUGH_GROUPS[1], "loaderName": "counters", "mode": "Replicated", "maxBytes": "16Mi"},
+            {"name": KEY_VALUE_GROUPS[0], "loader": "None", "copies": 2, "maxBytes": "16Mi"},
+            {"name": KEY_VALUE_GROUPS[1], "mode": "Replicated", "maxBytes": "16Mi"},
         ],
         "loaders": [
             {"name": "counters", "http": {"url": counters.url()}},
             {"name": "keys", "http": {"url": keys.url()}},
         ],
-        "stalenessBound": "2s",
-    });
-    let mut nodes = Nodes::start_with("upgrade", NODES, &configuration)?;
-    nodes.wait_serving()?;
-    let data: Vec<SocketAddr> = nodes.data();
-    let callers = load::start_process("upgrade-load", &nodes.addresses(), &load::FEW_CALLERS)?;
-    let check = Check::begin(&counters, &data, "counters", LOAD);
-    for release in ["FIRST_RELEASE_NODE", "GROUPCACHE_NODE"] {
+        "invalidation": {"stalenessBoundSeconds": 2},
+    })
+}
+
+/// Waits until the next node may be stopped: all nodes are owners, are ready and hold a read lease.
+fn wait_for_all(nodes: &Nodes) -> Result<()> {
+    wait_for_owners(nodes, NODES, &[0, 1, 2])?;
+    nodes.nodes.iter().try_for_each(Node::wait_ready)?;
+    nodes.wait_serving()
+}
+
+fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
+    let (previous, current) = (settings::path("PREVIOUS_RELEASE_NODE")?, settings::path("GROUPCACHE_NODE")?);
+    let lan = Lan::create(name, NODES)?;
+    lan.enter()?;
+    let counters = CountingSource::start_at(lan.clients.address, LOAD_TIME)?;
+    let keys = CountingSource::start_at(lan.clients.address, Duration::ZERO)?;
+    let mut nodes =
+        Nodes::start_binary(&previous, &lan.nodes, name, &configuration(&counters, &keys), discovery)?;
+    wait_for_all(&nodes)?;
+    let data: Vec<Address> = nodes.data().into_iter().map(Address::from).collect();
+    let mut entries = Entries::of_groups(&KEY_VALUE_GROUPS);
+    entries.write_batch(&data)?;
+    let callers = load::start_process(&format!("{name}-load"), &nodes.addresses(), &load::FEW_CALLERS)?;
+    let checks = READ_THROUGH_GROUPS.map(|group| Check::begin(&counters, &data, group, LOAD));
+
+    for (binary, when) in [(&current, "after the upgrade"), (&previous, "after the rollback")] {
         for node in 0..NODES {
             nodes.stop(node)?;
-            nodes.launch_program(&settings::path(release)?, node)?;
-            nodes.nodes[node].wait_ready()?;
-            nodes.wait_serving()?;
+            nodes.launch_binary(binary, node)?;
+            wait_for_all(&nodes)?;
+            entries.write_batch(&data)?;
         }
+        entries.ensure_readable(&data, when)?;
     }
-    let (report, verdict) = (load::stop_process(callers)?, check.end());
-    report.ensure_no_errors("while nodes of two releases took turns")?;
-    verdict.ensure_none_stale()?;
+
+    let (report, [owned, replicated]) = (load::stop_process(callers)?, checks.map(Check::end));
+    report.ensure_no_errors("during the upgrade and the rollback")?;
+    owned.ensure_none_stale()?;
+    replicated.ensure_none_stale()?;
     Ok(format!(
-        "{NODES} nodes became those of the earlier release and of this one again: {}; {}",
+        "{NODES} nodes upgraded from the previous release and rolled back: {}; 0 of {} key-value entries lost; \
+         Owned: {}; Replicated: {}",
         report.summary(),
-        verdict.summary()
+        entries.count(),
+        owned.summary(),
+        replicated.summary()
     ))
 }
 
-/// Catches: a message that one of the two releases does not understand, or misunderstands.
+fn run(name: &'static str, discovery: Discovery) {
+    let scenario = Scenario::begin(name);
+    // On a thread of its own, because a thread cannot leave the namespace that it enters.
+    let thread = thread::spawn(move || upgrade_and_roll_back(name, discovery));
+    scenario.end(&thread.join().expect("the scenario's thread ends").expect("the scenario passes"));
+}
+
+/// Catches: a message that one of the two releases does not understand, or misunderstands; key-value entries that one
+/// release cannot copy from the other.
 #[test]
-fn nodes_of_two_releases_are_one_ring() {
-    let scenario = Scenario::begin("upgrade");
-    scenario.end(&upgrade().unwrap());
+fn nodes_with_a_static_member_list_are_upgraded_and_rolled_back() {
+    run("upgrade_static", Discovery::List);
+}
+
+/// Catches: the same, and a gossip message or a state file that one of the two releases cannot read.
+#[test]
+fn nodes_that_use_gossip_are_upgraded_and_rolled_back() {
+    run("upgrade_gossip", Discovery::Gossip);
 }

@@ -3,13 +3,13 @@
 pub(crate) mod apt;
 pub mod cached_build;
 pub mod cargo;
-pub mod first_release;
 pub mod go;
 pub mod go_bench;
 pub mod go_fleet;
 pub mod host;
 pub mod interrupt;
 pub mod languages;
+pub mod previous_release;
 pub mod run;
 
 use std::path::PathBuf;

@@ -10,7 +10,7 @@ use groupcache_local_kubernetes::images::build::{self, Images};
 use groupcache_local_kubernetes::images::python;
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, first_release};
+use groupcache_local_kubernetes::tools::{self, previous_release};
 
 use crate::test::compiled::Build;
 use crate::test::scenarios::Scenarios;
@@ -57,7 +57,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         scenarios.set(&format!("{name}_IMAGE"), image.to_string());
     }
     if scenarios.has("alone::upgraded") {
-        set_first_release(cluster, &mut scenarios, progress)?;
+        set_previous_release(cluster, &mut scenarios, progress)?;
     }
     set_cluster(cluster, &mut scenarios);
     let logs = format!(
@@ -94,13 +94,13 @@ fn set_cluster(cluster: &Cluster, scenarios: &mut Scenarios) {
     scenarios.set("OPERATOR_DEPLOYMENT", install::RELEASE);
 }
 
-/// Loads the images of the first release, from which upgrades start, into the cluster. Tells the scenarios these and
-/// its chart.
-fn set_first_release(cluster: &Cluster, scenarios: &mut Scenarios, progress: &Progress) -> Result<()> {
-    let folder = first_release::ensure_built(progress)?;
+/// Imports the images of the previous release, from which upgrades start, and passes their names and its chart to the
+/// scenarios.
+fn set_previous_release(cluster: &Cluster, scenarios: &mut Scenarios, progress: &Progress) -> Result<()> {
+    let folder = previous_release::ensure_built(progress)?;
     let (node, operator) = build::import_release(cluster, &folder, progress)?;
-    scenarios.set("FIRST_RELEASE_CHART", folder.join("chart"));
-    for (name, image) in [("FIRST_RELEASE_NODE", &node), ("FIRST_RELEASE_OPERATOR", &operator)] {
+    scenarios.set("PREVIOUS_RELEASE_CHART", folder.join("chart"));
+    for (name, image) in [("PREVIOUS_RELEASE_NODE", &node), ("PREVIOUS_RELEASE_OPERATOR", &operator)] {
         scenarios.set(&format!("{name}_IMAGE"), image.to_string());
     }
     Ok(())

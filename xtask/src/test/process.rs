@@ -1,7 +1,7 @@
 //! The tier `process`: the scenarios of `e2e/tests/process`, with real processes on loopback.
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::tools::{self, first_release, go_fleet, host};
+use groupcache_local_kubernetes::tools::{self, go_fleet, host, previous_release};
 
 use crate::test::scenarios::Scenarios;
 use crate::test::world::World;
@@ -18,7 +18,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     // Before the build, which takes minutes, so that a misspelt `--only` fails at once.
     let mut scenarios = Scenarios::find("process", world)?;
     tools::ensure_test_tools(world.progress)?;
-    if ["connections", "cut_off", "joined"].iter().any(|module| scenarios.has(module)) {
+    let with_namespaces = ["changes_stay", "connections", "cut_off", "joined", "owned", "upgrade"];
+    if with_namespaces.iter().any(|module| scenarios.has(module)) {
         tools::ensure_network_tools(world.progress)?;
     }
     if ["alerts", "dashboard", "metrics"].iter().any(|module| scenarios.has(module)) {
@@ -46,8 +47,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         scenarios.set("GO_FLEET", go_fleet::ensure_built(world.progress)?);
     }
     if scenarios.has("upgrade") {
-        scenarios
-            .set("FIRST_RELEASE_NODE", first_release::ensure_built(world.progress)?.join("groupcache-node"));
+        let folder = previous_release::ensure_built(world.progress)?;
+        scenarios.set("PREVIOUS_RELEASE_NODE", folder.join("groupcache-node"));
     }
     for (name, path) in world.programs()? {
         scenarios.set(&name.to_uppercase().replace('-', "_"), path);

@@ -171,7 +171,11 @@ const PROCESS: &[Entry] = &[
         "a caller's trace goes through node, owner and loader; no call waits for the collector",
     ),
     with_all("traces::from_go", Behaviour, "the same from a client in Go, over HTTP and gRPC"),
-    with_all("upgrade", Promise, "P1: nodes of the previous release and of this one form one ring"),
+    with_all(
+        "upgrade",
+        Promise,
+        "P1, P3: a rolling upgrade from the previous release and back, with a static member list and with gossip",
+    ),
 ];
 
 const KUBERNETES: &[Entry] = &[
@@ -198,7 +202,11 @@ const KUBERNETES: &[Entry] = &[
         Promise,
         "P1, and writes of an operator that has lost its Lease are refused",
     ),
-    with_all("alone::upgraded", Promise, "P1: an upgrade from the first release under load, and back"),
+    with_all(
+        "alone::upgraded",
+        Promise,
+        "P1, P3: an upgrade from the previous release under load, and a rollback",
+    ),
     with_all(
         "alone::wrong_image",
         Behaviour,

@@ -1,9 +1,13 @@
-//! An upgrade from the first release to this one and back under load, the operator first and then the nodes.
+//! An upgrade from the previous release to this one and back, under load and with every kind of group.
+//!
+//! In each direction Helm replaces the operator, which then replaces the nodes.
 
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use groupcache_e2e::cachecluster::{CacheCluster, NAME};
+use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME};
+use groupcache_e2e::checker::Check;
+use groupcache_e2e::entries::Entries;
 use groupcache_e2e::fleet::Fleet;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::load::{self, PodLoad};
@@ -15,47 +19,69 @@ use groupcache_e2e::sources::Sources;
 use groupcache_e2e::undo::Undo;
 use groupcache_e2e::versions::Versions;
 
+/// The groups in addition to the Owned read-through groups that every cluster has.
+const EXTRA_GROUPS: [&str; 3] = [
+    "{name: replicated-counters, maxBytes: 8Mi, mode: Replicated, loaderName: counters}",
+    "{name: sessions, maxBytes: 8Mi, loader: None, copies: 2}",
+    "{name: flags, maxBytes: 8Mi, mode: Replicated}",
+];
+const KEY_VALUE_GROUPS: [&str; 2] = ["sessions", "flags"];
+
 /// Catches: a ledger, a certificate or an object that one of the releases cannot read; a message between nodes that one
-/// of them misunderstands.
+/// of them misunderstands; key-value entries that one release cannot copy from the other.
 #[test]
-fn the_first_release_becomes_this_one_and_the_first_again_under_load() {
+fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() {
     scenario("upgraded", |kubectl| -> Result<String> {
         let machines = Machines::of_the_cluster()?;
         let sources = Sources::start(&machines)?;
-        let _release = Undo::later("this release is not installed again", || Release::current()?.install());
+        let previous = Release::previous()?;
+        let _release = Undo::later("this release was not reinstalled", || Release::current()?.install());
         Release::uninstall(kubectl)?;
-        Release::earlier()?.install()?;
-        let cluster = CacheCluster::create(kubectl, &sources.spec())?;
+        previous.install()?;
+        // Every membership change takes about one staleness bound.
+        let spec = ClusterSpec { bound_seconds: 2, extra_groups: &EXTRA_GROUPS, ..sources.spec() };
+        let cluster = CacheCluster::create(kubectl, &spec)?;
         let uid = uid(kubectl)?;
         let fleet = Fleet::follow(kubectl, 3)?;
         sources.fill(&fleet, 1000)?;
+        let (nodes, mut entries) = (fleet.data(), Entries::of_groups(&KEY_VALUE_GROUPS));
+        machines.run_inside(|| entries.write_batch(&nodes))?;
         let versions = Versions::watch(kubectl, &machines, &fleet)?;
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &load::FEW_CALLERS)?;
-        let check = sources.check(&fleet)?;
+        let checks = [sources.check(&fleet)?, sources.check_group(&fleet, "replicated-counters")?];
 
-        let forth = change_release(&cluster, || Release::current()?.install())?;
-        let back = change_release(&cluster, Release::roll_back)?;
+        // Returns how long it took until all nodes ran the other release and the ring had converged.
+        let mut change_release = |change: fn() -> Result<()>, when: &str| -> Result<String> {
+            let (before, began) = (cluster.pods()?, Instant::now());
+            change()?;
+            // A rollout begins with the highest ordinal.
+            for pod in before.iter().rev() {
+                cluster.wait_replaced(pod)?;
+                machines.run_inside(|| entries.write_batch(&nodes))?;
+            }
+            cluster.wait_converged(3)?;
+            let took = began.elapsed();
+            machines.run_inside(|| entries.ensure_readable(&nodes, when))?;
+            Ok(format_time(took))
+        };
+        let upgrade = change_release(|| Release::current()?.install(), "after the upgrade")?;
+        let rollback = change_release(Release::roll_back, "after the rollback")?;
 
-        let (report, verdict) = (load.stop()?, check.end());
-        report.ensure_no_errors("while the release changed")?;
-        verdict.ensure_none_stale()?;
+        let (report, [owned, replicated]) = (load.stop()?, checks.map(Check::end));
+        report.ensure_no_errors("during the upgrade and the rollback")?;
+        owned.ensure_none_stale()?;
+        replicated.ensure_none_stale()?;
         ensure!(uid == self::uid(kubectl)?, "the CacheCluster was replaced");
         Ok(format!(
-            "from the first release to this one in {forth}, back in {back}; {}; {}; {}",
+            "upgraded from the previous release in {upgrade}, rolled back in {rollback}; {}; {}; \
+             0 of {} key-value entries lost; Owned: {}; Replicated: {}",
             report.summary(),
             versions.end()?,
-            verdict.summary()
+            entries.count(),
+            owned.summary(),
+            replicated.summary()
         ))
     });
-}
-
-/// Changes the release, and waits until all nodes have it and the ring has converged; returns how long that took.
-fn change_release(cluster: &CacheCluster<'_>, change: impl FnOnce() -> Result<()>) -> Result<String> {
-    let (before, began) = (cluster.pods()?, Instant::now());
-    change()?;
-    cluster.wait_all_replaced(&before)?;
-    cluster.wait_converged(3)?;
-    Ok(format_time(began.elapsed()))
 }
 
 fn uid(kubectl: &Kubectl) -> Result<String> {

@@ -1,4 +1,4 @@
-//! Builds the first release from the git history, for tests of upgrades.
+//! Builds the previous release from the git history, for the upgrade tests.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,20 +9,20 @@ use crate::progress::Progress;
 use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{cargo, host, run};
 
-/// The commit of the first release. Its stored data and messages have format 1.
-const COMMIT: &str = "1d42434c10c27133344c70597aad088230f10860";
+/// The commit of the previous release. Update it after each release.
+const COMMIT: &str = "d1707d0902288d51781d02b7701640a482ad225e";
 const PROGRAMS: [&str; 2] = ["groupcache-node", "groupcache-operator"];
-/// Settings for a short build whose programs are fast enough for the scenarios.
+/// Settings for a quick build whose binaries are fast enough for the scenarios.
 const PROFILE: [(&str, &str); 2] =
     [("CARGO_PROFILE_DEV_OPT_LEVEL", "1"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
 
-/// Returns a folder with the programs of the release, and with its chart in `chart`.
+/// Returns a folder with the binaries of the release, and with its chart in `chart`.
 ///
 /// # Errors
 /// When the git history does not contain the commit, or the build fails.
 pub fn ensure_built(progress: &Progress) -> Result<PathBuf> {
     let version = cached_build::fingerprint(&[], &[COMMIT, PROFILE[0].1])?;
-    let title = "building the first release, for tests of upgrades (once)";
+    let title = "building the previous release, for the upgrade tests (once)";
     CachedBuild { name: "release", version: &version, title }.ensure(progress, build)
 }
 
@@ -34,7 +34,7 @@ fn build(into: &Path) -> Result<()> {
     let mut git = Command::new("git");
     git.current_dir(host::workspace()).args(["archive", "--output"]).arg(&archive).arg(COMMIT);
     run::output(&mut git)
-        .context("the git history does not contain the first release: run `git fetch --unshallow`")?;
+        .context("the git history does not contain the previous release: run `git fetch --unshallow`")?;
     run::output(Command::new("tar").arg("xf").arg(&archive).arg("-C").arg(&sources))?;
     let mut command = cargo::command();
     command.current_dir(&sources).args(["build", "--locked"]).envs(PROFILE);
