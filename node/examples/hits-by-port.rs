@@ -1,4 +1,4 @@
-//! Gets of cached keys through a connection in memory, for tools that count instructions: `hits-by-port WAY GETS`.
+//! Runs cache hits over an in-memory connection, for tools that count instructions: `hits-by-port PROTOCOL GETS`.
 
 use std::io;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ const MEMORY_BYTES: u64 = 64 << 20;
 /// The first bytes of an HTTP/2 client: empty settings, and a flow-control window for all responses.
 const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\0\0\x04\x08\0\0\0\0\0\x7f\0\0\0";
 
-/// A way to reach the cache, with the request for the key.
+/// The protocol with which the key is requested.
 #[derive(Clone, Copy)]
 enum Way {
     Http,
@@ -100,7 +100,7 @@ impl Acceptor for One {
     }
 }
 
-/// Serves one connection on the port that this way leads to.
+/// Serves one connection on the port for this protocol.
 fn serve(way: Way, groups: Arc<Groups>, stream: DuplexStream) {
     let calls = Calls::new(groups, Incoming::new(MEMORY_BYTES), Access::open());
     let (outgoing, metrics) = (Outgoing::new(MEMORY_BYTES), ConnectionMetrics::default());

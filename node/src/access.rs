@@ -1,7 +1,7 @@
-//! Access control of the data port: combines the rules of the configuration with the tokens of a folder.
+//! Access control for the data port: combines the configured rules with the tokens in a directory.
 //!
-//! A node with a folder of tokens refuses all calls until it knows the rules. The rules contain only the names of
-//! tokens, so that neither the ledger nor a snapshot on disk gives access.
+//! A node with a token directory rejects all calls until it has the rules. Rules refer to tokens only by name, so
+//! neither the ledger nor a snapshot on disk contains credentials.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -26,12 +26,12 @@ pub mod metrics;
 pub mod rules;
 pub mod tokens;
 
-/// The access control of the data port. Cheap to clone; clones share it.
+/// Access control for the data port. Cheap to clone; clones share state.
 #[derive(Clone, Debug)]
 pub struct Access {
     /// `None`: no token is required.
     token_check: Option<Arc<TokenCheck>>,
-    /// The warning was logged that the port is open although the configuration has rules.
+    /// Whether the node has warned that the port is open although the configuration has rules.
     has_warned: Arc<AtomicBool>,
 }
 
@@ -43,19 +43,19 @@ struct TokenCheck {
     metrics: AccessMetrics,
 }
 
-/// A caller, identified by its token. Its rights are checked for each request, because a token may be revoked while a
+/// A caller, identified by its token. Permissions are checked per request, because a token may be revoked while a
 /// stream is open.
 #[derive(Clone, Copy)]
 pub struct Caller(Digest);
 
 impl fmt::Debug for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Without the digest: it could be compared with those of known tokens.
+        // Omit the digest, which could be compared with the digests of known tokens.
         f.write_str("Caller")
     }
 }
 
-/// The reason for refusing a call.
+/// Why a call was denied.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Denied {
     /// This node has no configuration yet; another one may have it.
@@ -102,10 +102,10 @@ impl Access {
         Access { token_check: None, has_warned: Arc::default() }
     }
 
-    /// Requires a token of the folder for each call. Until the rules are known, all calls are refused.
+    /// Requires a token of the directory for each call. Until the rules are known, all calls are rejected.
     ///
     /// # Errors
-    /// If the folder cannot be read.
+    /// If the directory cannot be read.
     pub fn with_tokens(folder: &Path, metrics: AccessMetrics) -> anyhow::Result<Self> {
         let tokens = Tokens::read(folder)
             .with_context(|| format!("the folder of --token-dir {} cannot be read", folder.display()))?;
@@ -131,7 +131,7 @@ impl Access {
         }
     }
 
-    /// Reloads the tokens whenever the folder changes.
+    /// Reloads the tokens whenever the directory changes.
     pub async fn watch(self, folder: PathBuf) {
         let Some(token_check) = self.token_check else { return };
         let reload = |folder: &Path| {
@@ -158,10 +158,10 @@ impl Access {
     }
 
     /// Checks whether the caller may use `verb` in a group. `group` is the requested name, which may be an alias;
-    /// `main_name` returns the group's main name.
+    /// `main_name` returns the group's canonical name.
     ///
     /// # Errors
-    /// If the caller may not.
+    /// If the caller lacks the permission.
     pub fn allow(
         &self,
         caller: Option<&Caller>,
@@ -173,7 +173,7 @@ impl Access {
         token_check.count(token_check.allow(caller, verb, group, main_name))
     }
 
-    /// Like [`Access::identify`] and [`Access::allow`] together, but without counting a refusal.
+    /// Like [`Access::identify`] and [`Access::allow`] together, but without counting a rejection.
     pub(crate) fn admits(
         &self,
         headers: &HeaderMap,

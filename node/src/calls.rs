@@ -1,4 +1,4 @@
-//! What all endpoints share: finding the group, checking access and key, and answering by the deadline.
+//! Request handling shared by all protocols: group lookup, access control, key validation and deadlines.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,10 +33,10 @@ pub use error::CallError;
 pub(crate) use hit::LargeHit;
 pub(crate) use many::Gathered;
 
-/// Most bytes of values in one GetMany: by default gRPC clients refuse messages of more than 4 MiB.
+/// Maximum total size of the values in one GetMany. By default, gRPC clients reject messages over 4 MiB.
 const MAX_MANY_BYTES: usize = (4 << 20) - (256 << 10);
 
-/// Answers calls from the groups. Cheap to clone.
+/// Serves application calls from the groups. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Calls {
     groups: Arc<Groups>,
@@ -44,7 +44,7 @@ pub struct Calls {
     access: Access,
 }
 
-/// The calls of one caller. Each checks whether the caller may make it.
+/// [`Calls`] bound to one caller. Each method checks the caller's permissions.
 #[derive(Clone, Copy, Debug)]
 pub struct CallerCalls<'a> {
     calls: &'a Calls,
@@ -53,13 +53,13 @@ pub struct CallerCalls<'a> {
 }
 
 impl Calls {
-    /// Answers calls from these groups, if `access` allows them. Large requests take memory from `incoming`.
+    /// Serves `groups` to the callers that `access` allows. Large requests reserve memory from `incoming`.
     #[must_use]
     pub fn new(groups: Arc<Groups>, incoming: Incoming, access: Access) -> Self {
         Calls { groups, incoming, access }
     }
 
-    /// The groups that answer.
+    /// The groups being served.
     pub(crate) fn groups(&self) -> &Arc<Groups> {
         &self.groups
     }
@@ -69,17 +69,17 @@ impl Calls {
         &self.incoming
     }
 
-    /// Which callers are allowed.
+    /// The access control of the data port.
     pub(crate) fn access(&self) -> &Access {
         &self.access
     }
 
-    /// The time of the groups' clock, which the times of entries refer to.
+    /// The current time on the groups' clock, which entry timestamps refer to.
     pub(crate) fn now(&self) -> Instant {
         self.groups.leases().clock().now()
     }
 
-    /// The calls of this caller. `None` for a caller without a token.
+    /// Binds the calls to a caller (`None` for a caller without a token).
     #[must_use]
     pub fn of(&self, caller: Option<Caller>) -> CallerCalls<'_> {
         CallerCalls { calls: self, caller, origin: Origin::Client }
@@ -87,14 +87,13 @@ impl Calls {
 }
 
 impl CallerCalls<'_> {
-    /// The same calls, for a process that takes this node for the owner of its keys: its Gets are answered here and
-    /// never forwarded.
+    /// Treats the caller as a peer that considers this node the owner of its keys, so its Gets are never forwarded.
     #[must_use]
     pub(crate) fn as_owner(self) -> Self {
         CallerCalls { origin: Origin::Peer, ..self }
     }
 
-    /// Gets one key, with the permit to send the answer.
+    /// Gets one key and acquires a permit to send the response.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -108,7 +107,7 @@ impl CallerCalls<'_> {
         self.get_with_hit(None, group, key, deadline, unsent).await
     }
 
-    /// The same, but `hit` is the answer if the key was already found in the cache.
+    /// Like [`Self::get`], but uses `hit` if the key was already found in the cache.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -129,7 +128,7 @@ impl CallerCalls<'_> {
         unsent.reserve_for(first?, deadline, ask).await
     }
 
-    /// Gets one key, without a permit to send the answer.
+    /// Gets one key without acquiring a send permit.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -139,7 +138,7 @@ impl CallerCalls<'_> {
         key: Bytes,
         deadline: Instant,
     ) -> Result<Answer, CallError> {
-        // Most Gets end here, without a task, a timer or a copy. The rest need not look into the cache again.
+        // Fast path: a hit needs no task, timer or copy. A miss does not repeat the cache lookup.
         if let Some(answer) = self.cached(group, &key)? {
             return Ok(answer);
         }
@@ -147,7 +146,7 @@ impl CallerCalls<'_> {
         let key = Key::new(key, group.settings().max_key_bytes)?;
         // Boxed, so that the future of a hit is small: some callers move it several times.
         let get = Box::pin(timeout_at(deadline, group.get_uncached(key, self.origin, deadline)));
-        // Ends at the deadline, even if the group does not.
+        // Enforce the deadline even if the group does not.
         Ok(get.await.unwrap_or(Err(GetError::DeadlineExceeded))?)
     }
 
@@ -160,8 +159,7 @@ impl CallerCalls<'_> {
         Ok(self.calls.groups.cached(group, key, self.origin))
     }
 
-    /// Removes keys from every node. Values that are loaded with a lower source version than `source_version` are not
-    /// kept.
+    /// Invalidates keys on every node. Values loaded later with a source version below `source_version` are not cached.
     ///
     /// # Errors
     /// [`CallError::Partial`] names every node that did not acknowledge.
@@ -180,7 +178,7 @@ impl CallerCalls<'_> {
         // node that does not know the new limit.
         let limit = MAX_KEY_BYTES as usize;
         let keys = keys.into_iter().map(|key| Key::new(key, limit)).collect::<Result<Vec<_>, _>>()?;
-        // If this wait times out, the Remove itself goes on.
+        // The Remove continues even if this wait times out.
         call_result(
             timeout_at(with_naming_time(deadline), group.remove(keys, source_version, deadline)).await,
         )
@@ -196,8 +194,7 @@ impl CallerCalls<'_> {
         call_result(timeout_at(with_naming_time(deadline), group.flush(deadline)).await)
     }
 
-    /// Stores a value at the key's owner, and removes older values from every node. If the group's ttl is shorter than
-    /// `ttl`, it applies.
+    /// Stores a value on the key's owner and invalidates older values on every node. The group's TTL caps `ttl`.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -218,10 +215,10 @@ impl CallerCalls<'_> {
         call_result(timeout_at(with_naming_time(deadline), set).await)
     }
 
-    /// The longest value that a Set of this key may have.
+    /// The maximum value size for a Set of this key.
     ///
     /// # Errors
-    /// If there is no such group, the key is invalid, or the caller may not Set it.
+    /// If the group does not exist, the key is invalid, or the caller may not Set it.
     pub(crate) fn max_value_bytes(&self, group: &str, key: &Bytes) -> Result<usize, CallError> {
         self.allow(Verb::Set, group)?;
         let settings = self.group(group)?.settings();
@@ -235,7 +232,7 @@ impl CallerCalls<'_> {
         self.group(group)
     }
 
-    /// Checked before anything else: a caller without the right must not learn which groups there are.
+    /// Runs before any other check, so that an unauthorized caller cannot find out which groups exist.
     fn allow(&self, verb: Verb, group: &str) -> Result<(), CallError> {
         let canonical_name = || self.calls.canonical_name(group);
         Ok(self.calls.access.allow(self.caller.as_ref(), verb, group, canonical_name)?)
@@ -264,7 +261,7 @@ fn check_key_count(keys: usize) -> Result<(), CallError> {
     Err(CallError::Invalid(format!("{keys} keys; at most {MAX_KEYS} are allowed at a time")))
 }
 
-/// A group without a loader numbers its changes itself, and the versions of a source would not fit into that order.
+/// Rejects a source version for a key-value group, which assigns the versions of its writes itself.
 fn check_version(group: &Group, source_version: Option<u64>) -> Result<(), CallError> {
     if source_version.is_none() || !group.is_key_value() {
         return Ok(());
@@ -273,15 +270,14 @@ fn check_version(group: &Group, source_version: Option<u64>) -> Result<(), CallE
     Err(CallError::Invalid(format!("the group {name} has no loader: leave out the source version")))
 }
 
-/// At its deadline a Remove returns the names of the nodes that have not acknowledged. It gets this much longer to do
-/// so.
+/// Extra time past the deadline for a Remove to report which nodes have not acknowledged.
 const NAMING_TIME: Duration = Duration::from_millis(10);
 
 fn with_naming_time(deadline: Instant) -> Instant {
     deadline + NAMING_TIME
 }
 
-/// The result of a change that may have timed out.
+/// Flattens the result of a write that may have timed out.
 fn call_result<T, E: Into<CallError>>(result: Result<Result<T, E>, Elapsed>) -> Result<T, CallError> {
     result.map_or(Err(GetError::DeadlineExceeded.into()), |result| result.map_err(Into::into))
 }

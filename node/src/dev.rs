@@ -36,20 +36,21 @@ const EXAMPLE: &str = include_str!("dev/unicode.yaml");
 /// The port of the source in [`EXAMPLE`].
 const NAMES_PORT: u16 = 9000;
 
-/// Interval for updating the cluster. It is short because the few nodes run in this process.
+/// The reconcile interval. It can be short because the few nodes run in this process.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Run the cluster that a CacheCluster file describes on this machine, with its nodes and groups. The file is checked
-/// by the same rules as in Kubernetes.
+/// Run the cluster that a CacheCluster file describes locally, with its nodes and groups. The file is validated by the
+/// same rules as in Kubernetes.
 ///
-/// Without a file: three nodes, with the names of Unicode characters as their source. Changes of the file are applied
-/// while it runs, as by `kubectl apply`. All ports are on 127.0.0.1. Ctrl-C stops everything and leaves nothing behind.
+/// Without a file, it runs three nodes that cache the names of Unicode characters. Edits to the file are applied while
+/// it runs, as with `kubectl apply`. All ports listen on 127.0.0.1. Ctrl-C stops everything and cleans up.
 #[derive(Clone, Debug, Args)]
 pub struct DevArgs {
-    /// YAML or JSON with a CacheCluster or its spec alone, and the Secrets that it names. `-`: standard input.
+    /// YAML or JSON file with a CacheCluster or just its spec, plus the Secrets it references. `-` reads standard
+    /// input.
     file: Option<PathBuf>,
 
-    /// Only check the file. The exit code is 1 if it is invalid.
+    /// Only validate the file. Exits with 1 if it is invalid.
     #[arg(long, requires = "file")]
     check: bool,
 
@@ -57,25 +58,24 @@ pub struct DevArgs {
     #[arg(long, conflicts_with_all = ["file", "check"])]
     example: bool,
 
-    /// The first node's port for applications; the other nodes use the following ports.
+    /// The first node's data port; the other nodes use the following ports.
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
     port: u16,
 
-    /// The first node's port for metrics; the other nodes use the following ports.
+    /// The first node's admin port (metrics); the other nodes use the following ports.
     #[arg(long, value_name = "PORT", default_value_t = 9090)]
     admin_port: u16,
 
-    /// The local address of a loader, of the database that it queries, or of the database with this name, if the
-    /// address in the file is only valid in the cluster. For example `users=127.0.0.1:9000`. May be repeated.
+    /// Override an in-cluster address with a local one, for example `users=127.0.0.1:9000`. NAME is a loader (for a SQL
+    /// loader, this sets the address of its database) or a database. May be repeated.
     #[arg(long = "loader", value_name = "NAME=HOST:PORT", value_parser = loader_address)]
     loaders: Vec<(String, String)>,
 
-    /// Serve the names of Unicode characters on this port, as a source for trials. Without a file they are always
-    /// served.
+    /// Serve the names of Unicode characters on this port, as a demo source. Always on without a file.
     #[arg(long, value_name = "PORT")]
     names: Option<u16>,
 
-    /// The format of the output: text for people, or JSON for programs.
+    /// Output format: human-readable text or JSON.
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     output: OutputFormat,
 
@@ -174,7 +174,7 @@ async fn serve(
     }
 }
 
-/// Names the flags that help if a port is in use.
+/// Adds a hint about the port flags if a port is in use.
 fn with_port_flags(error: anyhow::Error) -> anyhow::Error {
     let causes = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
     if causes.map(std::io::Error::kind).any(|kind| kind == ErrorKind::AddrInUse) {
@@ -197,7 +197,7 @@ fn apply(spec: ClusterSpec, ring: &mut Ring) -> anyhow::Result<bool> {
 fn read_input() -> mpsc::Receiver<String> {
     let (sender, receiver) = mpsc::channel(1);
     let input = std::io::stdin();
-    // A background job must not read from the terminal: the system would stop the process.
+    // A background job must not read from the terminal: the OS would stop the process.
     if input.is_terminal() && tcgetpgrp(&input).ok() != Some(getpgrp()) {
         return receiver;
     }

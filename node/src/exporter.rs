@@ -1,4 +1,4 @@
-//! Reads the state of the node at each scrape, beside the counters of its groups.
+//! Metrics that are read from the node's state at scrape time, in addition to the counters of its groups.
 
 use std::fmt;
 use std::sync::Arc;
@@ -157,7 +157,7 @@ fn timestamp(at: Option<SystemTime>) -> Vec<Series> {
     at.map_or_else(Vec::new, |at| one(seconds(at)))
 }
 
-/// All metrics of the node, by name, without those that every process has.
+/// All metrics of the node, sorted by name, except the standard process metrics.
 #[must_use]
 pub fn declared() -> Vec<Metric> {
     let mut metrics = Metrics::declared();

@@ -1,11 +1,10 @@
-//! Go processes with a library of the groupcache family. They use this node as a peer, and may own keys that this node
-//! fetches from them.
+//! Interoperability with Go processes that use a library of the groupcache family. They use this node as a peer, and
+//! may own keys that this node fetches from them.
 //!
-//! `transport` serves their requests. This module has the client:
-//!
-//! * `owners` implements the group's `Peers` for nodes and Go processes; `process` calls one Go process, `response`
+//! * `server`, `galaxycache` and `family` serve their requests.
+//! * `owners` implements the group's `Peers` for nodes and Go processes; `process` calls one Go process, and `response`
 //!   interprets its responses.
-//! * `faults` counts and logs problems between nodes and Go processes, `moment` converts expiry times.
+//! * `problems` counts and logs problems between nodes and Go processes; `timestamp` converts expiry times.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -49,7 +48,7 @@ struct CurrentSettings {
 }
 
 impl GoPeers {
-    /// Creates it without settings.
+    /// Creates an unconfigured instance.
     #[must_use]
     pub fn new(metrics: GoMetrics, peer_metrics: PeerMetrics) -> Arc<Self> {
         let faults = Faults::new(metrics.clone());

@@ -1,7 +1,7 @@
-//! Makes glibc return large blocks of the heap to the system.
+//! Makes glibc return large blocks of the heap to the OS.
 //!
-//! At first glibc maps each block of 128 KiB or more separately, so that the system gets it back when it is freed. But
-//! with the first such `free` it raises that threshold, and places blocks of that size among the others. Values of many
+//! At first glibc maps each block of 128 KiB or more separately, so that the OS gets it back when it is freed. But with
+//! the first such `free` it raises that threshold, and places blocks of that size among the others. Values of many
 //! sizes then leave holes that the next ones do not fit: with caches of 140 MiB a process needed 260 MiB.
 
 use std::env;
@@ -13,8 +13,9 @@ use std::process::Command;
 /// large blocks are placed among the others.
 const SETTINGS: [(&str, &str); 2] = [("MALLOC_MMAP_THRESHOLD_", "131072"), ("MALLOC_MMAP_MAX_", "16384")];
 
-/// Sets the threshold for the lifetime of the process. glibc reads it from the environment before `main`, so the
-/// process executes itself once more. Must be called before other threads start. Settings of the user stay.
+/// Fixes the threshold for the lifetime of the process. glibc reads it from the environment before `main`, so the
+/// process re-executes itself. Must be called before other threads start. Does nothing if the user has set either
+/// variable.
 pub fn set_up() {
     let is_set = SETTINGS.iter().any(|(name, _)| env::var_os(name).is_some());
     if is_set || !cfg!(all(target_os = "linux", target_env = "gnu")) {

@@ -26,7 +26,7 @@ pub(crate) mod problem;
 pub mod request;
 pub(crate) mod value;
 
-/// Longest part of a path that a message repeats.
+/// Maximum length of a path quoted in an error message.
 const MAX_SHOWN_BYTES: usize = 256;
 
 /// The route of this API.
@@ -91,7 +91,7 @@ pub async fn unknown_path(request: Request<Body>) -> Response {
     problem(StatusCode::NOT_FOUND, "path", "There is no such path", &detail)
 }
 
-/// Refuses a request. Its body is still read, because many clients read no response before they have sent everything.
+/// Rejects a request. Its body is still read, because many clients read no response before they have sent everything.
 pub(crate) async fn refuse(request: Request<Body>, error: &CallError) -> Response {
     let (head, mut body) = request.into_parts();
     value::drain(&head, &mut body, deadlines::deadline(None)).await;

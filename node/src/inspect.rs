@@ -1,4 +1,4 @@
-//! What a node tells people of itself, of its most used keys, and of one key.
+//! Introspection: a node's status, its hot keys, and the state of one key.
 //!
 //! `service` serves it on the data port, and `page` on the admin port. Both decide which groups a caller may see.
 
@@ -23,7 +23,7 @@ use crate::program::NodeProgram;
 pub(crate) mod page;
 pub(crate) mod service;
 
-/// The keys that a node names for each of the three rates.
+/// The number of hot keys reported for each of the three rates.
 const HOT_KEYS: usize = 32;
 
 /// Reads the state of a node. Cheap to clone.
@@ -145,7 +145,7 @@ impl Inspector {
     }
 }
 
-/// The first keys of these groups by each rate. No more than these and the keys of one group are held at a time.
+/// The top keys of these groups by each rate. Holds only those and the keys of one group in memory at a time.
 fn hot_keys(groups: &[Arc<Group>]) -> Vec<wire::HotKey> {
     let rates: [fn(&wire::HotKey) -> f64; 3] = [|key| key.gets, |key| key.loads, |key| key.waits];
     let mut first = Vec::new();
@@ -156,7 +156,7 @@ fn hot_keys(groups: &[Arc<Group>]) -> Vec<wire::HotKey> {
             wire::HotKey { group: name.to_string(), key, is_cut, gets, loads, waits, owner, value_bytes }
         };
         first.extend(group.hot_keys().into_iter().map(convert));
-        // Each rate moves its first keys to the front, behind those of the rates before it.
+        // Each rate moves its top keys to the front, behind those of the preceding rates.
         let mut kept = 0;
         for rate in rates {
             first[kept..].sort_by(|one, other| rate(other).total_cmp(&rate(one)));

@@ -1,22 +1,24 @@
-//! The cache node: a member of a ring with ports for applications.
+//! The cache node: a ring member with ports for applications.
 //!
-//! Start reading at [`node`]. The member itself is the crate `groupcache-member`; `program` says what a node adds to
-//! it: the loaders and change feeds of `groupcache-sources`, and these modules:
+//! This crate is internal to the project and has no stable API; see `docs/reference/rust-api.md` for what is public.
 //!
-//! * [`calls`]: what all ports for applications share: finding the group, checking access and key, answering in time.
-//! * [`data`]: the data port, with [`mod@http`] and [`grpc`]. [`redis`]: a port for Redis clients.
-//! * `owner_headers`: tell clients of the data port which node owns a key.
-//! * [`access`]: checks the tokens of callers. `names`: shortens the names that they send.
-//! * [`go_peers`]: Go processes that use this node as a peer, or own keys beside the nodes.
-//! * [`start`]: from flags and files to the configuration of a node.
-//! * [`dev`]: runs the cluster that a file describes in one process.
-//! * [`metrics`]: what the parts count. [`exporter`]: what is read at each scrape.
-//! * `inspect`: what a node tells people of itself and of its keys.
-//! * [`traces`]: spans for the calls of applications, and their way to a collector.
-//! * [`heap`]: makes the allocator return large blocks to the system when they are freed.
-//! * [`runtime`]: the threads that run all of this.
+//! Start reading at [`node`]. The member itself is in `groupcache-member`. `program` wires up what a node adds to it:
+//! the loaders and change feeds of `groupcache-sources`, and these modules:
 //!
-//! The node does not know Kubernetes: the operator pushes the members of the ring to it.
+//! * [`calls`]: request handling shared by all protocols: group lookup, access control, key validation, deadlines.
+//! * [`data`]: the data port, with [`mod@http`] and [`grpc`]. [`redis`]: the port for Redis clients.
+//! * `owner_headers`: tells clients of the data port which node owns a key.
+//! * [`access`]: token authentication and authorization. `names`: truncates caller-supplied names.
+//! * [`go_peers`]: Go processes that use this node as a peer, or own keys alongside the nodes.
+//! * [`start`]: builds a node's configuration from flags and files.
+//! * [`dev`]: runs a whole cluster in one process.
+//! * [`metrics`]: counters. [`exporter`]: metrics read at scrape time.
+//! * `inspect`: node status and key introspection.
+//! * [`traces`]: spans for application calls, and their export to a collector.
+//! * [`heap`]: makes the allocator return large freed blocks to the operating system.
+//! * [`runtime`]: the async runtime.
+//!
+//! The node has no dependency on Kubernetes: the operator pushes the ring's membership to it.
 
 pub mod access;
 pub mod calls;

@@ -1,4 +1,4 @@
-//! The program: parses the flags, starts the node, and waits for its end.
+//! The binary: parses the flags, starts the node, and waits for it to shut down.
 
 use std::io::Write;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! The metrics of a node, as the parts that count them declare them. `exporter` has those that are read at each scrape.
+//! The metrics that a node's components update. Those read at scrape time are in `exporter`.
 //!
 //! Labels are groups, outcomes and codes, but never keys, clients or addresses.
 
@@ -21,7 +21,7 @@ pub struct Metrics {
     pub loads: LoadMetrics,
     /// Calls from and to Go processes.
     pub go: GoMetrics,
-    /// Calls that were refused because of their token.
+    /// Calls that were rejected because of their token.
     pub access: AccessMetrics,
     /// Change feeds, by database.
     pub feeds: FeedMetrics,

@@ -1,9 +1,9 @@
-//! Names that callers have chosen, as messages and spans repeat them.
+//! Truncates caller-supplied names for use in messages and spans.
 
-/// The longest part of a name that is repeated. Every valid name of a group fits.
+/// The maximum length kept. Every valid group name fits.
 const MAX_CHARS: usize = 64;
 
-/// The beginning of a name.
+/// Truncates `name` to [`MAX_CHARS`] characters.
 pub(crate) fn shortened(name: &str) -> String {
     name.chars().take(MAX_CHARS).collect()
 }

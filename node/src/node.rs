@@ -1,4 +1,4 @@
-//! The node: a member of a ring with additional ports for applications and for probes. How it starts and stops.
+//! Startup and shutdown of a node: a ring member with additional ports for applications and probes.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,8 +36,8 @@ use crate::start::config::Config;
 /// Concurrent calls on one client connection.
 const CLIENT_STREAMS: u32 = 128;
 
-/// Time limit for closing all ports, and the share of it for the ports of applications. Kubernetes kills a node 25 s
-/// after its drain delay (`operator/src/decide/plan/statefulset.rs`).
+/// Timeout for closing all ports, and the share of it for the ports of applications. Kubernetes kills a node 25 s after
+/// its drain delay (`operator/src/decide/plan/statefulset.rs`).
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(23);
 const CLIENT_CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -165,7 +165,7 @@ impl Node {
         }
     }
 
-    /// Stops at once and drops all connections, as a crash would.
+    /// Stops immediately and drops all connections, as a crash would.
     pub async fn kill(self) {
         let ports = [self.data_port, self.member.port, self.admin_port].into_iter().chain(self.redis_port);
         join_all(ports.map(Port::cut)).await;

@@ -8,11 +8,11 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 /// The name of the node that owns the key.
 const OWNER: HeaderName = HeaderName::from_static("groupcache-owner");
 
-/// The name of the node that answers, by which a client tells its connections apart.
+/// The name of the responding node, which a client uses to tell its connections apart.
 const NODE: HeaderName = HeaderName::from_static("groupcache-node");
 
-/// The headers of the answer for a key. There are none unless another node had to be asked: hits stay cheap, and a copy
-/// of a popular key is there to take load off its owner.
+/// The headers of the response for a key. They are set only if another node had to be asked: hits stay cheap, and a hot
+/// copy exists to take load off the owner.
 pub(crate) fn of(groups: &Groups, key: &[u8], answer: &Answer) -> HeaderMap {
     let headers = || {
         // Clients cannot call Go processes.

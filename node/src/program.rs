@@ -87,7 +87,7 @@ impl NodeProgram {
 
 impl Program for NodeProgram {
     fn configure(&self, configuration: ValidConfiguration, view: &View) -> Groups {
-        // Before the groups, so that no group ever answers a caller that may not use it.
+        // Apply the rules before the groups, so that no group ever serves an unauthorized caller.
         self.access.set_rules(configuration.access);
         self.go.update(configuration.go_peers, view);
         self.redis_group.set(configuration.redis);

@@ -1,18 +1,18 @@
-//! The Redis protocol on a port of its own, for Redis clients in any language.
+//! The Redis protocol (RESP) on a separate port, for Redis clients in any language.
 //!
-//! A key is `group:key`, or the key alone if there is only one group, or if the settings name a group for such keys. A
-//! GET of a missing key loads it: nil means that the source has no such key, never that the source has failed.
+//! A key is `group:key`. The prefix is optional if there is only one group, or the settings name a default group. A GET
+//! of a missing key loads it: nil means that the source has no such key, never that the source has failed.
 //!
-//! * `session`: one connection. `input`: reads ahead. `queue`: commands that run side by side, with their order.
-//! * `work`: keeps the input and the queue going while the session waits.
-//! * `request`: parses commands, and refuses invalid ones with the messages of Redis. `reply`: encodes replies.
-//! * `commands`: the table of all commands, with the functions that run them. `keys`: which of their words are keys.
-//! * `call`: a command with keys that is being run. `client`: the state of one client.
-//! * `database`: the groups that clients mean if they name none.
-//! * `suspensions`: notices clients that have given up while this process was suspended.
+//! * `session`: one connection. `input`: read-ahead. `queue`: concurrent commands and the order of their replies.
+//! * `work`: drives the input and the queue while the session waits.
+//! * `request`: parses commands, and rejects invalid ones with Redis's messages. `reply`: encodes replies.
+//! * `commands`: the command table and its handlers. `keys`: which arguments are keys.
+//! * `call`: a running command with keys. `client`: per-client state.
+//! * `database`: maps Redis databases to groups.
+//! * `suspensions`: detects clients that gave up while this process was suspended.
 //! * `transaction`: the commands between MULTI and EXEC. `watch`: the key on which they depend.
-//! * `pattern`: patterns for keys. `quoted`: words in quotes, as people type them.
-//! * `tracking`: tells clients that keep copies when a key was removed.
+//! * `pattern`: glob patterns for keys. `quoted`: quoted arguments of inline commands.
+//! * `tracking`: invalidation messages for client-side caching.
 
 mod call;
 mod client;
@@ -50,13 +50,13 @@ use crate::redis::session::Session;
 use crate::redis::suspensions::Suspensions;
 use crate::redis::tracking::Tracker;
 
-/// The memory limit of the node divided by this may be used for tracked keys: with 256 MiB for about 100,000.
+/// Tracked keys may use 1/16 of the node's memory limit: about 100,000 keys with 256 MiB.
 const TRACKING_DIVISOR: u64 = 16;
 
-/// The same for commands in progress: with 256 MiB for about 2,000.
+/// Running commands may use 1/32 of the memory limit: about 2,000 commands with 256 MiB.
 const RUNNING_DIVISOR: u64 = 32;
 
-/// The same for one transaction: with 256 MiB for about 100,000 GETs. The largest value always fits.
+/// One transaction may use 1/16 of the memory limit: about 100,000 GETs with 256 MiB. The largest value always fits.
 const TRANSACTION_DIVISOR: u64 = 16;
 
 /// Serves Redis clients. Cheap to clone.
@@ -73,8 +73,8 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    /// Serves clients by these calls. `chosen` has the groups of keys that name none. The keys of which clients keep
-    /// copies take a part of `memory_limit`.
+    /// Serves clients with `calls`. `chosen` maps databases to groups. The budgets for tracked keys, running commands
+    /// and transactions are fractions of `memory_limit`.
     #[must_use]
     pub fn new(calls: Calls, chosen: ChosenGroup, outgoing: Outgoing, memory_limit: u64) -> Self {
         let part = |divisor: u64| usize::try_from(memory_limit / divisor).unwrap_or(usize::MAX);

@@ -1,10 +1,10 @@
-//! From flags and files to the configuration that a node starts with, in this order:
+//! Builds a node's startup configuration from flags and files, in this order:
 //!
 //! 1. [`flags`]: the command line and the environment.
 //! 2. `file_text`: reads a file in any encoding, and parses YAML or JSON.
 //! 3. `cluster_object`: finds the `CacheCluster` in it.
-//! 4. `schema`: validates it by the rules of the custom resource definition.
-//! 5. [`own_file`]: what a `--config` file says. [`members`]: the list of `--members`.
+//! 4. `schema`: validates it against the custom resource definition (CRD).
+//! 5. [`config_file`]: the contents of a `--config` file. [`members`]: the list of `--members`.
 //! 6. [`config`]: the result.
 
 pub(crate) mod cluster_object;

@@ -1,4 +1,4 @@
-//! Traces of the calls at the data port: reads the caller's headers, and passes them on to loaders.
+//! Tracing for data port calls: reads the caller's trace context and propagates it to loaders.
 //!
 //! [`export`] sends the spans to a collector. Without a collector the headers are not read.
 
@@ -27,9 +27,9 @@ pub(crate) static HEADERS: [HeaderName; 2] =
 /// True once this process sends spans to a collector.
 static IS_ON: AtomicBool = AtomicBool::new(false);
 
-/// The time now, if the caller has sampled its trace and this process sends spans. `header` returns a header by name.
+/// The current time, if the caller's trace is sampled and this process exports spans. `header` looks up a header.
 ///
-/// Every hit asks this, so it reads only the bit that says so.
+/// Runs on every hit, so it reads only the sampled flag.
 #[inline]
 pub(crate) fn sampled_since<'a>(header: impl FnOnce(&HeaderName) -> Option<&'a [u8]>) -> Option<SystemTime> {
     const LAST_DIGIT_OF_FLAGS: usize = 54;
@@ -40,7 +40,7 @@ pub(crate) fn sampled_since<'a>(header: impl FnOnce(&HeaderName) -> Option<&'a [
     (flags & 1 == 1).then(SystemTime::now)
 }
 
-/// Makes the span of a Get that was answered before the router, with this start and name.
+/// Records the span of a Get that the fast path served, with this start time and name.
 #[cold]
 pub(crate) fn hit(headers: &HeaderMap, (since, name): (SystemTime, &str), group: &str, answer: &Answer) {
     begin(headers, name, Some(since)).note(|| get_attributes(group, Some(answer)));

@@ -1,7 +1,7 @@
 //! The metrics of access control.
 
 groupcache_process::metrics! {
-    /// Calls that were refused because of their token.
+    /// Calls that were rejected because of their token.
     pub struct AccessMetrics {
         refused: Counter(
             "groupcache_access_refused_total",

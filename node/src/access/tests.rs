@@ -152,7 +152,7 @@ async fn a_replaced_token_is_refused_even_on_an_open_stream() {
     tokio::time::sleep(2 * LOOK).await;
     assert_eq!(access.allow(caller.as_ref(), Verb::Get, "users", || None), Err(Denied::Unknown));
     assert_eq!(may(&access, OTHER, Verb::Get, "users"), Ok(()));
-    // An empty file gives no access. If the whole folder is missing, the tokens stay valid.
+    // An empty file gives no access. If the whole directory is missing, the tokens stay valid.
     fs::write(folder.path().join("app"), "").unwrap();
     tokio::time::sleep(2 * LOOK).await;
     assert_eq!(may(&access, OTHER, Verb::Get, "users"), Err(Denied::Unknown));

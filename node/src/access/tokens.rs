@@ -1,4 +1,4 @@
-//! Reads a folder with one token per file. Only digests of the tokens stay in memory.
+//! Reads a directory with one token per file. Only digests of the tokens are kept in memory.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,10 +10,10 @@ use groupcache_tls::token::{self, MAX_BYTES};
 use sha2::{Digest as _, Sha256};
 use subtle::{Choice, ConstantTimeEq};
 
-/// The most bytes that are read of a file: the longest token, and line breaks after it.
+/// Read limit per file: the longest token plus trailing newlines.
 const LONGEST_FILE: u64 = MAX_BYTES as u64 + 64;
 
-/// The digest of a token. A leaked digest gives no access, and comparing two takes constant time.
+/// The digest of a token. A leaked digest gives no access, and comparison takes constant time.
 #[derive(Clone, Copy)]
 pub(super) struct Digest([u8; 32]);
 
@@ -27,7 +27,7 @@ impl Digest {
     }
 }
 
-/// The tokens of a folder, by file name.
+/// The tokens of a directory, by file name.
 #[derive(Clone, Default)]
 pub struct Tokens {
     digests: BTreeMap<String, Digest>,
@@ -36,10 +36,10 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Reads a folder. The files of a Kubernetes volume are all from the same version.
+    /// Reads a directory. The files of a Kubernetes volume are all from the same version.
     ///
     /// # Errors
-    /// If the folder cannot be read. An unreadable file affects only its own token.
+    /// If the directory cannot be read. An unreadable file affects only its own token.
     pub fn read(folder: &Path) -> io::Result<Self> {
         let mut tokens = Tokens::default();
         for (name, text) in mounted::read(folder, LONGEST_FILE)? {
@@ -62,7 +62,7 @@ impl Tokens {
         &self.faults
     }
 
-    /// True if the other has the same tokens and faults.
+    /// True if `other` has the same tokens and errors.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let same = |(a, b): ((&String, &Digest), (&String, &Digest))| a.0 == b.0 && a.1.equals(b.1).into();
         self.faults == other.faults

@@ -1,4 +1,4 @@
-//! Why calls fail.
+//! The errors of application calls.
 
 use groupcache_group::group::{FillError, GetError, NodeFailure, RemoveError, SetError};
 use groupcache_group::operation::AddError;
@@ -11,7 +11,7 @@ use crate::access::Denied;
 use crate::calls::MAX_MANY_BYTES;
 use crate::calls::incoming::{Late, NoRoom};
 
-/// Why a call failed: one variant for each thing a caller can do about it.
+/// Why a call failed. Each variant calls for a different reaction from the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CallError {
     /// The key is invalid.
@@ -32,10 +32,10 @@ pub enum CallError {
     /// Some nodes have not acknowledged a Remove, Set or Flush.
     #[error("{}", partial_message(.0))]
     Partial(Vec<NodeFailure>),
-    /// Some nodes have not acknowledged an update that depends on the present value.
+    /// Some nodes have not acknowledged an atomic update, so it may or may not have been applied.
     #[error("{}", unclear_message(.0))]
     Unclear(Vec<NodeFailure>),
-    /// The value of a Set is over the group's limit.
+    /// The value of a Set exceeds the group's size limit.
     #[error("{}", too_large_message(*.bytes, *.limit))]
     ValueTooLarge {
         /// The length of the value; `None` if it was not read completely.
@@ -43,28 +43,28 @@ pub enum CallError {
         /// The group's limit.
         limit: usize,
     },
-    /// The source's version of a Set is lower than that of an earlier Set or Remove.
+    /// The source version of a Set is lower than that of an earlier Set or Remove.
     #[error(transparent)]
     Outdated(SetError),
-    /// The present value does not fit the conditions of a change.
+    /// The current value does not meet the conditions of a write.
     #[error("the present value does not fit the condition; nothing was changed")]
     Condition,
-    /// Nothing can be added to the present value.
+    /// The current value cannot be incremented.
     #[error(transparent)]
     Add(#[from] AddError),
     /// The owner of the key can never store the value of a Set.
     #[error(transparent)]
     NeverStored(SetError),
-    /// A Fill is refused because of its token.
+    /// A Fill is rejected because of its token.
     #[error(transparent)]
     Fill(FillError),
-    /// There is not enough memory for the request now.
+    /// The memory budget for the request is exhausted.
     #[error(transparent)]
     NoRoom(#[from] NoRoom),
     /// The value of a PUT has a content encoding.
     #[error("the Content-Encoding {0:?} is not supported: values are stored as they are sent")]
     Encoded(String),
-    /// The answer would be too large.
+    /// The response would be too large.
     #[error(
         "the values of this GetMany are more than {MAX_MANY_BYTES} bytes together; ask for fewer keys at a time"
     )]

@@ -1,4 +1,4 @@
-//! Calls by which applications fill in missing keys, where a group has no loader.
+//! Cache-aside with a fill lock: calls with which applications fill missing keys of a key-value group.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::calls::responses::get_response as to_get_response;
 use crate::calls::{CallError, CallerCalls, with_naming_time};
 
 impl CallerCalls<'_> {
-    /// Gets one key, or gives the caller the turn to fill it in. All other callers of the key wait meanwhile.
+    /// Gets one key or, on a miss, gives the caller the key's fill lock. Other callers of the key wait for the fill.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -30,7 +30,7 @@ impl CallerCalls<'_> {
         self.allow(Verb::Get, group)?;
         let group = self.group(group)?;
         if group.is_key_value() {
-            // A caller that may not fill a key in would only keep the others waiting.
+            // A caller that may not fill the key would only block the others.
             self.allow(Verb::Set, &group.settings().name)?;
         }
         let key = Key::new(key, group.settings().max_key_bytes)?;
@@ -51,8 +51,8 @@ impl CallerCalls<'_> {
         }
     }
 
-    /// Stores the outcome that a caller sends with its fill token. Without an outcome the caller's turn ends, or is
-    /// extended.
+    /// Stores the outcome that a caller sends with its fill token. A request without an outcome releases or extends the
+    /// fill lock.
     ///
     /// # Errors
     /// See [`CallError`].

@@ -1,4 +1,4 @@
-//! Calls of Go processes, which change only this node: the Go process calls every other node itself.
+//! Calls from Go processes. They affect only this node, because the Go process calls every other node itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +24,10 @@ impl CallerCalls<'_> {
         Ok(())
     }
 
-    /// Stores a value at this node, if it owns the key. If the group's ttl is shorter than `ttl`, it applies.
+    /// Stores a value on this node if it owns the key. The group's TTL caps `ttl`.
     ///
     /// # Errors
-    /// If there is no such group, key or value are invalid, or the caller may not Set it.
+    /// If the group does not exist, the key or value is invalid, or the caller may not Set it.
     pub(crate) fn set_here(
         &self,
         group: &str,
@@ -53,8 +53,7 @@ impl CallerCalls<'_> {
         Ok(self.group(group)?.held(key))
     }
 
-    /// All nodes change a group without a loader together: after a change at only one of them they would differ
-    /// forever.
+    /// Rejects key-value groups: a write to only one node would make the replicas diverge permanently.
     fn group_with_loader(&self, name: &str) -> Result<Arc<Group>, CallError> {
         let group = self.group(name)?;
         if group.is_key_value() {

@@ -1,4 +1,4 @@
-//! Looks up a key in the cache before anything else is done for a request.
+//! The fast path: a cache lookup before any other request processing.
 
 use std::sync::Arc;
 
@@ -8,14 +8,14 @@ use http::HeaderMap;
 use crate::access::rules::Verb;
 use crate::calls::Calls;
 
-/// A hit that is too large to be answered at once. It goes to the router with its request, so that the key is looked up
+/// A hit that is too large for the fast path. It travels to the router with its request, so that the key is looked up
 /// and counted only once.
 #[derive(Clone, Debug)]
 pub(crate) struct LargeHit(pub(crate) Answer);
 
 impl Calls {
-    /// The cached answer for a key, if a caller with these headers may Get it. A refusal is not counted here: the
-    /// router will refuse the request again.
+    /// The cached answer for a key, if a caller with these headers may Get it. A rejection is not counted here: the
+    /// router will reject the request again.
     pub(crate) fn hit(&self, headers: &HeaderMap, group: &str, key: &[u8]) -> Option<Answer> {
         if !self.access.admits(headers, Verb::Get, group, || self.canonical_name(group)) {
             return None;
@@ -23,7 +23,7 @@ impl Calls {
         self.groups.cached(group, key, Origin::Client)
     }
 
-    /// The name of a group in its configuration. The caller may have used an alias.
+    /// The canonical name of a group, given its name or an alias.
     pub(crate) fn canonical_name(&self, group: &str) -> Option<Arc<str>> {
         self.groups.get(group).map(|group| Arc::clone(&group.settings().name))
     }

@@ -1,9 +1,9 @@
-//! The memory budget for requests that are being received: a large request that does not fit is refused at once.
+//! The memory budget for incoming requests. A large request that does not fit is rejected immediately.
 //!
-//! Otherwise a few slow clients could fill any amount of memory with requests that are half received. No request waits
-//! for memory: its client would be stuck in the middle of sending. Large requests leave a part of the budget to others,
-//! which a client that stops within a large one would otherwise block. Several such clients could still take all of it,
-//! so a request that arrives slowly loses its memory once another one was refused.
+//! Without it, a few slow clients could exhaust memory with half-received requests. Requests never wait for memory,
+//! because that would stall the client in the middle of sending. Part of the budget is off limits to large requests, so
+//! that one stalled upload cannot block smaller ones. Several stalled clients could still take the whole budget, so a
+//! slow request is aborted once another request has been rejected.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use groupcache_member::ports::deadlines::MAX_DEADLINE;
 use thiserror::Error;
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Smaller requests are not counted. Nearly all are smaller, and those of a thousand connections take a few megabytes.
+/// Requests up to this size are not counted. That covers nearly all, and a thousand of them take only a few megabytes.
 const SMALL_BYTES: u64 = 4 << 10;
 
-/// A request is large if it needs more than this part of the budget, an eighth. Large requests leave such a part free.
+/// A request is large if it needs more than 1/8 of the budget. Large requests together leave 1/8 free.
 const SHARES: u64 = 8;
 
-/// While others are refused, so many bytes of an incomplete request must arrive in each interval.
+/// While other requests are being rejected, an incomplete request must receive this many bytes per interval.
 const PRESSED_BYTES: usize = 1 << 20;
 const INTERVAL: Duration = Duration::from_secs(5);
 
@@ -33,16 +33,16 @@ pub struct Incoming {
     /// The part of the budget that large requests may use together.
     large: ByteBudget,
     share: u64,
-    /// How often a request has found no room.
+    /// The number of requests rejected because the budget was exhausted.
     refusals: Arc<AtomicU64>,
 }
 
-/// There is not enough memory for a request or its response now.
+/// The memory budget for a request or its response is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("this node has no room for a call of this size now; try again later, or at another node")]
 pub struct NoRoom;
 
-/// Why the node waits no longer for the rest of a request. The text follows the request's name.
+/// Why the node stopped waiting for the rest of a request. The message is appended to a description of the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub(crate) enum Late {
     #[error("did not arrive completely within {} s", MAX_DEADLINE.as_secs())]
@@ -60,18 +60,18 @@ pub(crate) struct Room {
     arrival: Option<Arrival>,
 }
 
-/// A request whose rest the node has had to wait for.
+/// The progress of a partially received request.
 #[derive(Debug)]
 struct Arrival {
     deadline: Instant,
     interval: Pin<Box<Sleep>>,
-    /// The bytes of the request and the refusals of all requests, when the interval began.
+    /// The bytes received and the total number of rejections at the start of the interval.
     received: usize,
     refusals: u64,
 }
 
 impl Incoming {
-    /// Allows this many bytes at a time.
+    /// Creates a budget of `bytes`.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         let share = bytes / SHARES;
@@ -83,13 +83,13 @@ impl Incoming {
         }
     }
 
-    /// Bytes of the requests that are being received now.
+    /// The bytes currently reserved by incoming requests.
     #[must_use]
     pub fn taken(&self) -> u64 {
         self.budget.taken()
     }
 
-    /// Room for a new request, empty at first.
+    /// An empty reservation for a new request.
     pub(crate) fn room(&self) -> Room {
         let (reserved, reserved_as_large) = Default::default();
         Room { incoming: self.clone(), reserved, reserved_as_large, arrival: None }
@@ -97,7 +97,7 @@ impl Incoming {
 }
 
 impl Room {
-    /// Grows to this many bytes.
+    /// Grows the reservation to `bytes`.
     pub(crate) fn grow_to(&mut self, bytes: u64) -> Result<(), NoRoom> {
         if bytes <= SMALL_BYTES {
             return Ok(());
@@ -106,7 +106,7 @@ impl Room {
         let fits = if bytes <= *share {
             budget.grow(&mut self.reserved, bytes)
         } else {
-            // One that needs more than all of their part counts as that part.
+            // Cap the charge at the limit for large requests, so that a request of any size can be admitted.
             let bytes = bytes.min(share * (SHARES - 1));
             large.grow(&mut self.reserved_as_large, bytes) && budget.grow(&mut self.reserved, bytes)
         };
@@ -117,7 +117,8 @@ impl Room {
         Ok(())
     }
 
-    /// Call this whenever the rest of a request is not there yet. `received`: its bytes so far.
+    /// Polls for a receive timeout. Call it whenever the rest of a request is pending, with the bytes `received` so
+    /// far.
     pub(crate) fn poll_late(&mut self, received: usize, cx: &mut Context<'_>) -> Poll<Late> {
         let refusals = self.incoming.refusals.load(Ordering::Relaxed);
         let arrival = self.arrival.get_or_insert_with(|| Arrival {
@@ -145,7 +146,7 @@ impl Room {
         Poll::Ready(late)
     }
 
-    /// Ends the wait for the rest of a request. The next one has the whole time again.
+    /// Stops the receive timeout. The next request gets the full time again.
     pub(crate) fn stop_waiting(&mut self) {
         self.arrival = None;
     }
@@ -164,12 +165,12 @@ mod tests {
 
     use super::*;
 
-    /// When and why a request of `bytes` is late that arrives at this rate, while others are refused or not.
+    /// When and why a request of `bytes` times out if it arrives at this rate, with or without memory pressure.
     async fn lateness(bytes: u64, bytes_per_second: usize, is_pressed: bool) -> (u64, Late) {
         let (incoming, began) = (Incoming::new(16 << 20), Instant::now());
         let (mut room, mut others) = (incoming.room(), [incoming.room(), incoming.room()]);
         room.grow_to(bytes).unwrap();
-        // Beside these, no request of the largest size has room.
+        // Leaves too little memory for a request of the maximum size.
         others.iter_mut().for_each(|other| other.grow_to(2 << 20).unwrap());
         let mut received = 0;
         loop {

@@ -1,4 +1,4 @@
-//! Lists and counts of keys, in groups without a loader.
+//! Listing and counting the keys of key-value groups.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use tokio::time::Instant;
 use crate::access::rules::Verb;
 use crate::calls::{CallError, CallerCalls, check_key_count};
 
-/// How long keys are counted before they are removed. A node that does not answer must not hold the Remove up.
+/// Timeout for counting keys before a Remove, so that an unresponsive node does not delay it.
 const COUNTING_TIME: Duration = Duration::from_secs(2);
 
 /// The names of keys, with their hashes.
 pub(crate) type ListedKeys = Vec<(u64, Bytes)>;
 
 impl CallerCalls<'_> {
-    /// At most `limit` keys of all groups without a loader, beginning with the hash `from`, in the order of their
-    /// hashes. `name` gets the name of a group and a key, and returns the name to list; `None` leaves the key out. Each
-    /// name is the key or `GROUP:KEY`, and begins with `prefix`.
+    /// Lists up to `limit` keys of each key-value group in hash order, starting at the hash `from`. `name` maps a group
+    /// name and a key to the name to list, or to `None` to skip the key. Each name is the key or `GROUP:KEY`, and
+    /// starts with `prefix`.
     ///
     /// # Errors
-    /// If there is no such group that the caller may Get, or if this node cannot learn of all keys now.
+    /// If the caller may not Get from any key-value group, or this node cannot list all keys right now.
     pub(crate) async fn keys(
         &self,
         from: u64,
@@ -50,8 +50,8 @@ impl CallerCalls<'_> {
         allowed.map(|()| listed)
     }
 
-    /// Removes keys, and returns how many of them existed. In a group with a loader all count: nodes do not know which
-    /// of them the source has.
+    /// Removes keys and returns how many of them existed. In a read-through group every key counts, because nodes do
+    /// not know which keys the source has.
     ///
     /// # Errors
     /// As [`CallerCalls::remove`].
@@ -76,7 +76,7 @@ impl CallerCalls<'_> {
     }
 }
 
-/// How a key begins if it, or `GROUP:KEY`, begins with `prefix`.
+/// The possible prefixes of a key if either the key or `GROUP:KEY` starts with `prefix`.
 fn key_prefixes(group: &str, prefix: &Bytes) -> Vec<Bytes> {
     let head = [group.as_bytes(), b":"].concat();
     let shared = head.len().min(prefix.len());

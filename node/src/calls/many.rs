@@ -1,4 +1,4 @@
-//! Gets of several keys. Their values must fit into one response.
+//! Multi-key Gets, whose values must fit into one response.
 
 use std::borrow::Borrow;
 
@@ -12,22 +12,21 @@ use tokio::time::Instant;
 use crate::calls::incoming::NoRoom;
 use crate::calls::{CallError, CallerCalls, MAX_MANY_BYTES, check_key_count};
 
-/// The results of several keys in the order of the request, without a permit to send them.
+/// The results of a multi-key Get in request order, before a send permit is acquired.
 #[derive(Debug)]
 pub(crate) struct Gathered {
     pub(crate) results: Vec<Result<Answer, CallError>>,
     /// The size of all values.
     pub(crate) bytes: usize,
-    /// Memory for the values until they have a permit.
+    /// Reserves memory for the values until the permit is acquired.
     pub(crate) buffer: BufferReservation,
 }
 
 impl CallerCalls<'_> {
-    /// Gets several keys, with one permit to send all answers. Each key has its own result, in the order of the
-    /// request.
+    /// Gets several keys and acquires one send permit for all of them. Returns one result per key, in request order.
     ///
     /// # Errors
-    /// If the whole request is invalid, or there is not enough memory for it.
+    /// If the request as a whole is invalid, or the memory budget is exhausted.
     pub(crate) async fn get_many(
         &self,
         group: &str,
@@ -40,10 +39,10 @@ impl CallerCalls<'_> {
         Ok((results, unsent.reserve(bytes, deadline).await?))
     }
 
-    /// The same without a permit to send the answers.
+    /// Like [`Self::get_many`], but without acquiring a send permit.
     ///
     /// # Errors
-    /// If the whole request is invalid, or there is not enough memory for its values.
+    /// If the request as a whole is invalid, or the memory budget for its values is exhausted.
     pub(crate) async fn gather<K: Borrow<[u8]> + AsRef<[u8]> + Sync>(
         &self,
         group: &str,
@@ -55,7 +54,7 @@ impl CallerCalls<'_> {
         check_key_count(keys.len())?;
         let mut buffer = unsent.buffer_reservation(MAX_MANY_BYTES);
         let limit = group.settings().max_key_bytes;
-        // The group answers its first key even without room. That should be a valid one.
+        // The group always answers its first key, even if the budget is exhausted, so skip leading invalid keys.
         let invalid = keys.iter().take_while(|&key| Key::check(key.borrow(), limit).is_err()).count();
         let answers = group.get_many(&keys[invalid..], Origin::Client, deadline, &mut buffer).await;
         let bytes = answers.iter().flatten().map(|answer| answer.entry.value_bytes()).sum();

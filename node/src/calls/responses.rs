@@ -1,4 +1,4 @@
-//! Converts answers and failures to gRPC messages, statuses and HTTP codes.
+//! Converts results and errors to gRPC messages, gRPC statuses and HTTP status codes.
 
 use std::time::Duration;
 
@@ -24,14 +24,14 @@ const PARTIAL_TYPE: &str = "type.googleapis.com/groupcache.v1.PartialDetail";
 /// The type of an `ErrorInfo` in a status.
 const INFO_TYPE: &str = "type.googleapis.com/google.rpc.ErrorInfo";
 
-/// Longest text of a status. It is sent twice, percent-encoded and in base64, among the headers. Common clients accept
-/// 8 KiB of headers, and above that end the call or the whole connection.
+/// Maximum length of a status message. It is sent twice in the headers, percent-encoded and in base64. Common clients
+/// accept 8 KiB of headers, and abort the call or the connection above that.
 const MAX_TEXT_BYTES: usize = 1 << 10;
 
-/// Most bytes for the nodes in a [`cache::PartialDetail`], which is sent among the headers, too.
+/// Maximum size of the node list in a [`cache::PartialDetail`], which is also sent in the headers.
 const MAX_NODES_BYTES: usize = 2 << 10;
 
-/// What the encoding adds to the name and the reason of each node.
+/// Encoding overhead per node, in addition to its name and reason.
 const FRAMING_BYTES: usize = 8;
 
 /// How a failure is reported over gRPC and HTTP.
@@ -46,7 +46,7 @@ pub struct ErrorCodes {
     pub title: &'static str,
 }
 
-/// The codes of each failure.
+/// Maps an error to its gRPC and HTTP codes.
 #[must_use]
 pub fn error_codes(error: &CallError) -> ErrorCodes {
     let (code, status, reason, title) = match error {
@@ -106,7 +106,7 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
     ErrorCodes { code, status, reason, title }
 }
 
-/// When memory for requests may be free again: clients that send at all are done by then.
+/// Retry delay after the budget was exhausted. Clients that are making progress have finished sending by then.
 const NO_ROOM_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// When a client should retry, if that is known.
@@ -119,7 +119,7 @@ pub fn retry_after(error: &CallError) -> Option<Duration> {
     }
 }
 
-/// A failure as a gRPC status, with its reason and other details for programs.
+/// Converts an error to a gRPC status with machine-readable details.
 #[must_use]
 pub fn status(error: &CallError) -> Status {
     let codes = error_codes(error);
@@ -134,7 +134,7 @@ pub fn status(error: &CallError) -> Status {
     Status::with_error_details(codes.code, truncate(&error.to_string(), MAX_TEXT_BYTES), details)
 }
 
-/// The text, cut off at `max_bytes` bytes if it is longer.
+/// Truncates `text` to `max_bytes` bytes.
 #[must_use]
 pub fn truncate(text: &str, max_bytes: usize) -> String {
     const MORE: &str = "...";
@@ -178,7 +178,7 @@ fn partial_status(
     Status::with_details(codes.code, message, Bytes::from(rich.encode_to_vec()))
 }
 
-/// A failure inside a response, where other calls have their own results.
+/// Converts an error to a per-key or per-call failure inside a response.
 #[must_use]
 pub fn failure(error: &CallError) -> cache::Failure {
     let codes = error_codes(error);
@@ -189,8 +189,8 @@ pub fn failure(error: &CallError) -> cache::Failure {
     }
 }
 
-/// The response to an application. `now` is read from the groups' clock, here and below: the times of entries refer to
-/// that clock, which goes on while the machine sleeps.
+/// Builds the response to a Get. Here and below, `now` must come from the groups' clock: entry timestamps refer to that
+/// clock, which keeps running while the host is suspended.
 #[must_use]
 pub fn get_response(answer: &Answer, now: Instant) -> cache::GetResponse {
     let outcome = match &answer.entry.outcome {
@@ -219,7 +219,7 @@ pub(crate) fn response_metadata(answer: &Answer, now: Instant) -> cache::GetResp
     }
 }
 
-/// The answer for one of several keys.
+/// The result for one key of a GetMany.
 #[must_use]
 pub fn key_result(result: Result<Answer, CallError>, now: Instant) -> cache::KeyResult {
     let result = match result {

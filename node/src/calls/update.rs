@@ -1,4 +1,4 @@
-//! Calls that depend on the present value of a key, such as conditions and additions.
+//! Atomic read-modify-write calls, such as conditional writes and increments.
 
 use bytes::Bytes;
 use groupcache_group::group::{GetError, RemoveError, SetError, Update, UpdateError};
@@ -10,7 +10,7 @@ use crate::access::rules::Verb;
 use crate::calls::{CallError, CallerCalls, call_result, with_naming_time};
 
 impl CallerCalls<'_> {
-    /// Makes an atomic operation.
+    /// Applies an atomic operation.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -24,8 +24,7 @@ impl CallerCalls<'_> {
         Ok(self.update(group, key, |present| operation.decide(present), deadline).await??)
     }
 
-    /// Reads a key and replaces it, without another change in between. See
-    /// [`Group::update`](groupcache_group::group::Group::update).
+    /// Atomically reads and replaces a key. See [`Group::update`](groupcache_group::group::Group::update).
     ///
     /// # Errors
     /// See [`CallError`].

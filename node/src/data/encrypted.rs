@@ -1,4 +1,4 @@
-//! TLS on the data port: the node shows a certificate, and its clients need none.
+//! TLS on the data port. The node presents a certificate; clients do not need one.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 
 use crate::start::config::Config;
 
-/// Accepts TCP connections with TLS. Without a keeper it accepts them without TLS.
+/// Accepts TCP connections, with TLS if there is a certificate reloader.
 pub fn acceptor(tcp: TcpListener, reloader: Option<&Reloader<ServerCertificate>>) -> Box<dyn Acceptor> {
     match reloader {
         Some(reloader) => Box::new(Encrypted { tcp, reloader: reloader.clone() }),
@@ -46,7 +46,7 @@ impl Acceptor for Encrypted {
 /// The certificate of the data port; `None`: the port does not use TLS.
 ///
 /// # Errors
-/// If the configured folder has no valid certificate.
+/// If the configured directory has no valid certificate.
 pub(crate) fn certificate(config: &Config) -> anyhow::Result<Option<Reloader<ServerCertificate>>> {
     let Some(folder) = &config.data_tls_dir else {
         if config.token_dir.is_some() {

@@ -37,17 +37,18 @@ use crate::grpc::unary_body::{self, SizeLimits};
 use crate::http;
 use crate::http::problem::error_response;
 
-/// Largest request of an application, except those with a value: the highest number of keys, each of twice the default
-/// length. An incomplete request takes memory before its caller can be answered or refused.
+/// Maximum size of a request without a value: the maximum number of keys, each twice the default length. An incomplete
+/// request takes memory before it can be served or rejected.
 const MAX_REQUEST_BYTES: usize = 2 << 20;
 
 /// Largest Set, Fill or Update: the largest value, its key, and the fields around them.
 const MAX_SET_BYTES: usize = MAX_VALUE_BYTES as usize + MAX_KEY_BYTES as usize + (4 << 10);
 
-/// Largest request to health, reflection, Describe and inspection: names, or one key. The first two need no token.
+/// Maximum size of a health, reflection, Describe or inspection request, which holds only names or one key. Health and
+/// reflection need no token.
 pub(crate) const MAX_QUERY_BYTES: usize = 16 << 10;
 
-/// The paths of the calls that bring a value. They have a limit of their own.
+/// The paths of the calls that carry a value and so have their own size limit.
 const CALLS_WITH_VALUE: [&str; 3] = [
     "/groupcache.v1.CacheService/Set",
     "/groupcache.v1.CacheService/Fill",
@@ -61,15 +62,14 @@ const BATCH: &str = "/groupcache.v1.CacheService/Batch";
 /// Largest message of a Batch. It contains no value, and all its keys are decoded before the first one is looked up.
 const MAX_BATCH_BYTES: usize = 256 << 10;
 
-/// The only call of the cluster port that the data port serves, too: it changes nothing, and people without a
-/// certificate may use it.
+/// The only cluster port call that the data port also serves. It is read-only, so users without a certificate may call
+/// it.
 const DESCRIBE: &str = "/groupcache.cluster.v1.ClusterService/Describe";
 
-/// The endpoints of the data port, and what reports their health. All but health and reflection are behind the check of
-/// tokens.
+/// Builds the data port's endpoints and their health reporter. All but health and reflection require a token.
 ///
 /// # Errors
-/// If the descriptors built in for reflection do not decode.
+/// If the built-in descriptors for reflection cannot be decoded.
 pub fn data(
     calls: &Calls,
     control: Arc<dyn Control>,
@@ -135,7 +135,7 @@ pub fn data(
     Ok((Endpoints { router, refuse, hits, framed: None }, reporter))
 }
 
-/// Reports the node's readiness as the health of its services, for as long as it is polled.
+/// Mirrors the node's readiness in the gRPC health service. Runs until dropped.
 pub async fn report(reporter: HealthReporter, readiness: Readiness) {
     let mut changes = readiness.follow();
     while let Some(missing) = changes.next().await {
@@ -146,7 +146,7 @@ pub async fn report(reporter: HealthReporter, readiness: Readiness) {
     }
 }
 
-/// The response to a request that is refused before its handler answers.
+/// The response to a request that is rejected before its handler answers.
 fn refuse(grpc: bool, refusal: Refusal) -> Response<Body> {
     let error = CallError::from(refusal);
     if grpc { status(&error).into_http() } else { error_response(&error) }

@@ -13,8 +13,8 @@ use crate::calls::responses::status;
 use crate::http::refuse;
 use crate::traces;
 
-/// Adds the caller to the request, or refuses the request before its body is read into memory. A
-/// refused request gets no span, so that strangers cannot fill the collector.
+/// Attaches the caller to the request, or rejects the request before its body is buffered. Rejected requests get no
+/// span, so that unauthenticated clients cannot flood the collector.
 pub(crate) async fn authenticate(
     State(access): State<Access>,
     mut request: Request<Body>,

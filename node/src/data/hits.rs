@@ -1,8 +1,8 @@
-//! Gets of cached keys over HTTP and gRPC, answered before the router.
+//! The fast path for cache hits over HTTP and gRPC, which bypasses the router.
 //!
-//! Most calls end here, and need no middleware, timer or task. All others go on to the router, also Gets whose value is
-//! large, that may have to be refused, or whose message does not arrive soon. A client gets the same response either
-//! way.
+//! Most calls are served here, without middleware, a timer or a task. Everything else falls through to the router,
+//! including Gets that have a large value, may have to be rejected, or whose message is slow to arrive. The client gets
+//! the same response either way.
 
 use std::task::{Poll, ready};
 use std::time::SystemTime;
@@ -82,7 +82,7 @@ impl Hits for CachedKeys {
 }
 
 impl CachedKeys {
-    /// Answers by these calls.
+    /// Serves cache hits from `calls`.
     #[must_use]
     pub fn new(calls: Calls) -> Self {
         CachedKeys { calls }
@@ -125,7 +125,7 @@ impl CachedKeys {
         span: Option<(SystemTime, &str)>,
     ) -> Option<Answer> {
         let hit = self.calls.hit(headers, group, key);
-        // A large value goes on to the router, and gets its span there.
+        // A large value falls through to the router, which creates its span.
         if let Some(span) = span
             && let Some(hit) = hit.as_ref().filter(|hit| hit.entry.value_bytes() < SMALL_BYTES)
         {

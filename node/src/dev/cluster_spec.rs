@@ -1,4 +1,4 @@
-//! Reads the cluster's file: a `CacheCluster`, and the Secrets that it names.
+//! Reads the cluster file: a `CacheCluster` and the Secrets it references.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ pub(super) struct ClusterSpec {
     pub(super) secrets: Files,
     /// The fields of the file that have no effect here.
     pub(super) without_effect: Vec<&'static str>,
-    /// The object with the definition's defaults.
+    /// The object with the CRD's defaults applied.
     object: Value,
 }
 
@@ -81,7 +81,7 @@ pub(super) fn check(text: &str) -> anyhow::Result<()> {
 /// Reads a file; `before` is its previous content.
 ///
 /// # Errors
-/// Every fault, in the form of an API server.
+/// All validation errors, formatted as an API server would.
 pub(super) fn read(
     text: &str,
     addresses: &LoaderAddresses,
@@ -184,7 +184,7 @@ fn secret(documents: &[Value], name: &str) -> anyhow::Result<Files> {
         files.insert(file.clone(), text.as_str().unwrap_or_default().as_bytes().to_vec());
     }
     for file in files.keys() {
-        // The same rule as in Kubernetes. A name with a slash would lead to another folder.
+        // The same rule as in Kubernetes. A name with a slash would lead to another directory.
         let is_valid =
             !file.starts_with('.') && file.bytes().all(|b| b.is_ascii_alphanumeric() || b"-._".contains(&b));
         ensure!(

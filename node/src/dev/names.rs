@@ -1,8 +1,8 @@
-//! A source for trials: serves the names of Unicode characters over HTTP.
+//! A demo source that serves the names of Unicode characters over HTTP.
 //!
-//! | request | answer |
+//! | request | response |
 //! |---|---|
-//! | `GET /names/U+1F980` | the name, or 404; a load |
+//! | `GET /names/U+1F980` | the name, or 404; counts as a load |
 //! | `PUT /names/U+1F980`, body: a name | changes the name |
 //! | `GET /loads`, `GET /loads?key=U+1F980` | `{"loads": N}`: the number of requests for names |
 

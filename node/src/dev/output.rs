@@ -1,4 +1,4 @@
-//! The output of `groupcache-node dev`: text for people, or one JSON object per line for programs.
+//! The output of `groupcache-node dev`: human-readable text, or one JSON object per line.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use crate::dev::ring::{NodeStatus, Ring};
 /// The format of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum OutputFormat {
-    /// Text for people.
+    /// Human-readable text.
     Text,
     /// One object per line.
     Json,
@@ -129,7 +129,7 @@ impl Output {
         }
     }
 
-    /// Commands to try, ready for copying.
+    /// Example commands that can be copied and pasted.
     fn help(&self, spec: &ClusterSpec, nodes: &[NodeStatus]) -> String {
         let (Some(first), Some(group)) = (nodes.first(), spec.configuration.groups.first()) else {
             return "There are no groups or no nodes yet.".to_owned();

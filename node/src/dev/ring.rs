@@ -1,6 +1,6 @@
-//! The nodes of a cluster in this process, and their control plane.
+//! The in-process nodes of a cluster, and their control plane.
 //!
-//! As in the operator, `groupcache-control` takes the decisions. Slots for nodes replace the pods.
+//! As in the operator, `groupcache-control` makes the decisions. Slots take the place of pods.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::SocketAddr;
@@ -28,10 +28,10 @@ use crate::dev::slot::{Ports, Slot, StartSettings};
 /// How long a crashed node is down, like a container that restarts.
 const RESTART_DELAY: Duration = Duration::from_secs(2);
 
-/// Time limit for the handover of a leaving node. Without other nodes, nobody takes over.
+/// Timeout for the handoff of a leaving node, which cannot finish if there is no other node.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The cluster, with its desired and its present state.
+/// The cluster, with its desired and its current state.
 pub(super) struct Ring {
     /// Random, because several may use one database.
     uid: String,
@@ -55,7 +55,7 @@ pub(super) struct NodeStatus {
     pub(super) name: String,
     pub(super) data: SocketAddr,
     pub(super) admin: SocketAddr,
-    /// It owns keys and may serve copies.
+    /// It owns keys and holds a read lease.
     pub(super) ready: bool,
 }
 
@@ -128,7 +128,7 @@ impl Ring {
         Ok(node.name.clone())
     }
 
-    /// Stops all nodes at once.
+    /// Stops all nodes concurrently.
     pub(super) async fn stop(&mut self) {
         join_all(std::mem::take(&mut self.nodes).into_values().map(Slot::stop)).await;
     }
@@ -136,7 +136,7 @@ impl Ring {
     /// Takes one step towards the desired state.
     ///
     /// # Errors
-    /// If a node does not start, or refuses its snapshot. The step continues with the other nodes.
+    /// If a node does not start, or rejects its snapshot. The step continues with the other nodes.
     pub(super) async fn step(&mut self) -> anyhow::Result<()> {
         let now = Instant::now();
         self.stop_leaving(now).await;
@@ -236,13 +236,13 @@ impl Ring {
         Ok(())
     }
 
-    /// Whether every node has enough memory for the new groups. Until then the former ones stay in force.
+    /// Whether every node has enough memory for the new groups. Until then the previous ones stay in effect.
     fn has_enough_memory(&self) -> bool {
         let fits = |node: &Slot| configuration::check(&self.spec.configuration, node.group_bytes()).is_ok();
         self.ledger.is_none() || self.nodes.values().all(fits)
     }
 
-    /// Offers the snapshot in force to every node.
+    /// Offers the current snapshot to every node.
     fn push(&self) -> anyhow::Result<()> {
         let Some(ledger) = &self.ledger else { return Ok(()) };
         let (signed, mut result) = (ledger.to_wire(), Ok(()));
@@ -265,7 +265,7 @@ impl Ring {
         }
     }
 
-    /// Stops leaving nodes that have handed over their entries.
+    /// Stops leaving nodes that have finished their handoff.
     async fn stop_leaving(&mut self, now: Instant) {
         let replicas = self.spec.replicas;
         for (ordinal, node) in &mut self.nodes {

@@ -1,6 +1,6 @@
 //! Writes the Secrets of a cluster to files, like those mounted into pods.
 //!
-//! Only this user can read the folder. It is deleted when the process ends.
+//! Only this user can read the directory. It is deleted when the process ends.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use groupcache_control::secrets::Values as Files;
 
 use crate::dev::cluster_spec::ClusterSpec;
 
-/// The folders with the tokens, with the certificate, and with the values for databases and loaders.
+/// The directories with the tokens, with the certificate, and with the values for databases and loaders.
 #[derive(Debug)]
 pub(super) struct Secrets(TempDir);
 

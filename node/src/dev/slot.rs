@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::node::Node;
 use crate::start::config::Config;
 
-/// There is no network between nodes of one process: a silent node only waits for the processor, and a stopped one
+/// In-process nodes have no network between them: an unresponsive node is only waiting for CPU, and a stopped one
 /// resets its connections.
 const IDLE_TIMEOUT: IdleTimeout = IdleTimeout { first: Duration::from_secs(1), next: Duration::from_secs(3) };
 
@@ -140,14 +140,14 @@ impl Slot {
         }
     }
 
-    /// Stops the node for good.
+    /// Stops the node permanently.
     pub(super) async fn stop(self) {
         if let Some(node) = self.node {
             node.kill().await;
         }
     }
 
-    /// Marks the node as leaving, so that it hands over its entries first.
+    /// Marks the node as leaving, which starts the handoff of its entries.
     pub(super) fn leave(&mut self, now: Instant) {
         self.leaving_since.get_or_insert(now);
     }

@@ -1,4 +1,4 @@
-//! The cluster's file, which is read again whenever it changes.
+//! Watches the cluster file for changes.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -19,7 +19,7 @@ pub(crate) struct FamilyServer {
 }
 
 impl FamilyServer {
-    /// Serves these calls.
+    /// Serves Gets from `calls`.
     #[must_use]
     pub(crate) fn new(calls: Calls) -> Self {
         FamilyServer { calls }
@@ -32,7 +32,7 @@ impl GroupCache for FamilyServer {
         let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
         let unsent = Connection::of(request.extensions()).unsent;
         let wire::GetRequest { group, key } = request.into_inner();
-        // A name that is not UTF-8 becomes an invalid one, and is refused as such.
+        // A name that is not UTF-8 becomes an invalid one, and is rejected as such.
         let group = String::from_utf8_lossy(&group).into_owned();
         let result = calls.get(&group, key, deadline, &unsent).await;
         let (answer, permit) = result.map_err(|error| status(&error))?;

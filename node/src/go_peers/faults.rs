@@ -6,10 +6,10 @@ use groupcache_process::log_limiter::LogLimiter;
 
 use crate::go_peers::metrics::GoMetrics;
 
-/// Interval for logging the same fault again.
+/// Interval for logging the same error again.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A kind of fault. Its name is a label of a metric.
+/// A kind of problem. Its name is the value of the metric label `fault`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Fault {
     /// A Go process lists this node with another URL than that of the settings.
@@ -48,7 +48,7 @@ impl Fault {
     }
 }
 
-/// Counts and logs the faults.
+/// Counts and logs the errors.
 #[derive(Debug)]
 pub(crate) struct Faults {
     metrics: GoMetrics,
@@ -66,7 +66,7 @@ impl Faults {
         Faults { metrics, log_limiter: LogLimiter::new(LOG_INTERVAL) }
     }
 
-    /// Counts a fault, and logs it unless the same one of `process` was logged within the last minute.
+    /// Counts a problem, and logs it at most once a minute per kind and `process`.
     pub(crate) fn report(&self, fault: Fault, process: &str, message: impl FnOnce() -> String) {
         self.metrics.faults.with([fault.as_str()]).inc();
         if self.log_limiter.is_due((fault, process)) {

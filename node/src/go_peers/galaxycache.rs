@@ -1,4 +1,4 @@
-//! Serves galaxycache processes that take this node for a peer: over gRPC, as the owner of the key.
+//! Serves galaxycache processes that use this node as a peer. It answers over gRPC, as the owner of the key.
 
 use groupcache_group::value::{Entry, Outcome};
 use groupcache_member::ports::connection::Connection;

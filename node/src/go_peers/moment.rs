@@ -1,4 +1,4 @@
-//! Converts between remaining times and the expiry times of the groupcache family, which are in nanoseconds since 1970.
+//! Converts between remaining TTLs and the expiry timestamps of the groupcache family (Unix time in nanoseconds).
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -16,7 +16,7 @@ pub(crate) enum Expiry {
     Past(Duration),
 }
 
-/// The expiry time of a value that may be used for the `remaining` time.
+/// The expiry timestamp of a value with this `remaining` TTL.
 pub(crate) fn unix_nanos(remaining: Duration) -> i64 {
     let at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default() + remaining;
     i64::try_from(at.as_nanos()).unwrap_or(i64::MAX)
@@ -35,7 +35,7 @@ pub(crate) fn expiry(nanos: i64, now: SystemTime) -> Expiry {
     }
 }
 
-/// The difference between the clock that produced `date` and that of this machine, if it exceeds the tolerance.
+/// The skew between the clock that produced `date` and the local clock, if it exceeds the tolerance.
 pub(crate) fn clock_difference(date: SystemTime, now: SystemTime) -> Option<Duration> {
     let difference = date.duration_since(now).unwrap_or_else(|over| over.duration());
     (difference > CLOCK_TOLERANCE).then_some(difference)

@@ -1,4 +1,4 @@
-//! The client for all owners of keys: nodes with the protocol of the cluster port, and Go processes with their own.
+//! The peer client: calls nodes with the cluster port's protocol, and Go processes with their own.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,8 +44,8 @@ impl NodesAndGoProcesses {
         NodesAndGoProcesses { nodes, go, clock }
     }
 
-    /// Fetches a key from the Go process that owns it. The process gives no sign of life while it loads, so it gets
-    /// only half of the time: the other half is for the second owner.
+    /// Fetches a key from the Go process that owns it. Go processes send no keepalives while they load, so the call
+    /// gets only half of the remaining time, leaving the rest for the second owner.
     async fn fetch_from_process(
         &self,
         url: &str,

@@ -31,7 +31,7 @@ const MAX_CALLS: usize = 256;
 /// Space in a response for everything but the value.
 const FRAMING_BYTES: usize = 64;
 
-/// Determines when the system closes connections without acknowledgements. Calls have their own time limits.
+/// Determines when the kernel closes a connection with unacknowledged data. Calls have their own timeouts.
 const ASSUMED_CALL_TIME: Duration = Duration::from_secs(4);
 
 /// All characters except the unreserved ones of RFC 3986.

@@ -1,11 +1,11 @@
-//! Serves processes of golang/groupcache, mailgun/groupcache and groupcache-go that take this node for a peer:
-//! `/_groupcache/{group}/{key}`.
+//! Serves `/_groupcache/{group}/{key}` to golang/groupcache, mailgun/groupcache and groupcache-go processes that use
+//! this node as a peer.
 //!
-//! GET answers as the owner of the key. PUT and DELETE change only this node, because the caller calls every peer
+//! GET answers as the owner of the key. PUT and DELETE affect only this node, because the caller calls every peer
 //! itself.
 //!
-//! Two of the libraries take a 404 to mean that there is no such value, and do not load it themselves. So this module
-//! answers 404 only if the loader does not know the key.
+//! Two of the libraries treat 404 as "no such value" and do not load the key themselves, so this module returns 404
+//! only if the loader does not know the key.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub(crate) struct GoPeerServer {
     pub(crate) go: Arc<GoPeers>,
 }
 
-/// The keys that groupcache-go removes at once.
+/// The body of groupcache-go's multi-key remove.
 #[derive(Deserialize)]
 struct RemoveKeys {
     keys: Vec<String>,
@@ -197,8 +197,8 @@ impl GoPeerServer {
     }
 }
 
-/// A failure as the libraries understand it: they take a 503 for a final failure of the loader, and at any other status
-/// but 404 they load the value themselves.
+/// Maps an error to a status that the libraries understand. They treat 503 as a final loader failure, and load the
+/// value themselves on any other status except 404.
 fn error_response(error: &CallError) -> Response {
     let status = match error {
         CallError::Get(GetError::Load(_)) => StatusCode::SERVICE_UNAVAILABLE,

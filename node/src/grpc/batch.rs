@@ -1,8 +1,8 @@
-//! Answers streams whose messages contain many Gets each: cached keys at once and together, all others as they are
-//! ready.
+//! Serves `Batch` streams, whose messages each carry many Gets. Hits are answered immediately and together, other calls
+//! as they complete.
 //!
-//! A hit needs no task, timer or lock of its own, and a group is looked up once for all of its Gets in a message. While
-//! the client does not read its answers, no further calls are read.
+//! A hit needs no task, timer or lock of its own, and each group is looked up once per message. For backpressure, no
+//! further calls are read while the client is not reading responses.
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
@@ -37,28 +37,28 @@ use crate::grpc::stream::StreamContext;
 mod answer_parts;
 mod owners;
 
-/// Most calls of one stream that are in progress or wait to be sent, as for `Stream`. The next message is read when one
-/// of them has been answered.
+/// Maximum number of calls per stream that are in progress or waiting to be sent, as for `Stream`. Reading resumes when
+/// one of them has been answered.
 const CALLS_AT_ONCE: usize = 256;
 
 /// A message is sent once the values of its small answers have this size.
 const MESSAGE_BYTES: usize = 64 << 10;
 
-/// A call that has ended, and the size of its keys. It has no answer if the client has cancelled it.
+/// A finished call and the size of its keys. `answer` is `None` if the client cancelled it.
 struct FinishedCall {
     id: u64,
     key_bytes: usize,
     answer: Option<AnswerParts>,
 }
 
-/// The calls for one group of a message, as far as they are not handled yet.
+/// The remaining calls for one group of a message.
 struct CurrentGroup {
     name: Arc<str>,
     group: Result<Arc<Group>, CallError>,
     calls: vec::IntoIter<wire::BatchCall>,
 }
 
-/// A stream of answers. It ends when the client sends no more calls and all are answered, or when it breaks.
+/// The response stream. It ends when the client has closed its side and all calls are answered, or on an error.
 pub(crate) struct Batch {
     context: StreamContext,
     connection: Connection,
@@ -126,7 +126,7 @@ impl Batch {
         }
     }
 
-    /// Adds what the client must know besides answers: who owns the keys, and whether the connection is being closed.
+    /// Adds notifications for the client: the key owners, and whether the connection is closing.
     fn add_notices(&mut self, message: &mut Message, cx: &mut Context<'_>) {
         if let Poll::Ready(Some(owners)) = self.owners.poll_next_unpin(cx) {
             message.response.owners = Some(owners);
@@ -137,8 +137,7 @@ impl Batch {
         }
     }
 
-    /// Handles the calls that have arrived, as long as there is space for answers and for calls. True if a call was
-    /// started.
+    /// Handles received calls until the message is full or the call limit is reached. True if a call was started.
     fn handle_calls(&mut self, message: &mut Message, cx: &mut Context<'_>) -> bool {
         let before = self.in_progress.len();
         let now = self.context.calls.now();
@@ -155,7 +154,7 @@ impl Batch {
         self.in_progress.len() > before
     }
 
-    /// Goes on with the next group of the message, or with the next message. False if none has arrived.
+    /// Continues with the next group of the message, or with the next message. False if none has arrived.
     fn next_group(&mut self, cx: &mut Context<'_>) -> bool {
         if let Some(wire::GroupCalls { group, calls }) = self.groups.next() {
             let readable = self.context.calls.of(self.context.caller).readable(&group);
@@ -175,7 +174,7 @@ impl Batch {
                 self.groups = request.groups.into_iter();
                 true
             }
-            // The error of a broken stream has no reader.
+            // Nobody is left to read the error of a broken stream.
             Poll::Ready(Some(Err(_)) | None) => {
                 self.requests = None;
                 false
@@ -246,7 +245,7 @@ impl Batch {
             let calls = context.calls.of(context.caller);
             let failed = |error| {
                 let result = result_of(Err(error), context.calls.now());
-                // The failure of a GetMany follows the answers from the cache, and is that of all other keys.
+                // A GetMany failure follows the cached results and applies to all remaining keys.
                 if single { AnswerParts::get(id, result, None) } else { AnswerParts::rest_failed(id, result) }
             };
             if let Some(no_room) = refused {
@@ -332,7 +331,7 @@ impl CachedAnswers {
     fn of(group: &Group, keys: &[Bytes], packs: bool, now: Instant) -> Self {
         let mut cached = CachedAnswers::default();
         if keys.len() > MAX_KEYS {
-            // The call is refused later, with the right error.
+            // The call is rejected later, with the right error.
             return cached;
         }
         if packs {

@@ -28,7 +28,7 @@ pub struct DataServer {
 }
 
 impl DataServer {
-    /// Serves these calls.
+    /// Serves requests with `calls`.
     #[must_use]
     pub fn new(calls: Calls) -> Self {
         DataServer { calls }
@@ -49,7 +49,7 @@ impl CacheService for DataServer {
         let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
         let unsent = Connection::of(request.extensions()).unsent;
         let wire::GetRequest { group, mut key, fill_token_wanted } = request.into_inner();
-        // Replaced by a copy, because the message has a buffer of 8 KiB, and the call may wait for long.
+        // Copy the key: it points into the message's 8 KiB buffer, and the call may wait a long time.
         key = Bytes::copy_from_slice(&key);
         if fill_token_wanted {
             return into_response(calls.get_or_lock(&group, key, deadline, &unsent).await);

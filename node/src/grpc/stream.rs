@@ -1,5 +1,5 @@
-//! Many calls over one stream: each is answered as soon as it is ready. While the client does not read, no further
-//! calls are read.
+//! Multiplexes calls over one stream and answers each as soon as it completes. No further calls are read while the
+//! client is not reading responses.
 
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
@@ -18,14 +18,14 @@ use crate::access::Caller;
 use crate::calls::responses::{failure, get_response, key_result};
 use crate::calls::{CallError, Calls};
 
-/// Most calls of one stream in progress; the next one is read when one of them has been answered.
+/// Maximum number of concurrent calls per stream. Reading resumes when one of them has been answered.
 const CALLS_AT_ONCE: usize = 256;
 
 /// The status of a stream whose connection is being closed: because of its age, or because the node stops.
 const ENDING: &str =
     "this connection ends: open another stream, and send there what was not answered here; it was not begun";
 
-/// The caller of a stream, and the calls that it may make. Its rights are checked again for each call.
+/// The caller of a stream. Its permissions are checked again for each call.
 #[derive(Clone, Debug)]
 pub(crate) struct StreamContext {
     pub(crate) calls: Calls,

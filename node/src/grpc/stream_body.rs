@@ -18,7 +18,7 @@ use crate::calls::incoming::{Incoming, NoRoom, Room};
 use crate::calls::responses::status;
 use crate::grpc::unary_body::PREFIX_BYTES;
 
-/// Refuses messages for which there is not enough memory. Larger ones than `max_message_bytes` are left to tonic.
+/// Rejects messages for which there is not enough memory. Larger ones than `max_message_bytes` are left to tonic.
 pub(crate) async fn reserve_memory(
     State((incoming, max_message_bytes)): State<(Incoming, usize)>,
     request: Request,
@@ -59,7 +59,7 @@ impl StreamBody {
             let [_, length @ ..] = self.prefix;
             let message = u32::from_be_bytes(length) as usize;
             if message > self.max_message_bytes {
-                // tonic refuses the message with its own error, without reading it.
+                // tonic rejects the message with its own error, without reading it.
                 return Ok(());
             }
             let total = PREFIX_BYTES + message;

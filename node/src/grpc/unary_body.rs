@@ -28,7 +28,7 @@ pub(crate) struct SizeLimits {
     pub(crate) value: Option<usize>,
 }
 
-/// Refuses a call if there is not enough memory for its message.
+/// Rejects a call if there is not enough memory for its message.
 pub(crate) async fn reserve_memory(
     State((incoming, limits)): State<(Incoming, SizeLimits)>,
     request: Request,
@@ -77,7 +77,7 @@ impl UnaryBody {
         if message > self.limits.bytes {
             return match self.limits.value {
                 Some(limit) => Err(CallError::ValueTooLarge { bytes: None, limit }),
-                // tonic refuses the message with its own error.
+                // tonic rejects the message with its own error.
                 None => Ok(()),
             };
         }

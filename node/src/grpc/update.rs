@@ -1,4 +1,4 @@
-//! The call Update: converts its messages to and from an atomic operation.
+//! The Update RPC: converts its messages to and from an atomic operation.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::calls::{CallError, CallerCalls};
 
-/// Makes the operation, and returns the response with the permit to send it.
+/// Applies the operation, and returns the response with its send permit.
 pub(super) async fn answer(
     calls: CallerCalls<'_>,
     request: wire::UpdateRequest,
@@ -30,7 +30,7 @@ pub(super) async fn answer(
     Ok((response, permit))
 }
 
-/// The operation of a request. A part that would have no effect is refused, because the caller relies on it.
+/// The operation of a request. A part that would have no effect is rejected, because the caller relies on it.
 fn operation(request: &wire::UpdateRequest) -> Result<Operation, CallError> {
     let invalid = |message: &str| CallError::Invalid(message.to_owned());
     let condition = match wire::Condition::try_from(request.condition) {

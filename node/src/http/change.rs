@@ -1,7 +1,7 @@
-//! Changes of one key over HTTP: PUT, DELETE, and the atomic operations that a POST names in a header.
+//! Single-key writes over HTTP: PUT, DELETE, and the atomic operations that a POST selects with a header.
 //!
-//! These are POSTs because proxies repeat PUT and DELETE, and nodes of an earlier release would ignore the header
-//! there. A web page cannot make a browser send the header to another site.
+//! Atomic operations use POST because proxies retry PUT and DELETE, and nodes of an earlier release would ignore the
+//! header on those methods. A web page cannot make a browser send the header cross-site.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -23,7 +23,7 @@ use crate::http::value;
 /// The header with the operation of a POST.
 const OPERATION_HEADER: &str = "groupcache-operation";
 
-/// What a request asks for.
+/// The kind of write that a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Put,
@@ -134,7 +134,7 @@ async fn respond(kind: Kind, effect: Effect, head: &Parts, deadline: Instant) ->
     Ok(response)
 }
 
-/// The response to a change that has no result.
+/// The response to a write without a result.
 pub(super) fn no_content() -> Response {
     new_response(StatusCode::NO_CONTENT, Bytes::new())
 }

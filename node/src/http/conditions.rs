@@ -1,4 +1,4 @@
-//! Conditions of a change (RFC 9110, 13): the change is made only if the present value fits them.
+//! Conditional requests (RFC 9110, 13): a write is applied only if the current value meets the conditions.
 
 use bytes::{BufMut, BytesMut};
 use groupcache_group::operation::{Condition, ETag};
@@ -29,7 +29,7 @@ pub(super) fn of(headers: &HeaderMap) -> Result<Vec<Condition>, CallError> {
     Ok(if_match.into_iter().chain(condition(IF_NONE_MATCH, Condition::Missing, Condition::NoneOf)?).collect())
 }
 
-/// True if a condition names this tag, or any.
+/// True if the condition lists this tag or is `*`.
 pub(super) fn names(condition: &str, tag: &[u8]) -> bool {
     let is_tag = |one: &str| one.trim().trim_start_matches("W/").as_bytes() == tag;
     condition.trim() == "*" || condition.split(',').any(is_tag)

@@ -1,4 +1,4 @@
-//! The response to a GET of a key: as a value for hyper, or as the text that a connection sends without it.
+//! The response to a GET of a key, built either for hyper or as raw bytes for the fast path.
 
 use std::sync::LazyLock;
 
@@ -16,10 +16,10 @@ use crate::http::problem::{new_response, no_such_key};
 /// Enough memory for the headers that are formatted for most responses.
 const HEADER_BYTES: usize = 64;
 
-/// How the cache got the value (RFC 9211). A negative ttl is the time since a stale value expired.
+/// How the cache got the value (RFC 9211). A negative TTL is the time since a stale value expired.
 const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
 
-/// Removes reach only this cache, so no cache in between may answer on its own.
+/// Invalidations reach only this cache, so intermediate caches must revalidate.
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
@@ -38,7 +38,7 @@ pub(crate) struct KeyResponse<'a> {
 enum Text<'a> {
     /// The same in every response.
     Fixed(&'a HeaderValue),
-    /// Written by this function. `format!` took longer than finding the value.
+    /// Written by this function, because `format!` costs more than the cache lookup.
     Made(&'a dyn Fn(&mut BytesMut)),
 }
 
@@ -64,7 +64,7 @@ impl<'a> KeyResponse<'a> {
     /// The response for hyper.
     pub(crate) fn build<B: From<Bytes>>(&self) -> Response<B> {
         let mut response = new_response(self.status, self.body.clone());
-        // One allocation for all headers: a hit does little else than this.
+        // One allocation for all headers, which are most of the cost of a hit.
         let mut text = BytesMut::with_capacity(HEADER_BYTES);
         self.each_header(|name, value| {
             let value = match value {
@@ -81,7 +81,7 @@ impl<'a> KeyResponse<'a> {
         response
     }
 
-    /// Adds the response to those that a connection sends itself.
+    /// Appends the raw response to those that the connection writes without hyper.
     pub(crate) fn write(&self, responses: &mut Responses) {
         let put_headers = |text: &mut BytesMut| {
             self.each_header(|name, value| {
@@ -120,7 +120,7 @@ fn put_number(text: &mut BytesMut, number: u64) {
     text.put_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// Writes the value of the `Cache-Status` header: hit or miss, and the remaining ttl.
+/// Writes the value of the `Cache-Status` header: hit or miss, and the remaining TTL.
 fn put_cache_status(text: &mut BytesMut, answer: &Answer, now: Instant) {
     text.put_slice(match answer.source {
         Source::Main | Source::Hot | Source::Stale => &b"groupcache; hit"[..],

@@ -1,4 +1,4 @@
-//! Builds responses over HTTP: problem documents (RFC 9457) for failures, and all others.
+//! Builds HTTP responses, including problem documents (RFC 9457) for errors.
 
 use axum::response::Response;
 use bytes::Bytes;
@@ -16,7 +16,7 @@ pub(crate) fn error_response(error: &CallError) -> Response {
     let kind = codes.reason.as_str().to_lowercase().replace('_', "-");
     let mut response = problem(codes.status, &kind, codes.title, &error.to_string());
     if let Some(after) = retry_after(error) {
-        // The header has whole seconds, and 0 would mean "at once".
+        // The header has whole seconds, and 0 would mean "immediately".
         let seconds = after.as_secs_f64().ceil().max(1.0);
         if let Ok(value) = HeaderValue::from_str(&format!("{seconds:.0}")) {
             response.headers_mut().insert(RETRY_AFTER, value);

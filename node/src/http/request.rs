@@ -1,4 +1,4 @@
-//! Parses requests over HTTP: group and key from the path, timeouts and versions from the headers.
+//! Parses HTTP requests: group and key from the path, timeouts and versions from the headers.
 //!
 //! Everything after `/keys/` is the key, exactly as it was sent: `.`, `..`, `%2F` and `+` have no special meaning.
 
@@ -19,7 +19,7 @@ use crate::http::conditions;
 /// The header with the caller's timeout in milliseconds. Without it the server's longest timeout applies.
 pub const TIMEOUT_HEADER: &str = "groupcache-timeout-ms";
 
-/// The header with the ttl of a stored value in milliseconds. Without it the group's ttl applies.
+/// The header with the TTL of a stored value in milliseconds. Without it the group's TTL applies.
 pub const TTL_HEADER: &str = "groupcache-ttl-ms";
 
 /// The header with the source's own version of a value that is stored or removed.
@@ -127,13 +127,13 @@ pub(super) fn change_options(headers: &HeaderMap) -> Result<ChangeOptions, CallE
     let source_version = number(headers, &name, "a whole number of at most 64 bits")?;
     let conditions = conditions::of(headers)?;
     if !conditions.is_empty() && source_version.is_some() {
-        // Conditions need a group without a loader, and versions one with a loader.
+        // Conditions require a key-value group, and source versions a read-through group.
         return Err(CallError::Invalid(format!("use either {name} or conditions such as {IF_MATCH}")));
     }
     Ok(ChangeOptions { source_version, conditions })
 }
 
-/// Parses the headers of a PUT or POST. Unsupported headers are refused, not ignored.
+/// Parses the headers of a PUT or POST. Unsupported headers are rejected, not ignored.
 pub(super) fn put_options(headers: &HeaderMap) -> Result<PutOptions, CallError> {
     if let Some(encoding) = headers.get(CONTENT_ENCODING)
         && !encoding.as_bytes().eq_ignore_ascii_case(b"identity")

@@ -1,4 +1,4 @@
-//! Reads the body of a PUT: within the group's limit, and within the memory for requests.
+//! Reads the body of a PUT, subject to the group's size limit and the memory budget for requests.
 
 use std::future::poll_fn;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use tokio::time::{Instant, timeout_at};
 use crate::calls::CallError;
 use crate::calls::incoming::Room;
 
-/// At most this much of a refused body is read and dropped: most clients read no response before they have sent
-/// everything, and would see only that the connection ends.
+/// Maximum number of bytes to drain from a rejected body. Most clients read no response until they have sent
+/// everything, and would otherwise see only a closed connection.
 const MAX_DRAINED_BYTES: usize = 16 << 20;
 
-/// How long that may take. A slow client gets its response earlier.
+/// Timeout for draining, so that a slow client still gets its response.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reads a value of at most `limit` bytes, by `deadline`.
@@ -44,8 +44,7 @@ async fn read_all(body: &mut Body, limit: usize, room: &mut Room) -> Result<Byte
     if declared > limit as u64 {
         return Err(CallError::ValueTooLarge { bytes: Some(declared), limit });
     }
-    // All of the memory at once if the length is known: two bodies that each have half of their memory would wait for
-    // each other.
+    // Reserve everything up front if the length is known: two bodies with half of their memory each could not finish.
     room.grow_to(declared)?;
     let mut value = Vec::with_capacity(usize::try_from(declared).unwrap_or_default());
     loop {
@@ -67,7 +66,7 @@ async fn read_all(body: &mut Body, limit: usize, room: &mut Room) -> Result<Byte
 }
 
 /// Reads and drops the body of a client that is still sending. A client that sent `Expect: 100-continue` has not begun
-/// and gets its response at once.
+/// and gets its response immediately.
 pub(super) async fn drain(head: &Parts, body: &mut Body, deadline: Instant) {
     if head.headers.contains_key(EXPECT) {
         return;

@@ -1,7 +1,7 @@
-//! The page at `/` of the admin port, and the state that it shows.
+//! The status page at `/` of the admin port, and the state it shows.
 //!
-//! The admin port asks for no token, and is often open to more callers than the data port. So keys, and messages that
-//! may contain keys, are only sent for a token that may read their group.
+//! The admin port requires no token and is often open to more callers than the data port. Keys, and messages that may
+//! contain keys, are therefore sent only with a token that may read their group.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Arc, LazyLock};
@@ -43,7 +43,7 @@ static POLICY: LazyLock<String> = LazyLock::new(|| {
     )
 });
 
-/// The page's charts have so many readings, with this time between them: five minutes.
+/// The number of samples in the page's charts and the interval between them, covering five minutes.
 const READINGS: usize = 61;
 const READING_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -92,7 +92,8 @@ impl Page {
             .fold([millis(self.inspector.started.elapsed()), 0, 0, 0], add)
     }
 
-    /// The groups whose keys a caller may see; or whether a token would help, and a sentence for the caller.
+    /// The groups whose keys a caller may see. The error says whether a token would help, and has a message for the
+    /// caller.
     fn groups_with_keys(&self, headers: &HeaderMap) -> Result<Vec<Arc<Group>>, (bool, String)> {
         let access = self.inspector.calls.access();
         if self.shows_keys {

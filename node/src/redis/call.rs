@@ -1,4 +1,4 @@
-//! A command with keys that is being run: finds the groups of its keys, and gets values for it.
+//! A running command with keys: resolves the groups of its keys and gets their values.
 
 use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -22,25 +22,25 @@ use crate::redis::reply::{Reply, excerpt};
 use crate::redis::request::Words;
 use crate::redis::watch::{Draft, GroupKey, Watch};
 
-/// What all commands of a connection use.
+/// State shared by all commands of a connection.
 pub(super) struct Connection {
     pub(super) server: RedisServer,
     pub(super) unsent: UnsentResponses,
 }
 
-/// A command with keys that is being run.
+/// A running command with keys.
 #[derive(Clone)]
 pub(super) struct Call {
     pub(super) connection: Arc<Connection>,
     pub(super) caller: Option<Caller>,
-    /// True if the client keeps copies, and is told when they expire.
+    /// True if the client uses client-side caching, and so is notified when its copies expire.
     pub(super) tracks: bool,
     /// True if other commands of the client run at the same time. Their replies may come first, so this command holds
     /// no permit that one of them may need.
     pub(super) is_concurrent: bool,
     /// What the client watches, if anything.
     pub(super) watch: Option<Watch>,
-    /// In a transaction after WATCH: the command's only key, which it uses in place of the cache.
+    /// In a transaction after WATCH: the working copy of the command's only key, used instead of the cache.
     pub(super) draft: Option<Arc<Draft>>,
     /// The name of the command and its arguments.
     pub(super) words: Words,
@@ -93,12 +93,12 @@ impl From<Failure> for Reply {
     }
 }
 
-/// The result of a command, or the rest of its work.
+/// The result of a command, or a future for it.
 pub(super) type Running = Either<CallResult, BoxFuture<'static, CallResult>>;
 pub(super) type RunWithKeys = fn(&Call) -> Running;
 pub(super) type CallResult = Result<CommandResult, Failure>;
 
-/// A result that takes a while.
+/// Wraps a result that is not ready yet.
 pub(super) fn later(result: impl Future<Output = CallResult> + Send + 'static) -> Running {
     Either::Right(Box::pin(result))
 }
@@ -111,7 +111,7 @@ impl Call {
         self.connection.server.calls.of(self.caller)
     }
 
-    /// Reads the command's key and replaces it, without another change in between.
+    /// Atomically reads and replaces the command's key.
     pub(super) async fn update<T>(
         &self,
         mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
@@ -127,13 +127,13 @@ impl Call {
         self.calls().update(&group, key, decide, deadlines::deadline(None)).await
     }
 
-    /// Makes an atomic operation on the command's key.
+    /// Applies an atomic operation to the command's key.
     pub(super) async fn apply(&self, operation: impl Into<Operation>) -> Result<Effect, CallError> {
         let operation = operation.into();
         Ok(self.update(|present| operation.decide(present)).await??)
     }
 
-    /// The group and the key of a name, the same for all names of a key.
+    /// Resolves a name to its canonical group and key, so that all names of a key compare equal.
     pub(super) fn group_key(&self, name: &Bytes) -> Result<GroupKey, CallError> {
         let (group, key) = self.split_key(name)?;
         Ok((self.connection.server.calls.canonical_name(&group).unwrap_or_else(|| group.into()), key))
@@ -169,13 +169,14 @@ impl Call {
         Ok((answers, bytes, buffers))
     }
 
-    /// The same for only the lengths of the values, `None` for missing keys. The values may have any size together.
+    /// Like [`Self::answers`], but returns only the value lengths (`None` for missing keys), so their total is
+    /// unlimited.
     pub(super) async fn lengths(&self, keys: &[Bytes]) -> Result<Vec<Option<usize>>, CallError> {
         self.read(keys, |answer| answer.entry.value().map(<[u8]>::len), drop).await
     }
 
-    /// Gets the keys in parts that a GetMany can answer, and returns what `see` makes of each answer. `keep` gets the
-    /// memory of each part.
+    /// Gets the keys in chunks that fit a GetMany, and maps each answer with `see`. `keep` receives each chunk's
+    /// reservation.
     async fn read<T>(
         &self,
         names: &[Bytes],
@@ -213,7 +214,7 @@ impl Call {
         Ok(seen)
     }
 
-    /// Tells the client's watch what a key was like.
+    /// Records the entry that was read, for the client's WATCH.
     pub(super) fn note_read(&self, name: &Bytes, entry: Option<&Entry>) {
         if let Some(watch) = &self.watch
             && let Ok(key) = self.group_key(name)
@@ -238,7 +239,8 @@ impl Call {
     /// Sorts the keys by group, with their positions in the command.
     pub(super) fn by_group<'k>(&self, keys: &'k [Bytes]) -> Result<Vec<GroupKeys<'k>>, CallError> {
         let mut groups = Vec::<GroupKeys<'k>>::new();
-        // Keys with the same text before the colon are split alike: that text, their group's index, the bytes to skip.
+        // Keys with the same text before the colon split alike, so cache that text, the group's index and the bytes to
+        // skip.
         let mut last = None;
         for (at, name) in keys.iter().enumerate() {
             let prefix = name.iter().position(|byte| *byte == b':').map(|colon| &name[..colon]);
@@ -270,7 +272,7 @@ impl Call {
         Ok((group, key.slice_ref(rest)))
     }
 
-    /// The same for a key that is only looked at.
+    /// Like [`Self::split_key`], but borrows the key.
     pub(super) fn split_name<'k>(&self, name: &'k [u8]) -> Result<(Cow<'k, str>, &'k [u8]), CallError> {
         let RedisServer { calls, database, .. } = &self.connection.server;
         let named = split_prefix(name).filter(|_| database.has_prefixes());
@@ -285,7 +287,7 @@ impl Call {
                 "redis.databases does not name the selected database any more".to_owned(),
             )),
             _ if database.groups().is_empty() => Err(GetError::NotReady.into()),
-            // The call then refuses the unknown group, unless the caller may not know which groups there are.
+            // The call then rejects the unknown group, unless the caller may not know which groups there are.
             Some((group, rest)) => Ok((group.into(), rest)),
             None => {
                 Err(CallError::Invalid(format!("the key {:?} names no group: use GROUP:KEY", excerpt(name))))

@@ -1,4 +1,4 @@
-//! The state of one client, which the commands about its connection change.
+//! Per-client state, which connection commands modify.
 
 use bytes::Bytes;
 use http::header::AUTHORIZATION;
@@ -52,7 +52,7 @@ impl Client {
         server.calls.access().identify(&HeaderMap::new()).map(drop)
     }
 
-    /// True if tokens are not used. Then Redis, too, lets its default user in with any password.
+    /// True if tokens are not used. In that case Redis also accepts any password for its default user.
     pub(super) fn needs_no_token(&self, server: &RedisServer) -> bool {
         matches!(server.calls.access().identify(&HeaderMap::new()), Ok(None))
     }

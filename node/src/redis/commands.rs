@@ -1,5 +1,5 @@
-//! The table of commands. Each file in `commands/` has a part of it, together with the functions that run its commands:
-//! a new command is one row and one function there.
+//! The command table. Each file in `commands/` holds part of it along with the handlers, so a new command is one row
+//! and one function there.
 
 mod connection;
 mod expiry;
@@ -35,11 +35,11 @@ const TABLE: [&[Command]; 8] = [
 /// No limit for the number of words, beyond that of `request`.
 const MANY: usize = usize::MAX;
 
-/// A command that is served.
+/// A supported command.
 pub(super) struct Command {
     /// In lower case.
     name: &'static str,
-    /// How many words it may have, with its name.
+    /// The allowed number of words, including the name.
     words: RangeInclusive<usize>,
     pub(super) keys: Keys,
     pub(super) action: Action,
@@ -50,13 +50,13 @@ pub(super) struct Command {
 pub(super) enum Action {
     /// Reads keys, at the same time as other reads of the client.
     Read(RunWithKeys),
-    /// Changes keys. Commands of the client that came earlier have ended, and later ones wait.
+    /// Writes keys. Ordered with respect to the client's other commands on the same keys.
     Write(RunWithKeys),
-    /// Uses the client's transaction and its key. Runs alone, as a change.
+    /// Uses the client's transaction and its key. Runs alone, and counts as a write.
     Transaction(RunTransaction),
     /// Uses no keys.
     Connection(RunForClient),
-    /// The same, also for a client that must send its token and has not done so.
+    /// Uses no keys, and is allowed before authentication.
     WithoutToken(RunForClient),
 }
 
@@ -94,10 +94,10 @@ impl Command {
         Command { name, words, keys: Keys::None, action: Action::WithoutToken(run) }
     }
 
-    /// The command that these words begin with.
+    /// Looks up the command that `words` starts with.
     ///
     /// # Errors
-    /// If there is none, it may not have this number of words, or it is an unknown script.
+    /// If the command is unknown, has the wrong number of arguments, or is an unknown script.
     pub(super) fn find(words: &[Bytes]) -> Result<&'static Command, Reply> {
         let command = Command::named(&words[0]).ok_or_else(|| unknown(words))?;
         if !command.words.contains(&words.len()) {
@@ -106,7 +106,7 @@ impl Command {
                 command.name
             )));
         }
-        // Refused as early as an unknown command, so that no part of its transaction runs.
+        // Rejected as early as an unknown command, so that no part of its transaction runs.
         if command.keys == Keys::Fourth {
             scripts::Script::of(words)?;
         }
@@ -122,7 +122,7 @@ impl Command {
     }
 }
 
-/// Repeats the beginning of the command, as Redis does.
+/// The error for an unknown command, which echoes its beginning as Redis does.
 fn unknown(words: &[Bytes]) -> Reply {
     let (mut args, mut left) = (String::new(), SHOWN_BYTES);
     for word in &words[1..] {
@@ -143,7 +143,7 @@ mod tests {
 
     use super::*;
 
-    /// Catches: a command that another one with its name hides, or that is never found because of its spelling.
+    /// Catches: a command that is shadowed by another of the same name, or never found because of its spelling.
     #[test]
     fn every_command_is_found_by_its_name() {
         let mut names = HashSet::new();

@@ -1,4 +1,4 @@
-//! The groups that clients mean if they name none.
+//! Maps Redis databases to groups, for keys without a group prefix.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a client sends. It is read ahead while earlier commands run, as far as the memory for requests allows.
+//! A client's input. It is read ahead while earlier commands run, as far as the memory budget allows.
 
 use std::future::poll_fn;
 use std::io;
@@ -15,8 +15,8 @@ use crate::redis::request::{MAX_COMMAND_BYTES, ProtocolError, ReceiveBuffer, Wor
 /// How long the end of the input may take to be reported after a suspension of the process.
 const NOTICE_TIME: Duration = Duration::from_millis(10);
 
-/// A client that ends its input after so long a silence has given up waiting. One that ends it with its last command,
-/// as `printf … | nc` does, still wants its commands to be run.
+/// A client that closes its input after being idle this long has given up waiting. One that closes it right after its
+/// last command, as `printf … | nc` does, still expects its commands to run.
 pub(super) const PATIENCE: Duration = Duration::from_millis(100);
 
 /// The input of one connection.
@@ -25,17 +25,17 @@ pub(super) struct Input<I> {
     received: ReceiveBuffer,
     room: Room,
     reserved: usize,
-    /// True if there was no memory for what was received. Then no more is read until a command was taken.
+    /// True if the received input exceeds the memory budget. Reading pauses until a command has been consumed.
     is_full: bool,
     /// True once the client sends no more.
     pub(super) has_ended: bool,
-    /// True if it has given up: it may repeat its changes at another node, and make newer ones.
+    /// True if the client has given up. It may retry its writes on another node, and send newer ones.
     pub(super) has_left: bool,
-    /// Since when there was nothing to read.
+    /// When the input became idle.
     silent_since: Option<Instant>,
     /// True if the session waits for the rest of a command.
     is_incomplete: bool,
-    /// Why it waits no longer.
+    /// Why the session stopped waiting for it.
     late: Option<Late>,
 }
 
@@ -55,7 +55,7 @@ impl<I: AsyncRead> Input<I> {
         }
     }
 
-    /// Reads more, if there is memory for it beside the commands `in_use`; else it waits forever.
+    /// Reads more input if the budget allows it in addition to the `in_use` bytes; otherwise never completes.
     pub(super) async fn read(&mut self, in_use: usize) -> io::Result<()> {
         if self.has_ended || self.is_full {
             std::future::pending::<()>().await;

@@ -17,7 +17,7 @@ pub(super) enum Keys {
     All,
     /// The same, without the value after each.
     EverySecond,
-    /// All keys that there are.
+    /// The whole keyspace.
     Everything,
 }
 

@@ -1,10 +1,9 @@
-//! Patterns for keys, as in KEYS and SCAN: `*`, `?`, `[a-z]`, `[^a]`, and `\\` before a character that stands for
-//! itself.
+//! Glob patterns, as in KEYS and SCAN: `*`, `?`, `[a-z]`, `[^a]`, and `\\` to escape a character.
 
 /// True if the whole text matches the pattern. The time is bounded by the product of their lengths.
 pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut at, mut text_at) = (0, 0);
-    // Where to go on if the text does not match: after the last `*`, which then stands for one more character.
+    // The backtracking point: just after the last `*`, which then consumes one more character.
     let mut last_star: Option<(usize, usize)> = None;
     while text_at < text.len() {
         if pattern.get(at) == Some(&b'*') {
@@ -24,7 +23,7 @@ pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
     pattern[at..].iter().all(|byte| *byte == b'*')
 }
 
-/// The length of the pattern's beginning in which each character stands for itself.
+/// The length of the pattern's literal prefix.
 pub(super) fn literal_length(pattern: &[u8]) -> usize {
     pattern.iter().take_while(|byte| !b"*?[\\".contains(byte)).count()
 }
@@ -40,7 +39,7 @@ fn match_one(pattern: &[u8], byte: u8) -> Option<usize> {
     }
 }
 
-/// The same for the characters after a `[`. Without a `]` they end with the pattern.
+/// Like [`match_one`], for the character class after a `[`. Without a `]` it extends to the end of the pattern.
 fn match_class(class: &[u8], byte: u8) -> Option<usize> {
     let is_negated = class.first() == Some(&b'^');
     let (mut at, mut is_listed) = (usize::from(is_negated), false);
@@ -89,7 +88,7 @@ mod tests {
             let is_match = |text: &&str| matches(pattern.as_bytes(), text.as_bytes());
             assert!(matching.iter().all(is_match) && !other.iter().any(is_match), "{pattern}");
         }
-        // Takes forever with a search that tries all ways.
+        // Takes exponential time with naive backtracking.
         assert!(!matches("a*".repeat(50).as_bytes(), &[b'b'; 5000]));
         assert!(!matches(("*a".repeat(50) + "b").as_bytes(), &[b'a'; 5000]));
     }

@@ -1,5 +1,4 @@
-//! The commands of one connection that are not answered yet. They run side by side, and their results are taken in the
-//! order of the commands.
+//! The unanswered commands of one connection. They run concurrently, and their results are returned in order.
 //!
 //! Two commands with the same key never run at the same time, unless both only read it.
 
@@ -19,21 +18,21 @@ use crate::calls::incoming::NoRoom;
 use crate::redis::call::{Call, CallResult, Failure, RunWithKeys};
 use crate::redis::keys::EVERYTHING;
 
-/// Most commands that one client may have in progress: as many as callers may share a connection.
+/// Maximum number of commands in progress per client, and so the number of callers that can share a connection.
 const MAX_COMMANDS: usize = 1024;
 
 /// No further command of a client starts while its running ones have this size. The budget for requests does not bound
 /// them, because it admits one request of any size.
 const MAX_RUNNING_BYTES: usize = 2 << 20;
 
-/// What a running command counts as beside its words: its future, and its place here.
+/// The overhead of a running command in addition to its words: its future and its queue entry.
 const COMMAND_BYTES: u64 = 4 << 10;
 
-/// Commands that a client may run without room in the budget of all clients: a few busy ones must not slow down all
-/// others.
+/// Commands that each client may run outside the shared budget, so that a few busy clients cannot starve the others.
 const FREE_COMMANDS: usize = 4;
 
-/// Most bytes of small values that wait for the results of earlier commands. Large ones have memory of their own.
+/// Maximum number of bytes of small values that wait for the results of earlier commands. Large ones have memory of
+/// their own.
 const MAX_WAITING_BYTES: usize = 128 * SMALL_BYTES;
 
 /// The commands of a connection that are not answered yet.
@@ -45,12 +44,12 @@ pub(super) struct Queue {
     running: FuturesUnordered<Numbered>,
     /// How the keys of these commands are used, by their hashes.
     keys: HashMap<u64, Uses>,
-    /// The running commands that change keys.
+    /// The number of running writes.
     pub(super) changes: usize,
     /// The size of the running commands.
     pub(super) running_bytes: usize,
     waiting_bytes: usize,
-    /// Memory of the budget, for each running command beyond the free ones.
+    /// One reservation for each running command beyond the free ones.
     rooms: Vec<Reserved>,
 }
 
@@ -63,13 +62,13 @@ struct Uses {
 struct InProgress {
     result: Option<CallResult>,
     run: Option<Started>,
-    /// When it began to run; `None` if it had a result at once.
+    /// When it began to run; `None` if it had a result immediately.
     began: Option<Instant>,
 }
 
-/// A command that could not be answered at once.
+/// A command that could not be answered immediately.
 pub(super) struct Started {
-    /// How a read is repeated; `None` for a change, which never is.
+    /// The handler with which to retry a read; `None` for a write, which is never retried.
     pub(super) read: Option<RunWithKeys>,
     pub(super) call: Call,
     /// Hashes of its keys.
@@ -102,7 +101,7 @@ impl Queue {
             || self.waiting_bytes >= MAX_WAITING_BYTES
     }
 
-    /// Makes room for one more running command; false if it must wait until one has ended.
+    /// Reserves memory for one more running command. False if it must wait for another one to finish.
     pub(super) fn make_room(&mut self, budget: &ByteBudget) -> bool {
         if self.running.len() >= FREE_COMMANDS + self.rooms.len() {
             let mut room = Reserved::default();
@@ -163,7 +162,7 @@ impl Queue {
 
     /// Waits until a running command has a result; forever if none is running.
     pub(super) async fn next_result(&mut self) {
-        // Even an empty set would register the task for a wake, at each command of a client.
+        // Polling even an empty set would register a waker, on every command.
         let next = if self.running.is_empty() { None } else { self.running.next().await };
         let Some((number, result)) = next else { return std::future::pending().await };
         self.rooms.truncate(self.running.len().saturating_sub(FREE_COMMANDS));
@@ -193,7 +192,7 @@ impl Queue {
         Some((result, command.run))
     }
 
-    /// Drops large values that wait, to make room for earlier ones. Their commands run again later.
+    /// Drops queued large values to free memory for earlier commands. Their commands are retried later.
     pub(super) fn drop_large_values(&mut self) {
         let results = self.commands.iter_mut().filter(|command| command.run.is_some());
         for result in results.filter_map(|command| command.result.as_mut()) {

@@ -1,4 +1,4 @@
-//! Words in quotes, in commands that people type: `"a b"` with escapes such as `\\n` and `\\x00`, and `'a b'`.
+//! Quoted arguments of inline commands: `"a b"` with escapes such as `\\n` and `\\x00`, and `'a b'`.
 
 use bytes::Bytes;
 

@@ -7,7 +7,7 @@ use groupcache_group::operation::AddError;
 use crate::access::Denied;
 use crate::calls::CallError;
 
-/// Most bytes of a command's words that a message repeats.
+/// Maximum number of bytes of a command that an error message echoes.
 pub(super) const SHOWN_BYTES: usize = 128;
 
 /// A reply.
@@ -23,7 +23,7 @@ pub(super) enum Reply {
     Bulk(Bytes),
     /// No value.
     Nil,
-    /// No replies: the watched key of a transaction was changed.
+    /// A null array: the watched key of a transaction was modified.
     NilArray,
     /// Several replies.
     Array(Vec<Reply>),
@@ -31,7 +31,7 @@ pub(super) enum Reply {
     ArrayOf(usize),
     /// Names with their values.
     Map(Vec<(Reply, Reply)>),
-    /// A message that is no reply to a command. Only version 3 has it.
+    /// An out-of-band message (RESP3 only).
     Push(Vec<Reply>),
 }
 

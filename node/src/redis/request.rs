@@ -1,4 +1,4 @@
-//! Parses commands. Invalid ones are refused with the messages of Redis, which clients and their users know.
+//! Parses commands. Invalid ones are rejected with the messages of Redis, which clients and their users know.
 
 use std::io;
 use std::ops::Range;
@@ -16,11 +16,11 @@ const MAX_INLINE_BYTES: usize = 64 << 10;
 /// Largest command: the largest value, and space for a list of a thousand long keys.
 pub(super) const MAX_COMMAND_BYTES: usize = (8 << 20) + (2 << 20);
 
-/// How many bytes are read at a time: more for a client that sends much, because idle connections keep this memory.
+/// The range of read sizes. Reads grow only for busy clients, because idle connections keep their buffer.
 const READ_BYTES: Range<usize> = 4 << 10..64 << 10;
 
-/// Most words of a command, each of which takes more memory than its bytes. The limit is far above the one for keys: a
-/// client that names a few keys too many gets an error, and keeps its connection.
+/// Maximum number of words of a command, each of which takes more memory than its bytes. The limit is far above the one
+/// for keys: a client that names a few keys too many gets an error, and keeps its connection.
 const MAX_WORDS: usize = 16 * MAX_KEYS;
 
 /// Longest line with a number.
@@ -33,7 +33,7 @@ pub(super) type Words = Arc<[Bytes]>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ProtocolError(pub(super) String);
 
-/// Input that was received and not taken as a command yet.
+/// Received input that has not been consumed as a command yet.
 #[derive(Debug, Default)]
 pub(super) struct ReceiveBuffer {
     /// All of the input.
@@ -49,7 +49,7 @@ impl ReceiveBuffer {
     /// Reads more input. Returns false at its end.
     pub(super) async fn read(&mut self, io: &mut (impl AsyncRead + Unpin)) -> io::Result<bool> {
         let wanted = (2 * self.last_read).clamp(READ_BYTES.start, READ_BYTES.end);
-        // A small buffer that no command uses is filled from its start again, which is in the processor's cache.
+        // Reuse a small, unshared buffer from its start, which is still in the CPU cache.
         let has_room = self.bytes.is_empty() && self.bytes.try_reclaim(wanted);
         if !has_room && self.bytes.capacity() - self.bytes.len() < READ_BYTES.start / 4 {
             self.bytes.reserve(wanted);
@@ -87,8 +87,8 @@ impl ReceiveBuffer {
         }
     }
 
-    /// Parses a command as programs send it. Lengths are checked as they arrive: a command that is too large is refused
-    /// before all of it was received. Words that were checked are not checked again when more input arrives.
+    /// Parses a command in RESP array form. Lengths are validated as they arrive, so an oversized command is rejected
+    /// before it is fully received. Parsing resumes where it stopped when more input arrives.
     fn parse_array(&mut self) -> Result<Option<Words>, ProtocolError> {
         let Some((count, first)) = number(&self.bytes, 0, "invalid multibulk length")? else {
             return Ok(None);
@@ -110,7 +110,7 @@ impl ReceiveBuffer {
         Ok(Some(self.words.drain(..).map(|word| command.slice(word)).collect()))
     }
 
-    /// Parses a command as people type it, with words in quotes.
+    /// Parses an inline command, which may have quoted arguments.
     fn parse_line(&mut self) -> Result<Option<Words>, ProtocolError> {
         let Some(end) = self.bytes.iter().position(|byte| *byte == b'\n') else {
             let too_long = self.bytes.len() > MAX_INLINE_BYTES;

@@ -25,7 +25,7 @@ use crate::redis::request::Words;
 use crate::redis::suspensions::Presence;
 use crate::redis::work::Work;
 
-/// Replies are written once they have this size together. The buffer that is kept for later ones may be twice as large.
+/// Replies are coalesced and flushed at this size. The buffer kept for later replies may be twice as large.
 const GATHERED_BYTES: usize = 64 << 10;
 const MAX_KEPT_BYTES: usize = 2 * GATHERED_BYTES;
 
@@ -86,7 +86,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 }
             }
             let queue = &self.work.queue;
-            // Further changes are told in one message, and none within the reply of a transaction.
+            // Further invalidations are merged into one message, and none is sent inside the reply to a transaction.
             let takes_message = self.postponed.is_none()
                 && !self.client.transactions.are_executing()
                 && !self.last_message.is_some_and(|number| queue.contains(number));
@@ -164,7 +164,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Action::Transaction(run) => return self.start_transaction(run, words).await,
         };
         let call = self.call(words);
-        // Most commands are answered at once while no other one runs, and need no hashes.
+        // Maximum number of commands are answered immediately while no other one runs, and need no hashes.
         let keys =
             (queue.uses_keys() || command.keys == Keys::Everything).then(|| call.key_hashes(command.keys));
         if !has_room || keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_change)) {
@@ -175,7 +175,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             tracking.note_reads(command.keys.of(&call.words));
         }
         let mut running = run(&call);
-        // A read of cached keys is ready at once. In the queue it would pay for the hash of each key.
+        // A read of cached keys is ready immediately. In the queue it would pay for the hash of each key.
         if let Either::Right(result) = &mut running
             && !is_change
             && queue.is_empty()
@@ -219,7 +219,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         }
     }
 
-    /// Lets later commands use the database that the client has selected.
+    /// Applies the client's SELECT to later commands.
     fn follow_database(&mut self) {
         let Connection { server, unsent } = &*self.connection;
         if server.database.number != self.client.database {
@@ -248,7 +248,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         Ok(())
     }
 
-    /// Replies to the first commands, as far as they have ended.
+    /// Replies to the finished commands at the head of the queue.
     async fn reply_in_order(&mut self) -> io::Result<()> {
         while let Some((mut result, command)) = self.work.queue.pop() {
             if let Some(Started { read: Some(run), call, .. }) = command

@@ -1,9 +1,9 @@
-//! Clients that give up while this process is suspended, and repeat a change at another node: what they have sent here
-//! must not undo the later change.
+//! Detects clients that gave up while this process was suspended. Such a client may have retried a write on another
+//! node, and the commands it sent here must not overwrite its later writes.
 //!
-//! A client that has closed its connection may still expect its commands to be run, as with `printf … | nc`. `input`
-//! tells the two apart by the silence before the end. A suspension hides that silence, so just after one every end
-//! counts as a departure.
+//! A client that has closed its connection may still expect its commands to run, as with `printf … | nc`. `input` tells
+//! the two cases apart by the idle time before the close. A suspension hides that idle time, so right after one every
+//! close counts as a cancellation.
 
 use std::io;
 use std::sync::Arc;
@@ -12,19 +12,19 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// The interval at which a suspension of the process is looked for.
+/// The interval between checks for a suspension.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// How much later than expected the process must have gone on. Clients wait longer before they repeat a change.
+/// A check that is this late indicates a suspension. Clients wait longer than this before they retry a write.
 const DELAY: Duration = Duration::from_millis(100);
 
 /// How long after a suspension commands may still be read that arrived during it.
 const RECENT: Duration = Duration::from_secs(5);
 
-/// How often a client is looked for while its change is being made.
+/// The interval between checks for a disconnect while a client's write is in progress.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Notices that this process was suspended.
+/// Detects that this process was suspended.
 #[derive(Clone, Debug)]
 pub(super) struct Suspensions(Arc<Times>);
 
@@ -43,7 +43,7 @@ impl Suspensions {
         Suspensions(Arc::new(times))
     }
 
-    /// Looks for suspensions, for as long as it is polled.
+    /// Checks for suspensions. Runs until dropped.
     pub(super) async fn watch(&self) {
         loop {
             if self.is_just_over() {
@@ -60,7 +60,7 @@ impl Suspensions {
         self.is_just_over() || (resumed > 0 && self.now() < resumed + RECENT.as_millis() as u64)
     }
 
-    /// True if the process was suspended since the last look.
+    /// True if the process was suspended since the last check.
     fn is_just_over(&self) -> bool {
         self.now() > self.0.last_look.load(Ordering::Relaxed) + (INTERVAL + DELAY).as_millis() as u64
     }
@@ -70,7 +70,7 @@ impl Suspensions {
     }
 }
 
-/// Whether a client is still there, after a suspension.
+/// Tracks whether a client is still connected after a suspension.
 pub(super) struct Presence {
     suspensions: Suspensions,
     last_look: Option<Instant>,
@@ -81,7 +81,8 @@ impl Presence {
         Presence { suspensions, last_look: None }
     }
 
-    /// True if the client may have left during a suspension. Then its input must be read before its changes go on.
+    /// True if the client may have disconnected during a suspension. Its input must then be read before its writes
+    /// continue.
     pub(super) fn is_doubtful(&self) -> bool {
         self.suspensions.is_recent() && self.last_look.is_none_or(|look| look.elapsed() > LOOK_INTERVAL)
     }

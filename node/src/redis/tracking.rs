@@ -1,6 +1,6 @@
-//! Tells clients that keep copies when a key that they may have read was removed or Set, or has expired.
+//! Client-side caching (CLIENT TRACKING): notifies clients when a key they may have read is removed, Set or expires.
 //!
-//! One table has the tracked keys of all clients. When it is full, the oldest keys are told as changed, and forgotten.
+//! One table holds the tracked keys of all clients. When it is full, the oldest keys are invalidated and evicted.
 
 mod keys;
 
@@ -21,13 +21,13 @@ use crate::redis::database::Database;
 use crate::redis::reply::Reply;
 use crate::redis::tracking::keys::{Forgotten, Readers, TrackedKeys};
 
-/// Most purges that are repeated. If there are more, the last one is repeated for all keys.
+/// Maximum number of purges queued for repetition. Beyond that, the last one is widened to all keys.
 const MAX_PURGES: usize = 1024;
 
-/// Most bytes of keys that wait to be told to one client. With more, it is told to forget all keys.
+/// Maximum size of the pending invalidations of one client. Beyond that, it is told to drop all keys.
 const MAX_WAITING_BYTES: usize = 128 << 10;
 
-/// Tells clients when their copies become invalid.
+/// Sends invalidation messages to tracking clients.
 #[derive(Debug)]
 pub(super) struct Tracker {
     database: Database,
@@ -43,13 +43,13 @@ struct State {
     next_id: u64,
 }
 
-/// A client that keeps copies.
+/// A client with tracking enabled.
 #[derive(Debug)]
 struct Client {
     reader: Readers,
-    /// The client is told of all keys with one of these prefixes. `None`: of those that it has read.
+    /// Broadcast mode: the client is notified of all keys with one of these prefixes. `None`: only of keys it has read.
     prefixes: Option<Vec<Bytes>>,
-    /// The keys that it has to forget. `None`: all.
+    /// The keys to invalidate. `None`: all.
     to_forget: Option<Vec<Bytes>>,
     waiting_bytes: usize,
     wake: Arc<Notify>,
@@ -62,11 +62,11 @@ impl Tracker {
         Tracker { database, state: Mutex::new(state), expires_sooner: Notify::new() }
     }
 
-    /// Tells clients of purges and expiries, for as long as it is polled. `purges` must have been followed since before
-    /// the first client.
+    /// Notifies clients of purges and expiries until dropped. `purges` must have been subscribed before the first
+    /// client connected.
     pub(super) async fn run(&self, mut purges: Receiver<Arc<Purge>>) {
-        // Purges whose windows are open, and when these end. Then clients are told again, because they may have read an
-        // old value meanwhile, from a node that the Remove had not reached yet.
+        // Purges whose windows are still open, with their end times. Clients are notified again then, because in the
+        // meantime they may have read an old value from a node that the Remove had not reached yet.
         let mut repeats: VecDeque<(Instant, Arc<Purge>)> = VecDeque::new();
         let mut has_missed = false;
         // One timer, because its time seldom changes between two purges.
@@ -84,7 +84,8 @@ impl Tracker {
                         self.handle_purge(&purge);
                         repeat_later(&mut repeats, purge);
                     }
-                    // The next purge arrives at once. It stands for those that were lost, whose windows are as long.
+                    // The next purge arrives immediately and stands in for the lost ones, whose windows have the same
+                    // length.
                     Err(RecvError::Lagged(_)) => has_missed = true,
                     Err(RecvError::Closed) => std::future::pending().await,
                 },
@@ -142,7 +143,7 @@ fn repeat_later(repeats: &mut VecDeque<(Instant, Arc<Purge>)>, purge: Arc<Purge>
 }
 
 impl State {
-    /// Tells the clients that may have read a key, or follow its prefix.
+    /// Notifies the clients that may have read a key, or subscribe to its prefix.
     fn tell_of_change(&mut self, name: &Bytes) {
         let readers = self.keys.remove(name);
         for client in self.clients.values_mut() {
@@ -158,7 +159,7 @@ impl State {
         }
     }
 
-    /// Tells the clients that may have read a key which is not tracked any more.
+    /// Notifies the clients that may have read a key that is no longer tracked.
     fn tell_readers(&mut self, Forgotten { name, readers }: Forgotten) {
         let told = self.clients.values_mut().filter(|client| readers.contains(client.reader));
         told.for_each(|client| client.forget(name.clone()));
@@ -214,22 +215,22 @@ impl Tracking {
     /// Notes the keys that the client is about to read. Must be called before they are looked up, so that no Remove in
     /// between is missed.
     pub(super) fn note_reads<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
-        // A client with prefixes is told of all changes there, whether it has read the key or not.
+        // A client in broadcast mode is notified whether or not it has read the key.
         if !self.follows_prefixes {
             let mut state = self.tracker.state.lock();
             keys.for_each(|key| self.note(&mut state, key));
         }
     }
 
-    /// Tells the client at this time to forget the key. What it reads until then may expire later: at worst it reads
-    /// the key again.
+    /// Schedules an invalidation of the key at `until`. A value read in the meantime may expire later, which at worst
+    /// costs the client another read.
     pub(super) fn note_expiry(&self, key: &Bytes, until: Instant) {
         let mut state = self.tracker.state.lock();
         if self.follows_prefixes {
             self.note(&mut state, key);
         }
         let before = state.keys.next_expiry();
-        // A key that is not tracked any more was told already.
+        // A key that is no longer tracked has already been invalidated.
         state.keys.note_expiry(key, until);
         if state.keys.next_expiry() != before {
             self.tracker.expires_sooner.notify_one();
@@ -255,8 +256,8 @@ impl Tracking {
         }
     }
 
-    /// The message about everything that has already happened. Must be sent after the replies to the client's reads: it
-    /// may be about values in them.
+    /// Takes the message with all pending invalidations. It must be sent after the replies to the client's reads,
+    /// because it may refer to their values.
     pub(super) fn message(&self) -> Option<Reply> {
         let mut state = self.tracker.state.lock();
         let client = state.clients.get_mut(&self.id)?;
@@ -292,7 +293,7 @@ fn parse_prefixes(mut options: &[Bytes]) -> Result<Option<Vec<Bytes>>, String> {
                 all = true;
                 rest
             }
-            // Without effect: a client is also told of its own changes, and of keys that it does not keep.
+            // Ignored: a client is also notified of its own writes, and of keys that it does not cache.
             (b"NOLOOP" | b"OPTIN" | b"OPTOUT", rest) => rest,
             (b"PREFIX", [prefix, rest @ ..]) => {
                 prefixes.push(Bytes::copy_from_slice(prefix));

@@ -33,11 +33,11 @@ pub(super) enum Execution {
 #[derive(Debug, Default)]
 struct Transaction {
     commands: VecDeque<Words>,
-    /// True if one of them was refused. Then EXEC runs none.
+    /// True if one of them was rejected. Then EXEC runs none.
     is_invalid: bool,
 }
 
-/// The commands that are not queued, but run at once.
+/// The commands that are not queued, but run immediately.
 const AT_ONCE: [&str; 7] = ["exec", "discard", "multi", "watch", "quit", "reset", "hello"];
 
 impl Transactions {
@@ -46,8 +46,8 @@ impl Transactions {
         !self.executing.is_empty()
     }
 
-    /// Queues a command if the client has begun a transaction. `refused`: why the command is invalid. Returns the
-    /// reply, or `None` if the command runs at once. All commands together may take `max_bytes`.
+    /// Queues a command if the client has begun a transaction. `rejected`: why the command is invalid. Returns the
+    /// reply, or `None` if the command runs immediately. All commands together may take `max_bytes`.
     pub(super) fn queue(
         &mut self,
         words: &Words,
@@ -88,7 +88,7 @@ impl Transactions {
         Reply::OK
     }
 
-    /// Begins to watch, or goes on with it.
+    /// Starts or continues a watch.
     pub(super) fn watch(&mut self) -> Result<Watch, Reply> {
         if self.open.is_some() {
             return Err(Reply::error("ERR WATCH inside MULTI is not allowed"));

@@ -1,4 +1,4 @@
-//! The key that a client watches, and the copy of it on which the commands of its transaction work.
+//! The key that a client watches, and the working copy that its transaction modifies.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::calls::CallError;
 use crate::redis::reply::Reply;
 
-/// A key, by the own name of its group.
+/// A key with the canonical name of its group.
 pub(super) type GroupKey = (Arc<str>, Bytes);
 
 /// What a client has watched since its last EXEC. Clones share it.
@@ -25,10 +25,10 @@ pub(super) struct Watched {
     pub(super) key: GroupKey,
     /// The value is not kept, because it may be large.
     tag: Option<ETag>,
-    /// The number of the change that stored the value. It tells a value from an equal one that was stored later.
+    /// The version of the write that stored the value. It distinguishes the value from an equal one stored later.
     change: Option<u64>,
-    /// True if the client has read something else meanwhile. A missing key has no number, so this alone shows that it
-    /// was created and removed again.
+    /// True if the client has read a different value since. A missing key has no version, so this is the only sign that
+    /// it was created and removed again.
     has_read_other: bool,
 }
 
@@ -71,13 +71,13 @@ impl Watch {
         }
     }
 
-    /// The watched key, or the reply to an EXEC that cannot be made.
+    /// The watched key, or the error with which EXEC must reply.
     pub(super) fn take(&self) -> Option<Result<Watched, Reply>> {
         self.0.lock().take()
     }
 }
 
-/// The watched key as the commands of a transaction have left it so far. Only the end of it is stored.
+/// The working copy of the watched key during a transaction. Only its final state is stored.
 #[derive(Debug)]
 pub(super) struct Draft {
     settings: Arc<Settings>,
@@ -133,7 +133,7 @@ impl Draft {
         Ok(result)
     }
 
-    /// The one update that does what all commands have done.
+    /// The single update that has the net effect of all commands.
     pub(super) fn total(&self) -> Update {
         self.state.lock().1.clone()
     }

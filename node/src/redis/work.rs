@@ -1,4 +1,4 @@
-//! What goes on while a session waits: commands run, more of them arrive, and the client may leave.
+//! Drives a session's background work while it waits: running commands, reading input and detecting disconnects.
 
 use std::future::poll_fn;
 use std::io;
@@ -18,9 +18,9 @@ pub(super) struct Work<I> {
     presence: Presence,
     /// The size of the commands in a transaction.
     pub(super) transaction_bytes: usize,
-    /// True if something has happened that the session has not looked at yet.
+    /// True if there was progress that the session has not handled yet.
     pub(super) has_news: bool,
-    /// Whether the client has ended its input without a wait for replies; `None` before the end.
+    /// Whether the client closed its input without waiting for replies; `None` while the input is open.
     has_ended_at_once: Option<bool>,
 }
 
@@ -41,7 +41,7 @@ impl<I: AsyncRead> Work<I> {
         self.queue.running_bytes + self.transaction_bytes
     }
 
-    /// Waits for something, while commands run and more of them arrive.
+    /// Awaits a future while driving the running commands and the input.
     pub(super) async fn meanwhile<T>(&mut self, waited: impl Future<Output = T>) -> io::Result<T> {
         let mut waited = pin!(waited);
         loop {
@@ -53,10 +53,10 @@ impl<I: AsyncRead> Work<I> {
         }
     }
 
-    /// Waits until a command has ended, or more input was read.
+    /// Waits until a command has finished or more input was read.
     ///
     /// # Errors
-    /// If the client has given up, or left during a suspension of this process, and changes are not complete.
+    /// If writes are in progress and the client has given up, or disconnected while this process was suspended.
     pub(super) async fn progress(&mut self) -> io::Result<()> {
         let in_use = self.in_use();
         let Work { input, queue, presence, .. } = self;
@@ -72,7 +72,7 @@ impl<I: AsyncRead> Work<I> {
             false => Poll::Pending,
         });
         tokio::select! {
-            // The client is looked for before its changes go on.
+            // Check for a disconnect before the client's writes continue.
             biased;
             () = must_look => {
                 input.read_all(in_use).await?;
@@ -85,8 +85,8 @@ impl<I: AsyncRead> Work<I> {
         Ok(())
     }
 
-    /// For a client that takes no more replies: true if it has not waited for any, so that its commands must still run.
-    /// Any other one may repeat its changes at another node.
+    /// For a client that no longer accepts replies: true if it never waited for any, so its commands must still run.
+    /// Any other client may retry its writes on another node.
     pub(super) async fn wants_no_replies(&mut self) -> io::Result<bool> {
         self.input.read_all(self.in_use()).await?;
         self.note_news();
@@ -96,7 +96,7 @@ impl<I: AsyncRead> Work<I> {
     fn note_news(&mut self) {
         self.has_news = true;
         if self.input.has_ended {
-            // Silence alone does not tell: callers that share a connection go on sending until one of them gives up.
+            // Idle time alone is not enough: callers that share a connection keep sending until one of them gives up.
             self.has_ended_at_once
                 .get_or_insert_with(|| !self.input.has_left && self.queue.longest_wait() <= PATIENCE);
         }

@@ -13,7 +13,7 @@ pub(crate) struct ClusterFile {
     pub(crate) documents: Vec<Value>,
     /// The `CacheCluster` as written.
     pub(crate) object: Value,
-    /// The `CacheCluster` with the definition's defaults.
+    /// The `CacheCluster` with the CRD's defaults applied.
     pub(crate) checked: Value,
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn documents(text: &str) -> anyhow::Result<Vec<Value>> {
 /// Finds and validates the `CacheCluster`; `before` is the object that it replaces.
 ///
 /// # Errors
-/// Every fault, in the form of an API server.
+/// All validation errors, formatted as an API server would.
 pub(crate) fn read(documents: Vec<Value>, before: Option<&Value>) -> anyhow::Result<ClusterFile> {
     let object = find_cluster(&documents)?;
     let checked = schema::check(&object, before).map_err(|faults| invalid(&object, &faults))?;
@@ -74,7 +74,7 @@ fn find_cluster(documents: &[Value]) -> anyhow::Result<Value> {
     }
 }
 
-/// An error with all faults, in the form of `kubectl apply`.
+/// Combines validation errors in the format of `kubectl apply`.
 pub(crate) fn invalid(object: &Value, faults: &[String]) -> anyhow::Error {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     anyhow::anyhow!("the CacheCluster {name:?} is invalid:\n* {}", faults.join("\n* "))

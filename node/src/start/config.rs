@@ -1,4 +1,4 @@
-//! The start configuration of a node, built by [`crate::start::flags`] or by code that starts nodes itself.
+//! The startup configuration of a node, built by [`crate::start::flags`] or by code that starts nodes itself.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -16,14 +16,14 @@ pub const DEFAULT_SPREAD: Duration = Duration::from_secs(5);
 /// Default maximum number of client connections.
 pub const DEFAULT_MAX_CONNECTIONS: usize = 4096;
 
-/// Default folder with the values of Secrets. The operator mounts its Secret there without a flag, which an earlier
+/// Default directory with the values of Secrets. The operator mounts its Secret there without a flag, which an earlier
 /// image would not know.
 pub const DEFAULT_SECRET_DIR: &str = "/var/run/groupcache/secrets";
 
-/// The start configuration of a node.
+/// The startup configuration of a node.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The member of the ring that this node is.
+    /// The configuration of the ring member.
     pub member: member::Config,
     /// Address of the data port, for applications.
     pub data_address: SocketAddr,
@@ -31,7 +31,7 @@ pub struct Config {
     pub redis_address: Option<SocketAddr>,
     /// Address of the admin port, for probes and metrics.
     pub admin_address: SocketAddr,
-    /// Groups that the program defines itself; `None`: they come with the snapshot.
+    /// Groups defined in code; `None`: they come with the snapshot.
     pub own_groups: Option<OwnGroups>,
     /// How long the node keeps serving after a shutdown was requested.
     pub drain_delay: Duration,
@@ -41,21 +41,21 @@ pub struct Config {
     pub max_connection_age: Duration,
     /// Maximum number of client connections.
     pub max_connections: usize,
-    /// Folder with the data port's certificate; `None`: it does not use TLS.
+    /// Directory with the data port's certificate; `None`: it does not use TLS.
     pub data_tls_dir: Option<PathBuf>,
-    /// Folder with the tokens of the data port's callers; `None`: no token is required.
+    /// Directory with the tokens of the data port's callers; `None`: no token is required.
     pub token_dir: Option<PathBuf>,
-    /// Folder with the values of Secrets for databases and loaders.
+    /// Directory with the values of Secrets for databases and loaders.
     pub secret_dir: PathBuf,
-    /// Whether the database keeps the position of a change feed while no node reads it. Otherwise the next reader
-    /// begins anew, and nothing is left when the cluster has ended.
+    /// Whether the database keeps a change feed's position while no node reads it. Otherwise the next reader starts
+    /// afresh, and nothing is left behind when the cluster stops.
     pub feed_slots_stay: bool,
-    /// Whether the page of the admin port shows keys without a token: for trials on one machine.
+    /// Whether the admin port's page shows keys without a token, for local development.
     pub page_shows_keys: bool,
 }
 
 impl Config {
-    /// A node with free ports of the loopback address, for tests and trials.
+    /// A node on free loopback ports, for tests and local development.
     #[must_use]
     pub fn local(name: &str) -> Self {
         let free = SocketAddr::from(([127, 0, 0, 1], 0));

@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Larger files are refused. An API server accepts no larger objects either.
+/// Larger files are rejected. An API server accepts no larger objects either.
 const MAX_BYTES: u64 = 3 << 20;
 
 /// Reads a file as text; `-` is standard input.

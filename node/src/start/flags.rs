@@ -35,14 +35,14 @@ use crate::traces::flags::TraceArgs;
 ///   {"groups":  [{"name": "users", "loader": "users", "maxBytes": "64Mi", "ttl": "5m"}],
 ///    "loaders": [{"name": "users", "http": {"url": "http://localhost:9000/users/{key}"}, "timeout": "1s"}]}
 ///
-/// With --token-dir it also has the rights of the tokens. Each name is that of a file in the folder; without groups a
+/// With --token-dir it also has the permissions of the tokens. Each name is that of a file in the directory; without groups a
 /// rule applies to all of them:
 ///
 ///    "access": {"tokens": [{"name": "shop", "groups": ["users"], "verbs": ["Get", "Remove"]}]}
 ///
 /// Then: curl http://localhost:8080/v1/groups/users/keys/1
 ///
-/// SIGTERM or SIGINT drains and exits with 0; a second one stops at once and exits with 1.
+/// SIGTERM or SIGINT drains and exits with 0; a second one stops immediately and exits with 1.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "groupcache-node", version, verbatim_doc_comment, max_term_width = 110)]
 #[command(
@@ -51,11 +51,12 @@ use crate::traces::flags::TraceArgs;
     disable_help_subcommand = true
 )]
 pub struct Args {
-    /// Another command than running one node.
+    /// A subcommand to run instead of a single node.
     #[command(subcommand)]
     pub command: Option<Command>,
 
-    /// This member's name, its identity in the ring: 1 to 253 of [a-z0-9.-]. In Kubernetes the pod's name.
+    /// This member's name, which identifies it in the ring: 1 to 253 characters of [a-z0-9.-]. In Kubernetes, the pod's
+    /// name.
     #[arg(
         long,
         env = "POD_NAME",
@@ -64,7 +65,7 @@ pub struct Args {
     )]
     pub name: Option<String>,
 
-    /// The pod's uid. A push for another pod of the same name is refused.
+    /// The pod's uid. A push for another pod of the same name is rejected.
     #[arg(long, value_name = "UID", env = "POD_UID", default_value = "")]
     pub pod_uid: String,
 
@@ -72,13 +73,12 @@ pub struct Args {
     #[arg(long, value_name = "IP:PORT", default_value = "0.0.0.0:8080", help_heading = "Ports")]
     pub data_address: SocketAddr,
 
-    /// Address for Redis clients, with the TLS and the tokens of the data port; usually 0.0.0.0:6379. Without it there
-    /// is no such port.
+    /// Address for Redis clients, usually 0.0.0.0:6379. Uses the data port's TLS and tokens. Disabled by default.
     #[arg(long, value_name = "IP:PORT", help_heading = "Ports")]
     pub redis_address: Option<SocketAddr>,
 
-    /// Address for other nodes and the operator. Without --tls-dir it accepts calls of every process that reaches it:
-    /// keep applications away from it.
+    /// Address for other nodes and the operator. Without --tls-dir it accepts calls from any process that can reach it,
+    /// so do not expose it to applications.
     #[arg(long, value_name = "IP:PORT", default_value = "0.0.0.0:8081", help_heading = "Ports")]
     pub cluster_address: SocketAddr,
 
@@ -86,42 +86,42 @@ pub struct Args {
     #[arg(long, value_name = "IP:PORT", default_value = "0.0.0.0:9090", help_heading = "Ports")]
     pub admin_address: SocketAddr,
 
-    /// Host, or host:port, at which other nodes reach the cluster port. Without it the address that the port is bound
+    /// Host, or host:port, at which other nodes reach the cluster port. Defaults to the address that the port is bound
     /// to.
     #[arg(long, value_name = "HOST[:PORT]", env = "POD_IP", help_heading = "Ports")]
     pub advertise: Option<String>,
 
-    /// Folder with tls.crt, tls.key and ca.crt. The cluster port then requires TLS, and its callers a certificate of
-    /// this cluster. Changed files are reloaded.
+    /// Directory with tls.crt, tls.key and ca.crt. Enables mutual TLS on the cluster port: callers need a certificate
+    /// of this cluster. Changed files are reloaded.
     #[arg(long, value_name = "FOLDER", help_heading = "Ports")]
     pub tls_dir: Option<PathBuf>,
 
-    /// Folder with tls.crt and tls.key. The data port then requires TLS, but no certificate of its callers. Changed
-    /// files are reloaded.
+    /// Directory with tls.crt and tls.key. Enables TLS on the data port, without client certificates. Changed files are
+    /// reloaded.
     #[arg(long, value_name = "FOLDER", help_heading = "Ports")]
     pub data_tls_dir: Option<PathBuf>,
 
-    /// Folder with one token per file. The data port then requires a token, sent as "Authorization: Bearer TOKEN", and
-    /// allows what the configuration grants to the file of that name ("access" in --config); health checks and
-    /// reflection need none. Until the rules are known, all other calls are refused. Changed files are reloaded.
+    /// Directory with one token per file. The data port then requires a token, sent as "Authorization: Bearer TOKEN",
+    /// and allows what the configuration grants to the file of that name ("access" in --config); health checks and
+    /// reflection need none. Until the rules are known, all other calls are rejected. Changed files are reloaded.
     #[arg(long, value_name = "FOLDER", help_heading = "Ports")]
     pub token_dir: Option<PathBuf>,
 
-    /// Folder with the values of the Secrets that the configuration names for databases and loaders, one in each file:
-    /// SECRET_KEY, such as shop_password for the key password of the Secret shop. Changed files are reloaded.
+    /// Directory with the values of the Secrets that databases and loaders reference, one per file named SECRET_KEY:
+    /// shop_password holds the key password of the Secret shop. Changed files are reloaded.
     #[arg(long, value_name = "FOLDER", default_value = config::DEFAULT_SECRET_DIR, help_heading = "Loaders")]
     pub secret_dir: PathBuf,
 
-    /// Folder for the newest snapshot, so that a restarted node serves before the operator reaches it. Created if
+    /// Directory for the newest snapshot, so that a restarted node serves before the operator reaches it. Created if
     /// missing.
     #[arg(long, value_name = "FOLDER", help_heading = "Membership")]
     pub snapshot_dir: Option<PathBuf>,
 
-    /// File with the ledger's snapshot: a new node starts with it while the operator is away.
+    /// File with the ledger's snapshot, from which a new node starts while the operator is unavailable.
     #[arg(long, value_name = "FILE", help_heading = "Membership")]
     pub ledger: Option<PathBuf>,
 
-    /// A fixed list of members, this one included, in place of memberships from an operator.
+    /// A fixed list of members, including this one, instead of memberships pushed by an operator.
     #[arg(
         long,
         value_name = "NAME=HOST:PORT,...",
@@ -131,9 +131,9 @@ pub struct Args {
     )]
     pub members: Option<String>,
 
-    /// Find the other members by gossip, from the cluster ports of some of them (TCP and UDP). Give all members the
-    /// same addresses, also the members at these addresses. More than half of them must reach each other to start a
-    /// ring; three are better than one.
+    /// Discover the other members by gossip, using these cluster ports as seeds (TCP and UDP). Give all members the
+    /// same addresses, including the seeds themselves. A majority of the seeds must reach each other to form a ring;
+    /// three are better than one.
     #[arg(
         long,
         value_name = "HOST:PORT,...",
@@ -151,27 +151,27 @@ pub struct Args {
     pub key_file: Option<PathBuf>,
 
     /// File with the groups and loaders, for --members and --join: a CacheCluster or its spec, as YAML or JSON, or the
-    /// short form above. With --join, the ring uses the file that more than half of the members have. With --members,
-    /// lower the staleness bound only after each node was stopped for the former bound and one second: a restarted node
-    /// does not know the bound of the grants that it gave before.
+    /// short form above. With --join, the ring uses the file that a majority of the members have. With --members, lower
+    /// the staleness bound only after each node has been stopped for the previous bound plus one second: a restarted
+    /// node does not know the duration of the read leases that it granted before.
     #[arg(long, value_name = "FILE", requires = "standalone", help_heading = "Membership")]
     pub config: Option<PathBuf>,
 
-    /// Memory that the process may use, for example 512Mi. A smaller limit of the container applies instead. Without
-    /// this flag the container's limit, else the machine's memory.
+    /// Memory that the process may use, for example 512Mi. A lower container limit takes precedence. Defaults to the
+    /// container's limit, or else the host's memory.
     #[arg(long, value_name = "BYTES", value_parser = memory::parse_bytes, help_heading = "Limits")]
     pub memory_limit: Option<u64>,
 
-    /// Percentage of that memory for the budgets of all groups together; an eighth is for data in flight. Without this
-    /// flag memory.cachePercent of --config, else 75.
+    /// Percentage of that memory for the budgets of all groups together; 1/8 is reserved for data in flight. Defaults
+    /// to memory.cachePercent of --config, or else 75.
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=85), help_heading = "Limits")]
     pub memory_share: Option<u32>,
 
-    /// Maximum number of connections of applications; further ones are closed at once.
+    /// Maximum number of application connections; further ones are closed immediately.
     #[arg(long, value_name = "COUNT", default_value_t = config::DEFAULT_MAX_CONNECTIONS, help_heading = "Limits")]
     pub max_connections: usize,
 
-    /// Maximum age of a connection of an application, give or take a tenth, so that clients discover new nodes.
+    /// Maximum age of an application connection (with 10% jitter), so that clients discover new nodes.
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = humantime::parse_duration, help_heading = "Limits")]
     pub max_connection_age: Duration,
 
@@ -184,11 +184,11 @@ pub struct Args {
     #[arg(long)]
     pub list_metrics: bool,
 
-    /// Options of the log.
+    /// Logging options.
     #[command(flatten)]
     pub telemetry: TelemetryArgs,
 
-    /// Options of traces.
+    /// Tracing options.
     #[command(flatten)]
     pub traces: TraceArgs,
 }
@@ -196,7 +196,7 @@ pub struct Args {
 /// Commands other than running one node.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
-    /// Run the cluster of a CacheCluster file on this machine, without Kubernetes
+    /// Run the cluster of a CacheCluster file locally, without Kubernetes
     Dev(DevArgs),
 }
 
@@ -269,7 +269,7 @@ impl Args {
     }
 }
 
-/// The file in which a node remembers its ring: beside the key, because both belong to one cluster.
+/// The file in which a node persists its ring. It lives next to the key file, because both belong to one cluster.
 fn ring_file(key_file: &Path, node: &str) -> PathBuf {
     let mut file = key_file.as_os_str().to_owned();
     file.push(format!(".{node}.ring"));

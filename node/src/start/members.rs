@@ -13,7 +13,7 @@ pub const VERSION: Version = Version::new(1, 1);
 /// Builds the snapshot for a list such as `a=10.0.0.1:8081,b=10.0.0.2:8081`, which must contain this node.
 ///
 /// # Errors
-/// With every fault of the list. A node that is missing in it could not be added later.
+/// If the list is invalid or lacks this node, which could not be added later.
 pub fn snapshot(me: &str, members: &str, configuration: Configuration) -> anyhow::Result<SignedSnapshot> {
     let mut list = Vec::new();
     for member in members.split(',').map(str::trim).filter(|member| !member.is_empty()) {
@@ -34,7 +34,7 @@ pub fn snapshot(me: &str, members: &str, configuration: Configuration) -> anyhow
     Ok(convert::unsigned(&convert::snapshot_to_wire(&snapshot, configuration)))
 }
 
-/// Chooses as many grantors as possible, but an odd number: one more would need a larger majority and tolerate no more
+/// Chooses as many voters as possible, but an odd number: one more would need a larger majority and tolerate no more
 /// failures.
 fn voters(members: &[Member]) -> Vec<String> {
     let mut names: Vec<String> = members.iter().map(|member| member.name.clone()).collect();

@@ -1,4 +1,4 @@
-//! The file with groups and loaders of a node that runs without Kubernetes (`--config`).
+//! The configuration file (`--config`) with the groups and loaders of a node that runs without Kubernetes.
 
 mod short;
 
@@ -13,7 +13,7 @@ use groupcache_settings::quantity::Quantity;
 use crate::start::cluster_object;
 use crate::start::file_text;
 
-/// The content of a node's own file.
+/// The contents of a node's configuration file.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Own {
     /// The groups, the loaders and the access rules.
@@ -28,7 +28,7 @@ pub struct Own {
     pub opens_redis: bool,
 }
 
-/// Which options of the data port the node's flags provide; the file cannot.
+/// The port options that only flags can provide, not the file.
 #[derive(Clone, Copy, Debug)]
 pub struct PortFlags {
     /// `--token-dir`
@@ -41,10 +41,10 @@ pub struct PortFlags {
 
 impl Own {
     /// Compares the file with the flags. Access rules without tokens would leave a port open that should be closed;
-    /// tokens without rules would refuse every call.
+    /// tokens without rules would reject every call.
     ///
     /// # Errors
-    /// If a port would be less protected than the file demands, or refuse every call.
+    /// If a port would be less protected than the file demands, or reject every call.
     pub fn check(&self, flags: PortFlags) -> anyhow::Result<()> {
         match (self.configuration.access.is_some(), flags.tokens) {
             (true, false) => bail!("--config has access rules: --token-dir must say where the tokens are"),
@@ -65,7 +65,7 @@ impl Own {
     }
 }
 
-/// Reads a node's own file.
+/// Reads a node's configuration file.
 ///
 /// # Errors
 /// If it cannot be read or [parsed](parse).
@@ -76,7 +76,7 @@ pub fn read(path: &Path) -> anyhow::Result<Own> {
 /// Parses YAML or JSON with a `CacheCluster`, its `spec` alone, or the short form, in which times and sizes have units.
 ///
 /// # Errors
-/// If the text is none of these, or has a fault. More is checked when the snapshot is adopted.
+/// If the text is none of these, or is invalid. Further checks run when the snapshot is adopted.
 pub fn parse(text: &str) -> anyhow::Result<Own> {
     let documents = cluster_object::documents(text)?;
     if let [one] = documents.as_slice()
@@ -92,7 +92,7 @@ pub fn parse(text: &str) -> anyhow::Result<Own> {
     let configuration =
         configuration(&settings).map_err(|faults| cluster_object::invalid(&cluster.object, &faults))?;
     let limit = settings.resources.as_ref().and_then(|resources| resources.limits.get("memory"));
-    // Only an explicit value: the definition's default is for pods, and lower than that of a node without Kubernetes.
+    // Only an explicit value: the CRD's default is for pods, and lower than that of a node without Kubernetes.
     let cache_percent = &cluster.object["spec"]["memory"]["cachePercent"];
     Ok(Own {
         configuration: without_open_access(configuration),

@@ -17,12 +17,12 @@ const SCHEMA: &str = include_str!("schema/cachecluster.json");
 static PARSED: LazyLock<Value> = LazyLock::new(|| serde_json::from_str(SCHEMA).unwrap_or_default());
 static RULES: LazyLock<CompiledSchema> = LazyLock::new(|| compile_schema(&PARSED));
 
-/// Validates an object, and returns it with the definition's defaults.
+/// Validates an object, and returns it with the CRD's defaults applied.
 ///
-/// `before` is the object that it replaces: some fields must not change.
+/// `before` is the object that it replaces: some fields are immutable.
 ///
 /// # Errors
-/// Every fault, in the form of an API server.
+/// All validation errors, formatted as an API server would.
 pub(crate) fn check(object: &Value, before: Option<&Value>) -> Result<Value, Vec<String>> {
     let schema = &*PARSED;
     let object = kube_cel::apply_defaults(schema, object);

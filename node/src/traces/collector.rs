@@ -31,19 +31,19 @@ use crate::traces::flags::TraceArgs;
 /// The port at which collectors serve gRPC.
 const GRPC_PORT: u16 = 4317;
 
-/// Time limit for one batch, with its repetitions.
+/// Timeout for exporting one batch, including retries.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longest response of a collector that is read.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
-/// Time between two warnings about a collector that takes no spans.
+/// Minimum interval between warnings about failed exports.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
 /// Why the last request over HTTP has failed. The exporter reports only "network error".
 type NetworkError = Arc<Mutex<Option<String>>>;
 
-/// The exporter of OTLP, with the node's own TLS and runtime, and with warnings.
+/// The OTLP exporter, using the node's TLS stack and runtime, and logging failures.
 #[derive(Debug)]
 pub(super) struct Collector {
     exporter: Arc<opentelemetry_otlp::SpanExporter>,

@@ -1,4 +1,4 @@
-//! Starts and ends the export of spans, for the whole process.
+//! Starts and stops the process-wide span export.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::traces::IS_ON;
 use crate::traces::collector::Collector;
 use crate::traces::flags::TraceArgs;
 
-/// How long a process that ends waits for the collector to take the last spans.
+/// How long to wait at shutdown for the last spans to be exported.
 const LAST_EXPORT: Duration = Duration::from_secs(1);
 
 /// The running export; call [`Export::end`] before the process ends.
@@ -20,10 +20,10 @@ const LAST_EXPORT: Duration = Duration::from_secs(1);
 pub struct Export(Option<SdkTracerProvider>);
 
 impl Export {
-    /// Starts the export if there is a collector. `instance` names this process in traces.
+    /// Starts the export if there is a collector. `instance` identifies this process in traces.
     ///
-    /// Invalid settings are logged and leave tracing off. Platforms set these variables in all pods, and a cache must
-    /// not stop for the sake of its traces.
+    /// Invalid settings are logged and leave tracing off: platforms set these variables in all pods, and a tracing
+    /// problem must not stop the cache.
     pub fn start(args: &TraceArgs, instance: &str) -> Self {
         let collector = match Collector::new(args) {
             Ok(Some(collector)) => collector,
@@ -50,7 +50,7 @@ impl Export {
         Export(Some(provider))
     }
 
-    /// Sends the spans that are still queued, if the collector takes them soon.
+    /// Flushes the queued spans, with a short timeout.
     pub async fn end(self) {
         if let Some(provider) = self.0 {
             // A failure was logged by the export itself.

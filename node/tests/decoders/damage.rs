@@ -1,9 +1,9 @@
-//! Damages seeds: changes, removes or repeats bytes, or copies them from another seed. Every run does the same.
+//! Deterministic seed mutation: changes, removes or repeats bytes, or copies them from another seed.
 
-/// The most changes to one seed.
+/// Maximum number of changes to one seed.
 const MAX_CHANGES: u64 = 4;
 
-/// The most bytes that are removed, repeated or copied at once.
+/// Maximum number of bytes that are removed, repeated or copied at once.
 const MAX_PIECE: u64 = 64;
 
 /// Bytes that parsers often treat in a special way.

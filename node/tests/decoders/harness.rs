@@ -32,7 +32,7 @@ use tokio::time::Instant;
 /// Decodes bytes and checks the result. Returns true if the decoder accepted them.
 pub(crate) type Decode = fn(&[u8]) -> bool;
 
-/// Every decoder with the name of its folder of seeds.
+/// Every decoder with the name of its directory of seeds.
 pub(crate) const DECODERS: &[(&str, Decode)] = &[
     ("snapshot", snapshot),
     ("frames", frames),
@@ -45,13 +45,13 @@ pub(crate) const DECODERS: &[(&str, Decode)] = &[
 /// The memory for groups at the node that decodes.
 const GROUP_BYTES: u64 = 1 << 30;
 
-/// The most faults in a response, with a last line that counts the others.
+/// Maximum number of errors in a response, with a last line that counts the others.
 const MAX_FAULTS: usize = 65;
 
-/// The longest text of a fault, with the sign that it was cut.
+/// The longest text of an error, with the sign that it was cut.
 const MAX_FAULT_CHARS: usize = 513;
 
-/// A pushed snapshot. It is adopted, or refused with a bounded list of faults and without any effect.
+/// A pushed snapshot. It is adopted, or rejected with a bounded list of errors and without any effect.
 fn snapshot(bytes: &[u8]) -> bool {
     let Ok(signed) = SignedSnapshot::decode(bytes) else { return false };
     if let Ok(content) = convert::open(&signed) {

@@ -1,6 +1,6 @@
-//! Hostile bytes for every decoder: each seed as it is, and thousands of damaged seeds, the same in every run.
+//! Malformed input for every decoder: each seed as it is, and thousands of deterministic mutations.
 //!
-//! `cargo xtask fuzz --target snapshot --minutes 10` searches for longer. Bytes that it finds become a seed here.
+//! `cargo xtask fuzz --target snapshot --minutes 10` searches for longer. Inputs that it finds become seeds here.
 
 mod damage;
 mod harness;
@@ -24,7 +24,7 @@ fn seeds(name: &str) -> Vec<(String, Vec<u8>)> {
     paths.iter().map(seed).collect()
 }
 
-/// Decodes every seed. Some must be accepted and some refused, so that the test covers both cases.
+/// Decodes every seed. Some must be accepted and some rejected, so that the test covers both cases.
 fn decode_seeds(name: &str, decode: Decode) {
     let seeds = seeds(name);
     let accepted = seeds.iter().filter(|(path, bytes)| {
@@ -57,7 +57,7 @@ fn decode_damaged_seeds(name: &str, decode: Decode) {
     );
 }
 
-/// Catches: a folder of seeds whose name no decoder has, so that nothing reads them.
+/// Catches: a directory of seeds whose name no decoder has, so that nothing reads them.
 #[test]
 fn every_folder_of_seeds_belongs_to_a_decoder() {
     let folders = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fuzz/corpus")).unwrap();

@@ -52,7 +52,7 @@ fn peer_gets(cluster: &Cluster) -> u64 {
     cluster.nodes.iter().map(|node| stats(node).peer_gets).sum()
 }
 
-/// Fails if the client does not recognise popular keys.
+/// Fails if the client does not recognize popular keys.
 #[tokio::test]
 async fn gets_of_a_popular_key_are_spread_over_all_nodes() {
     let source = Source::start().await;
@@ -104,7 +104,7 @@ async fn the_client_follows_changes_of_the_membership() {
             for n in 0..30 {
                 get_value(&client, &format!("key-{round}-{n}")).await;
             }
-            // A new owner may peek at the former owner's entries, but that does not count as a Get.
+            // A new owner may peek at the previous owner's entries, but that does not count as a Get.
             if before == (peer_gets(&cluster), stats(&cluster.nodes[2]).gets) {
                 return;
             }
@@ -182,7 +182,7 @@ async fn a_slow_load_does_not_delay_other_calls_and_ends_with_its_caller() {
     assert_eq!(values.collect::<Vec<_>>(), ["a", "slow-1", "b"]);
 }
 
-/// Fails if Gets that wait for a load take all the places of the stream.
+/// Fails if Gets that wait for a load use up the stream's concurrency limit.
 #[tokio::test]
 async fn a_cached_key_is_answered_while_a_thousand_gets_wait_for_a_load() {
     let source = Source::start().await;
@@ -273,7 +273,7 @@ async fn each_call_of_a_batch_gets_its_own_error_and_does_not_affect_the_others(
     assert!(too_many.to_string().contains("at most 1024"), "{too_many}");
 }
 
-/// Fails if the client goes on using a stream that it opened with the old token.
+/// Fails if the client keeps using a stream that it opened with the old token.
 #[tokio::test]
 async fn a_client_uses_only_its_new_token() {
     let source = Source::start().await;
@@ -321,7 +321,7 @@ fn get_many_request(id: u64, keys: Vec<Bytes>) -> BatchRequest {
     BatchRequest { groups: vec![GroupCalls { group: "users".into(), calls }], withdrawn: Vec::new() }
 }
 
-/// Fails if the node goes on reading requests for cached keys although the client does not read the responses.
+/// Fails if the node keeps reading requests for cached keys although the client does not read the responses.
 #[tokio::test]
 async fn a_stream_is_not_read_while_many_responses_are_unsent() {
     let source = Source::start().await;

@@ -157,7 +157,7 @@ async fn with_one_dead_node_a_change_succeeds_if_its_deadline_is_long_enough() {
     cluster.nodes.remove(1).kill().await;
     let address = cluster.nodes[0].data;
     let path = format!("/v1/groups/users/keys/{key}");
-    // Longer than one round of purges, but shorter than the dead node's grants may still last.
+    // Longer than one round of purges, but shorter than the dead node's read lease may still last.
     let answer = http(address, "DELETE", &path, "groupcache-timeout-ms: 1500\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 503 ") && answer.contains("/partial"), "{answer}");
     assert!(answer.contains("b: ") && !answer.contains("a: "), "{answer}");
@@ -167,7 +167,7 @@ async fn with_one_dead_node_a_change_succeeds_if_its_deadline_is_long_enough() {
     for node in &cluster.nodes {
         assert_eq!(value(node, &key).await, "new");
     }
-    // Only the first change waits for the dead node.
+    // Only the first write waits for the dead node.
     client.set(set(&key, "set")).await.unwrap();
     for node in &cluster.nodes {
         assert_eq!(value(node, &key).await, "set");
@@ -241,7 +241,7 @@ async fn every_api_sends_the_source_version_to_the_other_nodes() {
     }
 }
 
-/// Fails if a purge or one of the APIs refuses keys that are too long for a Get.
+/// Fails if a purge or one of the APIs rejects keys that are too long for a Get.
 #[tokio::test]
 async fn keys_that_exceed_a_lowered_limit_can_still_be_removed() {
     let source = Source::start().await;

@@ -1,4 +1,5 @@
-//! Times in responses of a node whose machine slept. The clock of its entries went on, but the runtime's clock did not.
+//! Times in the responses of a node whose host was suspended: the entries' clock kept running, but the runtime's did
+//! not.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,18 +37,18 @@ use crate::support::{channel, get, http};
 
 const TTL: Duration = Duration::from_secs(60);
 
-/// The time for which the machine slept, which is much longer than any ttl here.
+/// How long the host was suspended, which is much longer than any TTL here.
 const SLEEP_TIME: Duration = Duration::from_secs(3600);
 
-/// The longest time that a test may take, even on a busy machine.
+/// The longest time that a test may take, even on a busy host.
 const MAX_TEST_TIME: Duration = Duration::from_secs(30);
 
-/// The clock of a machine that slept: it is ahead of the runtime's clock.
+/// The clock of a host that was suspended: it is ahead of the runtime's clock.
 fn clock_after_sleep() -> Clock {
     Clock::new(|| Instant::now() + SLEEP_TIME)
 }
 
-/// A node whose machine slept.
+/// A node whose host was suspended.
 struct NodeAfterSleep {
     groups: Arc<Groups>,
     data: SocketAddr,
@@ -130,7 +131,7 @@ async fn applications_get_the_remaining_ttl_of_entries() {
 #[tokio::test]
 async fn nodes_send_each_other_the_remaining_ttl_of_entries() {
     let node = NodeAfterSleep::start().await;
-    // The other node's machine slept as long, or not at all.
+    // The other node's host was suspended for as long, or not at all.
     for clock in [clock_after_sleep(), Clock::runtime()] {
         let peers = peers(clock.clone());
         let fetched = peers.ask(&node.member, fetch_request("k")).await.unwrap();

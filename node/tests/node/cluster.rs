@@ -20,8 +20,8 @@ async fn a_thousand_gets_of_an_uncached_key_cause_one_load() {
     let cluster = Cluster::start(3, configuration).await;
     let clients = join_all(cluster.nodes.iter().map(client)).await;
     let stats = || cluster.nodes.iter().map(|node| node.groups().get("users").unwrap().stats());
-    // On a busy machine a thousand callers can delay heartbeats, and a node that loses its grants must load again. Such
-    // a round shows nothing.
+    // On a busy host a thousand callers can delay heartbeats, and a node that loses its read lease must load again.
+    // Such a round proves nothing.
     let without_lease = || stats().map(|stats| stats.lapses + stats.passed_through).sum::<u64>();
     for key in (0..20).map(|round| format!("cold-{round}")) {
         cluster.wait_until_serving().await;

@@ -1,4 +1,4 @@
-//! The cluster port with TLS: which callers it accepts, what each role may call, and how authorities are replaced.
+//! The cluster port with TLS: which callers it accepts, what each role may call, and CA rotation.
 
 use std::fs;
 use std::path::Path;
@@ -75,13 +75,13 @@ fn is_connection_error(status: &Status) -> bool {
     std::error::Error::source(status).is_some()
 }
 
-/// Three nodes whose certificates are from one authority.
+/// Three nodes whose certificates are from one CA.
 struct TlsCluster {
     cluster: Cluster,
-    /// The folder with the certificate of each node.
+    /// The directory with the certificate of each node.
     folders: Vec<TempDir>,
     operator: Reloader,
-    /// The authority that signs snapshots.
+    /// The CA that signs snapshots.
     signer: Authority,
 }
 
@@ -249,7 +249,7 @@ async fn no_call_fails_when_the_certificate_authority_is_replaced() {
         caller.await.unwrap();
     }
     assert!(answered.load(Ordering::Relaxed) > 0);
-    // No node accepts certificates of the old authority any more.
+    // No node accepts certificates of the old CA any more.
     let old_credentials = credentials(&old, Role::Operator, &[&old, &new]);
     let refused =
         tls_client(&tls_cluster.cluster.nodes[0], &old_credentials).apply(tls_cluster.push_request()).await;

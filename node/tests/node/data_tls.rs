@@ -43,7 +43,7 @@ fn write_certificate(folder: &Path, issuer: &Authority) {
     fs::write(folder.join("tls.key"), &issued.key_pem).unwrap();
 }
 
-/// Starts a node with the group `users`, whose data port has a certificate of this authority.
+/// Starts a node with the group `users`, whose data port has a certificate of this CA.
 async fn start(issuer: &Authority, source: &Source) -> (Cluster, TempDir) {
     let folder = tempfile::tempdir().unwrap();
     write_certificate(folder.path(), issuer);
@@ -55,7 +55,7 @@ async fn start(issuer: &Authority, source: &Source) -> (Cluster, TempDir) {
     (cluster, folder)
 }
 
-/// Connects a client that trusts only this authority.
+/// Connects a client that trusts only this CA.
 async fn connect(node: &Node, trusted: &Authority, protocol: &[u8]) -> std::io::Result<TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(trusted.certificate_pem().as_bytes()).unwrap()).unwrap();

@@ -1,4 +1,4 @@
-//! Draining: a node that stops is not ready at once, but still serves for a while before it closes its ports.
+//! Draining: a stopping node reports not ready immediately, but keeps serving for a while before it closes its ports.
 
 use std::collections::BTreeSet;
 use std::error::Error;
@@ -308,7 +308,7 @@ async fn idle_http_1_connections_stay_open_for_more_than_90_seconds() {
     assert!(answered.elapsed() > Duration::from_secs(90), "{:?}", answered.elapsed());
 }
 
-/// A running program, which is killed when this value is dropped.
+/// A child process, which is killed when this value is dropped.
 struct Process(std::process::Child);
 
 impl Drop for Process {

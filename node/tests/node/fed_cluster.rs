@@ -1,4 +1,4 @@
-//! Nodes that follow the changes of a real PostgreSQL.
+//! A cluster that follows the change feed of a real PostgreSQL server.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Change feeds of a real PostgreSQL while readers, slots and servers fail.
+//! Change feeds of a real PostgreSQL server under reader, slot and server failures.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ async fn freeze_reader(server: &Postgres) -> Reader {
     }
 }
 
-/// Catches: changes that are lost with their reader, and a slot that a frozen reader keeps for ever.
+/// Catches: changes that are lost with their reader, and a slot that a frozen reader keeps forever.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_node_takes_over_when_the_reader_dies_or_freezes() {
     let server = Postgres::start(USERS);
@@ -49,7 +49,7 @@ async fn another_node_takes_over_when_the_reader_dies_or_freezes() {
     drop(frozen);
 }
 
-/// Catches: entries that stay old for ever, because their changes were in a log that the server has dropped.
+/// Catches: entries that stay old forever, because their changes were in a log that the server has dropped.
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_lost_slot_all_groups_are_emptied() {
     let server = Postgres::start(USERS);
@@ -117,7 +117,7 @@ async fn without_a_publication_values_are_kept_for_seconds_and_the_node_says_wha
     server.run("create publication cache for table users");
     fed.wait_for_metric(0, "groupcache_feed_whole", 1).await;
 
-    // This value was loaded while the feed was whole.
+    // This value was loaded while the feed was caught up.
     fed.wait_for("2", "name 2").await;
     server.run("alter publication cache drop table users");
     server.run("update users set name = 'new' where id = 2");

@@ -1,4 +1,4 @@
-//! What is wrong with the settings of a real PostgreSQL, and whether the advice about it helps.
+//! Diagnostics for a misconfigured PostgreSQL server, and whether their advice fixes it.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 
 use crate::postgres_server::{PASSWORD, Postgres};
 
-/// A server of this machine, with a login.
+/// A local server, with a login.
 #[derive(Debug)]
 pub(crate) struct Local {
     address: String,
@@ -54,7 +54,7 @@ async fn findings(server: &Postgres, tables: &Value) -> Findings {
     check(&observer, &feed, "groupcache_own").await.unwrap()
 }
 
-/// Types what a text says at its end.
+/// Runs the statements at the end of the advice.
 fn follow(server: &Postgres, advice: &str) {
     let statements = advice.rsplit_once("type: ").unwrap_or_else(|| panic!("nothing to type in {advice}")).1;
     for statement in statements.split("; ") {
@@ -92,7 +92,7 @@ async fn the_advice_leads_from_a_new_server_to_a_feed() {
     server.run("insert into events values (1, 'a'); update events set kind = 'b'; delete from events");
 }
 
-/// Catches: changes that are not sent, without a word about it, and advice that does not help.
+/// Catches: changes that are silently not sent, and advice that does not help.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_advice_mends_a_publication() {
     let server = Postgres::start(&format!(

@@ -1,4 +1,4 @@
-//! What commits in a real PostgreSQL is gone from every node.
+//! Commits in a real PostgreSQL server invalidate their keys on every node.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -212,7 +212,7 @@ async fn the_groups_of_a_large_transaction_are_emptied_before_its_commit_has_arr
     }
 }
 
-/// Catches: a feed that removes other keys than the query has, without a word about it; also in the status of the node.
+/// Catches: a feed that silently removes keys other than the query's, also in the node's status.
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_that_differ_between_query_and_feed_are_named() {
     let tables = format!("{USERS} alter table users replica identity full");

@@ -31,8 +31,8 @@ async fn start() -> (Cluster, Client) {
     (cluster, client)
 }
 
-/// Catches: a value that takes longer than a turn, or whose callers use up the connection, so that each of them
-/// computes it.
+/// Catches: a computation that outlasts its fill lock, or whose callers use up the connection, so that each of them
+/// computes the value.
 #[tokio::test]
 async fn a_slow_value_is_computed_once_for_hundreds_of_callers() {
     let (_cluster, client) = start().await;
@@ -90,7 +90,7 @@ async fn callers_that_wait_learn_that_there_is_no_value() {
     assert_eq!(fills.load(Ordering::SeqCst), 1);
 }
 
-/// Catches: a caller that does not go on, and keeps the others of its process waiting.
+/// Catches: a stalled caller that keeps the others in its process waiting.
 #[tokio::test]
 async fn another_caller_computes_the_value_of_one_that_does_not_go_on() {
     let (_cluster, client) = start().await;

@@ -1,4 +1,4 @@
-//! Fixed memberships: nodes with different lists of members refuse each other's calls and report it.
+//! Fixed memberships: nodes with different lists of members reject each other's calls and report it.
 
 use std::iter;
 use std::net::{SocketAddr, TcpListener};
@@ -16,8 +16,8 @@ use crate::support::{
     Cluster, Source, changed, client, cluster_client, failed_nodes, get, remove, start, users, value,
 };
 
-/// A free port. It is below the range from which the system chooses ports for connections and for listeners on port 0,
-/// so that none of them takes it before the node listens.
+/// A free port. It is below the range from which the OS chooses ports for connections and for listeners on port 0, so
+/// that none of them takes it before the node listens.
 pub(crate) fn free_port() -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(21_000);
     let mut ports =
@@ -79,7 +79,7 @@ async fn a_node_with_another_list_of_members_is_refused_and_not_ready() {
     }
     let refused = loop {
         let refused = client(&c).await.remove(remove("k")).await.unwrap_err();
-        // On a busy machine the other nodes may only have been slow.
+        // On a busy host the other nodes may only have been slow.
         if !refused.message().contains("no answer before the deadline") {
             break refused;
         }

@@ -23,16 +23,16 @@ const END_HEADERS: u8 = 4;
 pub(crate) enum Reaction {
     /// Answers with this value.
     Answer(&'static str),
-    /// Refuses this call and all later ones on the connection with a GOAWAY, as nginx does after a thousand calls.
+    /// Rejects this call and all later ones on the connection with a GOAWAY, as nginx does after a thousand calls.
     GoAway,
     /// Announces a later end of the connection with a GOAWAY, as Java does, and then closes the connection without
-    /// having read this call. The system drops all that was not sent yet.
+    /// having read this call. The OS drops all that was not sent yet.
     AnnounceGoAway,
     /// Ends only the call, with this error code of HTTP/2.
     Reset(u32),
     /// Closes the connection without a GOAWAY.
     Close,
-    /// Resets the connection, as the system does for a killed process that had not read all bytes.
+    /// Resets the connection, as the OS does for a killed process that had not read all bytes.
     Abort,
     /// Never answers this call, nor any later one on the connection.
     Hang,

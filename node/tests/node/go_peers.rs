@@ -1,4 +1,4 @@
-//! Requests of Go processes that have a node in their list of peers.
+//! Requests from Go processes that list a node as a peer.
 
 use bytes::Bytes;
 use groupcache_control::configuration::{settings, to_wire};

@@ -1,4 +1,4 @@
-//! Go processes that own keys beside the nodes, and Gets of keys whose owner misbehaves.
+//! Go processes that own keys alongside the nodes, and Gets of keys whose owner misbehaves.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -117,7 +117,7 @@ async fn a_go_process_gets_requests_for_its_keys_and_all_removes() {
     let node = &cluster.nodes[0];
     let answer = client(node).await.get(get(key.clone())).await.unwrap().into_inner();
     assert_eq!((text(&answer).as_str(), source.loads_of(&key)), ("theirs", 0));
-    // The process sends no ttl, so the group's own applies.
+    // The process sends no TTL, so the group's own applies.
     assert!(answer.ttl_remaining_ms.is_some_and(|ms| ms <= 3_600_000), "{answer:?}");
     let path = format!("/_groupcache/users/{key}");
     assert_eq!(process.take_requests(), [format!("GET {path}")]);
@@ -197,7 +197,7 @@ async fn an_error_of_the_processs_loader_is_returned_and_not_retried() {
     assert_eq!(source.loads_of(&key), 0);
 }
 
-/// Fails if Go processes must confirm changes of a group that they do not know.
+/// Fails if Go processes must acknowledge writes to a group that they do not know.
 #[tokio::test]
 async fn a_group_without_a_loader_is_not_shared_with_go_processes() {
     let (source, process) = (Source::start().await, Process::start().await);
@@ -216,7 +216,7 @@ async fn a_group_without_a_loader_is_not_shared_with_go_processes() {
         client.remove(RemoveRequest { group, ..remove(key) }).await.unwrap();
     }
     assert_eq!(process.take_requests(), Vec::<String>::new());
-    // A Go process sends a change to each node by itself. With several changes the nodes could end up with different
+    // A Go process sends a write to each node separately, so concurrent writes could leave the nodes with different
     // values.
     let (node, path) = (cluster.nodes[0].data, "/_groupcache/sessions/1");
     let (group, ours) = ("sessions".to_owned(), set("1", "ours"));

@@ -1,4 +1,4 @@
-//! A node that is added to a cluster takes over the entries that it now owns.
+//! Handoff: a node that joins a cluster receives the entries that it now owns.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::support::{Cluster, Source, apply, config, start, users, value};
 
-/// Pushes a membership in which the first node is the only grantor and the last one has this state. Waits until the
-/// nodes serve copies.
+/// Pushes a membership in which the first node is the only voter and the last one has this state. Waits until the nodes
+/// hold read leases.
 async fn push(cluster: &Cluster, sequence: u64, state_of_last: State) {
     let version = Version::new(1, sequence);
     let mut members = cluster.members();

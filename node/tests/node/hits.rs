@@ -1,4 +1,4 @@
-//! Gets of cached keys, which are answered before the router: they get the same response as from the router.
+//! The fast path for cache hits returns the same responses as the router.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Hostile connections: garbage, silence and too many connections affect only the client that causes them.
+//! Hostile connections: garbage, idle connections and too many connections affect only the client that causes them.
 
 use std::time::Duration;
 

@@ -112,7 +112,7 @@ async fn plain_requests_get_the_responses_of_hyper_and_the_next_hit_is_answered_
 }
 
 /// Catches: a body that is taken for a request, a byte that is lost when hyper takes over, and a request that is
-/// answered although hyper refuses it.
+/// answered although hyper rejects it.
 #[tokio::test]
 async fn any_other_request_leaves_the_connection_to_hyper() {
     let hidden = get("empty", "");
@@ -140,7 +140,7 @@ async fn any_other_request_leaves_the_connection_to_hyper() {
     ];
     compare(&cases.map(|case| (case, 1))).await;
 
-    // Whether hyper goes on after a body that was not read depends on how the bytes arrive.
+    // Whether hyper continues after a body that was not read depends on how the bytes arrive.
     let address = serve(endpoints_with(&["k", "empty"]).await).await;
     for case in [get("k", &length) + &hidden, get("k", "TRANSFER-ENCODING: chunked\r\n") + &chunks] {
         let responses = exchange(address, &(case + &get("k", CLOSE)), usize::MAX).await;
@@ -163,7 +163,7 @@ async fn requests_behind_a_slow_load_wait_for_it_and_a_large_hit_is_counted_once
     let mut stream = TcpStream::connect(node.data).await.unwrap();
     stream.write_all(get("slow-1", "").as_bytes()).await.unwrap();
     source.wait_for_slow_loads(1).await;
-    // More than the system buffers, so that hyper has to wait for the client.
+    // More than the OS buffers, so that hyper has to wait for the client.
     let rest = [get("k", ""), get("large", "").repeat(10), get("large", CLOSE)];
     stream.write_all(rest.concat().as_bytes()).await.unwrap();
     source.release_slow_loads(1);
@@ -175,7 +175,7 @@ async fn requests_behind_a_slow_load_wait_for_it_and_a_large_hit_is_counted_once
     assert_eq!(node.groups().get("users").unwrap().stats().main_hits, 12);
 }
 
-/// Catches: a call that goes on until its deadline although its client has left.
+/// Catches: a call that continues until its deadline although its client has left.
 #[tokio::test]
 async fn a_miss_ends_when_its_client_leaves() {
     let source = Source::start().await;
@@ -189,7 +189,7 @@ async fn a_miss_ends_when_its_client_leaves() {
     assert_eq!(response, "");
 }
 
-/// Catches: a client that keeps its connection for ever by a head that never ends, or by responses that it never reads.
+/// Catches: a client that keeps its connection forever by a head that never ends, or by responses that it never reads.
 #[tokio::test]
 async fn a_client_that_neither_completes_a_request_nor_reads_loses_its_connection() {
     let address = serve(endpoints_with(&["k"]).await).await;

@@ -123,7 +123,7 @@ struct Client {
 }
 
 impl Client {
-    /// Connects to these endpoints. The system's buffer for each direction has `buffer` bytes, and each response has a
+    /// Connects to these endpoints. The OS's buffer for each direction has `buffer` bytes, and each response has a
     /// flow-control window of `window` bytes.
     async fn connect(endpoints: Endpoints, buffer: usize, window: u32) -> Self {
         let (stream, accepted) = duplex(buffer);
@@ -276,7 +276,7 @@ async fn a_response_waits_for_its_flow_control_window_and_delays_no_other() {
 async fn a_client_that_reads_nothing_cannot_send_more_and_more() {
     let mut client = Client::connect(only_hits(&["k"]).await, 4 << 10, 65_535).await;
     let flood = frame(PING, 0, 0, b"answered").repeat(10_000);
-    // Time passes only when neither side can go on.
+    // Time passes only when neither side can continue.
     let sent = timeout(Duration::from_secs(1), client.stream.write_all(&flood)).await;
     assert!(sent.is_err(), "the server has read {} bytes", flood.len());
 }

@@ -195,7 +195,7 @@ async fn a_client_that_expects_100_continue_gets_it_or_an_error() {
     assert_eq!(value(&cluster.nodes[0], "k").await, "hello");
 }
 
-/// Catches: a condition that is checked before the change and not with it, so that two callers succeed.
+/// Catches: a condition that is not checked atomically with the write, so that two callers succeed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_with_a_condition_is_made_only_if_the_present_value_fits() {
     let cluster = start_without_loader(2).await;

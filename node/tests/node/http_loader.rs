@@ -200,7 +200,7 @@ fn keys_of_any_bytes_reach_the_loader_unchanged() {
         .unwrap();
 }
 
-/// Fails if the `Age` of a response does not shorten the ttl.
+/// Fails if the `Age` of a response does not shorten the TTL.
 #[tokio::test]
 async fn the_age_of_a_loaded_value_is_subtracted_from_its_ttl() {
     let web = start_web_server().await;
@@ -214,7 +214,7 @@ async fn the_age_of_a_loaded_value_is_subtracted_from_its_ttl() {
     }
 }
 
-/// Fails if the circuit breaker counts the refusal of a key as a failure of the source.
+/// Fails if the circuit breaker counts the rejection of a key as a failure of the source.
 #[tokio::test]
 async fn refused_keys_do_not_open_the_circuit_breaker() {
     let web = start_web_server().await;

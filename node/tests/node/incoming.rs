@@ -85,7 +85,7 @@ async fn send_half_over_grpc(address: std::net::SocketAddr) -> Option<String> {
     let framed = [&[0], &u32::try_from(message.len()).unwrap().to_be_bytes()[..], &message].concat();
     let (mut body, half) = tokio::io::duplex(64 << 10);
     let sender_task = tokio::spawn(async move {
-        // This fails if the node refuses the call before it has read half of it.
+        // This fails if the node rejects the call before it has read half of it.
         body.write_all(&framed[..framed.len() / 2]).await.ok();
         std::future::pending::<()>().await;
         drop(body);
@@ -118,8 +118,7 @@ async fn send_half_over_http(address: std::net::SocketAddr) -> Option<String> {
 #[tokio::test]
 async fn unfinished_requests_of_eight_clients_stay_within_the_memory_limit() {
     let source = Source::start().await;
-    // An eighth of the memory is for data in flight, and a quarter of that for requests: 2.5 values of the maximum
-    // size.
+    // 1/8 of the memory is for data in flight, and 1/4 of that for requests: 2.5 values of the maximum size.
     let cluster = start_nodes(1, &source, 640 << 20).await;
     let node = &cluster.nodes[0];
     let (grpc, http) =
@@ -132,7 +131,7 @@ async fn unfinished_requests_of_eight_clients_stay_within_the_memory_limit() {
         }
     };
     timeout(Duration::from_secs(20), wait_for_both).await.expect("the bytes that arrive are not counted");
-    // All others are refused for lack of memory, each with the status of its protocol.
+    // All others are rejected for lack of memory, each with the status of its protocol.
     let others: Vec<_> = (0..6).map(|n| if n % 2 == 0 { grpc() } else { http() }).collect();
     for (number, request) in others.into_iter().enumerate() {
         let answer =
@@ -162,7 +161,7 @@ async fn unfinished_requests_of_eight_clients_stay_within_the_memory_limit() {
 #[tokio::test]
 async fn an_unfinished_request_leaves_memory_to_smaller_ones() {
     let source = Source::start().await;
-    // An eighth of the memory is for data in flight, and a quarter of that for requests: one value of the maximum size.
+    // 1/8 of the memory is for data in flight, and 1/4 of that for requests: one value of the maximum size.
     let cluster = start_nodes(1, &source, 256 << 20).await;
     let node = &cluster.nodes[0];
     let incoming_bytes = async || metric(node, "groupcache_incoming_bytes").await;
@@ -210,11 +209,11 @@ fn start_partial_call(
     })
 }
 
-/// Fails if a message of a stream counts only when it is complete, or has no time limit.
+/// Fails if a message of a stream counts only when it is complete, or has no timeout.
 #[tokio::test]
 async fn incomplete_messages_of_streams_count_towards_the_memory_limit_and_time_out() {
     let source = Source::start().await;
-    // An eighth of the memory is for data in flight, and a quarter of that for requests: eight of these messages.
+    // 1/8 of the memory is for data in flight, and 1/4 of that for requests: eight of these messages.
     let cluster = start_nodes(1, &source, 256 << 20).await;
     let node = &cluster.nodes[0];
     let start_stream =
@@ -269,7 +268,7 @@ async fn services_with_small_requests_refuse_large_messages() {
 async fn clients_that_stop_sending_lose_their_memory_when_another_one_is_refused() {
     const BYTES: usize = 1 << 20;
     let source = Source::start().await;
-    // An eighth of the memory is for data in flight, and a quarter of that for requests: eight of these.
+    // 1/8 of the memory is for data in flight, and 1/4 of that for requests: eight of these.
     let cluster = start_nodes(1, &source, 256 << 20).await;
     let node = &cluster.nodes[0];
     let start_call = |path| start_partial_call(node.data, path, BYTES - 5, 1);

@@ -1,4 +1,4 @@
-//! What a node tells of itself and of its keys, and to which callers.
+//! Node status and key introspection, and which callers may see them.
 
 use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
 use groupcache_proto::inspect::{ExplainRequest, HotKeysRequest, StatusRequest};

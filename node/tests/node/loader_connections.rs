@@ -1,4 +1,4 @@
-//! gRPC loaders whose connections end: unprocessed loads are sent again at once, and others can be retried.
+//! gRPC loaders whose connections end: unprocessed loads are sent again immediately, and others can be retried.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -44,7 +44,7 @@ fn code(answer: Result<Loaded, LoadError>) -> i32 {
 #[tokio::test]
 async fn a_call_that_the_loader_has_not_processed_is_sent_again_at_once() {
     for refusal in [Reaction::GoAway, Reaction::AnnounceGoAway, Reaction::Reset(REFUSED_STREAM)] {
-        // The first connection answers one call and refuses the second.
+        // The first connection answers one call and rejects the second.
         let source = ScriptedLoader::start(move |connection, place| match (connection, place, &refusal) {
             (1, 2, refusal) => refusal.clone(),
             _ => Reaction::Answer("ada"),

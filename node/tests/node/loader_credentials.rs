@@ -1,4 +1,4 @@
-//! Loaders that want to know their callers: headers, tokens and certificates from Secrets, also while these change.
+//! Loader authentication: headers, tokens and certificates from Secrets, including their rotation.
 
 use std::fs;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::loaders::{CACHE_LIMITS, key, load, settings};
 
 const UNAVAILABLE: i32 = 14;
 
-/// A loader with TLS, and a folder with the Secrets that nodes present to it.
+/// A loader with TLS, and a directory with the Secrets that nodes present to it.
 struct Fixture {
     authority: Authority,
     server: TlsLoader,
@@ -138,7 +138,7 @@ async fn a_renewed_certificate_is_presented_at_once_and_no_load_fails() {
         all_presented(&former).await;
         let renewed = fixture.authority.client();
         fixture.write("mine_tls.crt", &renewed.0);
-        // The new certificate does not belong to the former key.
+        // The new certificate does not belong to the previous key.
         all_presented(&former).await;
         fixture.write("mine_tls.key", &renewed.1);
         all_presented(&renewed).await;

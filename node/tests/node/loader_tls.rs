@@ -51,7 +51,7 @@ impl Authority {
         self.server_config_for(WebPkiClientVerifier::no_client_auth(), name, until)
     }
 
-    /// The TLS settings of a server that accepts only clients with a certificate of this authority, too.
+    /// The TLS settings of a server that accepts only clients with a certificate of this CA, too.
     pub(crate) fn mutual_config(&self) -> ServerConfig {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.pem.as_bytes()).unwrap()).unwrap();
@@ -88,7 +88,7 @@ impl Authority {
         config
     }
 
-    /// The TLS settings of a loader that must have a certificate of this authority.
+    /// The TLS settings of a loader that must have a certificate of this CA.
     fn trusted(&self, name: Option<&str>) -> Option<LoaderTls> {
         let (ca_bundle, server_name) = (Some(self.pem.clone()), name.map(str::to_owned));
         Some(LoaderTls { ca_bundle, server_name })
@@ -157,7 +157,7 @@ impl TlsLoader {
     }
 }
 
-/// The answer to an HTTP load. A refusal quotes the token.
+/// The answer to an HTTP load. A rejection quotes the token.
 async fn value(Path(key): Path<String>, headers: HeaderMap) -> (StatusCode, String) {
     match key.as_str() {
         "refused" => (StatusCode::UNAUTHORIZED, format!("I do not know {:?}", headers["authorization"])),
@@ -214,7 +214,7 @@ async fn loaders_with_a_valid_certificate_are_called() {
     assert_eq!(node.get_from(by_name.grpc(), ours.trusted(Some(NAME))).await, Ok(()));
     assert_eq!(node.get_from(by_name.http(), ours.trusted(Some(NAME))).await, Ok(()));
     assert_eq!(node.get_from(by_name.grpc_for("users.example:443"), ours.trusted(None)).await, Ok(()));
-    // The bundle may have several authorities.
+    // The bundle may have several CAs.
     let several = format!("{}# and ours\n{}", Authority::new("theirs").pem, ours.pem);
     let several = LoaderTls { ca_bundle: Some(several), server_name: None };
     assert_eq!(node.get_from(by_address.grpc(), Some(several)).await, Ok(()));
@@ -248,7 +248,7 @@ async fn loaders_with_an_invalid_certificate_are_not_called_and_the_error_says_w
             assert!(has_prefix && failure.contains(reason), "{kind:?}, {reason}: {failure}");
         }
     }
-    // Without TLS settings, an https URL still needs a certificate of a public authority.
+    // Without TLS settings, an https URL still needs a certificate of a public CA.
     let failure = node.get_from(good.http(), None).await.unwrap_err();
     assert!(failure.contains("UnknownIssuer"), "{failure}");
     for loader in [&good, &other, &old] {
@@ -287,7 +287,7 @@ async fn certificate_authorities_can_be_replaced_while_the_node_runs() {
     for kind in [loader.grpc(), loader.http()] {
         *loader.server_config.lock() = Arc::new(old.server_config("127.0.0.1", 2100));
         assert_eq!(node.get_from(kind.clone(), old.trusted(None)).await, Ok(()));
-        // The open connection was trusted under the old settings, and is not used any more.
+        // The open connection was trusted under the old settings, and is no longer used.
         let failure = node.get_from(kind.clone(), new.trusted(None)).await.unwrap_err();
         assert!(failure.contains("UnknownIssuer"), "{failure}");
         let both = LoaderTls { ca_bundle: Some(format!("{}{}", old.pem, new.pem)), server_name: None };

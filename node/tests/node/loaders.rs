@@ -28,14 +28,14 @@ use tower::util::MapRequestLayer;
 
 const MIB: usize = 1 << 20;
 
-/// Longer than a busy machine needs for all loads of a test.
+/// Longer than a busy host needs for all loads of a test.
 const LONG: Duration = Duration::from_secs(300);
 
 /// The limits of the groups that load.
 pub(crate) const CACHE_LIMITS: CacheLimits =
     CacheLimits { max_value_bytes: MIB, ttl: None, negative_ttl: None };
 
-/// A loader whose behaviour depends on the group: `single` has no LoadMany, and `short` returns one result too few. The
+/// A loader whose behavior depends on the group: `single` has no LoadMany, and `short` returns one result too few. The
 /// value of a key that is a number has this many bytes.
 #[derive(Clone, Default)]
 struct Source {
@@ -251,7 +251,7 @@ async fn values_that_exceed_one_message_are_loaded_singly_and_later_in_smaller_c
     assert_eq!(loader.max_keys(), 5);
     load_many(loader, "users", vec![MIB; 5]).await.unwrap();
     assert_eq!(source.take_calls(), ["LoadMany 5"]);
-    // A single value that is too large is refused before it is read.
+    // A single value that is too large is rejected before it is read.
     let error = load(loader, "users", key(&(9 * MIB))).await.unwrap_err();
     assert!(error.to_string().contains("its answer has 9437"), "{error}");
     assert_eq!(room.taken(), 0);
@@ -267,7 +267,7 @@ async fn large_values_that_together_exceed_the_memory_are_all_loaded() {
     let loader = &all.make(&[("users".into(), CACHE_LIMITS, patient)])[0];
     let loads = (0..48).map(|number| load(loader, "users", key(&(2 * MIB - number))));
     let mut loads: FuturesUnordered<_> = loads.collect();
-    // The limit is for each value, because all together take long on a busy machine.
+    // The limit is for each value, because all together take long on a busy host.
     let limit = Duration::from_secs(30);
     while let Some(result) = timeout(limit, loads.next()).await.expect("the loads block each other") {
         result.unwrap();

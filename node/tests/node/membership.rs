@@ -23,7 +23,7 @@ fn only_member(node: &Node) -> Vec<Member> {
     vec![Member::active(&*node.membership().me().name, node.cluster.to_string())]
 }
 
-/// Fails if the response and the log are as large as the faults that a caller sends.
+/// Fails if the response and the log are as large as the errors that a caller sends.
 #[tokio::test]
 async fn a_snapshot_with_many_faults_gets_a_short_response() {
     let node = start(config("a")).await;
@@ -83,7 +83,7 @@ async fn a_push_or_call_for_another_node_or_process_is_refused() {
     }
 }
 
-/// Fails if the node is ready before it has its first grants, or stays not ready afterwards.
+/// Fails if the node is ready before it has its first read lease, or stays not ready afterwards.
 #[tokio::test]
 async fn a_node_is_ready_once_it_is_a_member_and_has_grants() {
     let node = start(config("a")).await;
@@ -101,7 +101,7 @@ async fn a_node_is_ready_once_it_is_a_member_and_has_grants() {
     // A loader that does not exist does not affect readiness.
     let nowhere = users(([127, 0, 0, 1], 1).into());
     apply(&node, snapshot(Version::new(1, 2), only_member(&node), nowhere)).await;
-    // The node gets its grants a moment later, and then reports them.
+    // The node gets its read lease a moment later, and then reports it.
     let described = cluster_client(&node).describe(DescribeRequest {}).await.unwrap().into_inner();
     assert!(!described.serves_copies);
     assert_eq!(metric(&node, "groupcache_serving_copies").await, 0);
@@ -200,8 +200,8 @@ async fn a_node_fetches_a_newer_snapshot_before_it_answers_unknown_group() {
     assert_eq!(answer.source(), groupcache_proto::cache::Source::Peer);
 }
 
-/// Fails if a new process announces itself only once. A node that misses the announcement would go on calling the
-/// former process.
+/// Fails if a new process announces itself only once. A node that misses the announcement would keep calling the
+/// previous process.
 #[tokio::test]
 async fn a_new_process_announces_itself_again_to_a_node_that_missed_it() {
     let source = Source::start().await;

@@ -1,4 +1,4 @@
-//! Data that nodes send with their calls because Removes depend on it: the names of groups, and the age of grantors.
+//! Data that nodes send with their calls because invalidation depends on it: group names, and the age of voters.
 
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{Call, FetchOutcome, HeartbeatRequest};
@@ -23,8 +23,7 @@ async fn a_node_refuses_calls_for_a_group_that_it_knows_by_other_names() {
     }
 }
 
-/// Fails if the response does not have the grantor's age. A machine that was paused would then go on serving old
-/// entries.
+/// Fails if the response lacks the voter's age. A host that was paused would then keep serving old entries.
 #[tokio::test]
 async fn a_voter_sends_its_age_with_each_grant() {
     let source = Source::start().await;

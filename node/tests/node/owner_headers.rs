@@ -1,4 +1,4 @@
-//! Answers that name the owner of their key, so that a client can ask it next time.
+//! Responses name the owner of their key, so that a client can ask it directly next time.
 
 use crate::support::{Cluster, Source, client, get, http, users};
 

@@ -136,7 +136,7 @@ async fn a_single_column_is_the_value_and_large_ones_are_complete() {
     assert!(matches!(&answer, Err((_, reason)) if reason.contains("several rows")), "{answer:?}");
 }
 
-/// Catches: a loader that needs a restart after a table was changed, or answers with a former column.
+/// Catches: a loader that needs a restart after a table was changed, or answers with a previous column.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_changed_table_is_followed() {
     let server =
@@ -223,7 +223,7 @@ async fn loads_succeed_again_after_an_outage_under_load() {
         }
         loader.wait_for("1", &value("name 1")).await;
         callers.shutdown().await;
-        // On a busy machine a healthy connection can exceed the short timeout, too, but not every time.
+        // On a busy host a healthy connection can exceed the short timeout, too, but not every time.
         for round in 1.. {
             let answers = join_all((1..=64).map(|key| loader.get(key.to_string()))).await;
             if answers.iter().all(Result::is_ok) {

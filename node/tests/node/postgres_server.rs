@@ -1,4 +1,4 @@
-//! A real PostgreSQL in a temporary folder, and loaders that query it.
+//! A real PostgreSQL in a temporary directory, and loaders that query it.
 
 use std::fs;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ const SETTINGS: &str = "logical_decoding_work_mem = 64kB\nssl = on\nlog_statemen
 /// A database server with a certificate, which ends when this is dropped.
 pub(crate) struct Postgres {
     pub(crate) process: Server,
-    /// The server's certificate, which is also its own authority.
+    /// The server's certificate, which is also its own CA.
     pub(crate) certificate: String,
 }
 
@@ -80,7 +80,7 @@ impl Postgres {
     }
 }
 
-/// A folder with the Secret `login`.
+/// A directory with the Secret `login`.
 pub(crate) fn logins() -> TempDir {
     let logins = tempfile::tempdir().unwrap();
     fs::write(logins.path().join("login_username"), "postgres\n").unwrap();
@@ -88,7 +88,7 @@ pub(crate) fn logins() -> TempDir {
     logins
 }
 
-/// The folder with the login of the database, and a loader that uses it.
+/// The directory with the login of the database, and a loader that uses it.
 pub(crate) struct SqlLoader {
     logins: TempDir,
     loader: Arc<dyn Loader>,

@@ -21,7 +21,7 @@ impl Client {
         Client(TcpStream::connect(cluster.nodes[node].redis.unwrap()).await.unwrap())
     }
 
-    /// Connects a client that keeps copies.
+    /// Connects a client with tracking enabled.
     pub(crate) async fn connect_tracking(cluster: &Cluster, node: usize) -> Self {
         let mut client = Client::connect(cluster, node).await;
         client.call("HELLO 3", "%7\r\n").await;
@@ -30,7 +30,7 @@ impl Client {
         client
     }
 
-    /// Sends a command as programs do, which may be longer than a line.
+    /// Sends a command as a RESP array, which may be longer than an inline command.
     pub(crate) async fn send(&mut self, words: &[&str]) {
         let mut command = format!("*{}\r\n", words.len());
         words.iter().for_each(|word| command.push_str(&format!("${}\r\n{word}\r\n", word.len())));
@@ -86,7 +86,7 @@ async fn commands_have_the_responses_that_redis_clients_expect() {
     client.call("TTL 7", ":-1\r\n").await;
     client.call("PTTL none", ":-2\r\n").await;
     client.call("SET 7 eight EX 100", "+OK\r\n").await;
-    // The ttl is up to a tenth shorter, so that keys which were Set together do not expire together.
+    // The TTL is up to a tenth shorter, so that keys which were Set together do not expire together.
     client.0.write_all(b"TTL 7\r\n").await.unwrap();
     let ttl = client.read_line().await;
     assert!(ttl[1..].trim_end().parse().is_ok_and(|seconds| (89..=100).contains(&seconds)), "{ttl}");
@@ -204,7 +204,7 @@ async fn clients_with_tracking_get_invalidations_when_keys_of_an_mget_expire() {
 #[tokio::test]
 async fn all_clients_with_tracking_share_a_limit_for_their_keys() {
     let source = Source::start().await;
-    // A sixteenth of the memory is for tracked keys: for about 4,500 of this length.
+    // 1/16 of the memory is for tracked keys: for about 4,500 of this length.
     let cluster = start_with_memory(&source, 64 << 20).await;
     let mut first = Client::connect_tracking(&cluster, 0).await;
     let mut second = Client::connect_tracking(&cluster, 0).await;
@@ -224,9 +224,9 @@ async fn all_clients_with_tracking_share_a_limit_for_their_keys() {
             pushed.push_str(line.trim_end());
         }
     }
-    // The oldest key is told as changed, and not tracked any more.
+    // The oldest key is invalidated and no longer tracked.
     first.expect(">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\na\r\n").await;
-    // These keys are too long to be told one by one, so this client forgets all of its keys.
+    // These keys are too long to invalidate one by one, so this client drops all of its keys.
     while !pushed.contains(">2$10invalidate_") {
         pushed.push_str(second.read_line().await.trim_end());
     }
@@ -237,7 +237,7 @@ async fn all_clients_with_tracking_share_a_limit_for_their_keys() {
 #[tokio::test]
 async fn half_a_command_leaves_memory_to_others_and_times_out() {
     let source = Source::start().await;
-    // An eighth of the memory is for data in flight, and a quarter of that for requests: as much as this command.
+    // 1/8 of the memory is for data in flight, and 1/4 of that for requests: as much as this command.
     let cluster = start_nodes(1, &source, 256 << 20).await;
     let node = &cluster.nodes[0];
     let mut half = Client::connect(&cluster, 0).await;
@@ -288,7 +288,7 @@ async fn a_pipeline_can_exceed_the_memory_for_responses() {
 async fn clients_that_do_not_read_lose_their_memory_to_others() {
     let source = Source::start().await;
     source.put("large", &"v".repeat(1 << 20));
-    // The memory for responses has room for four of these.
+    // The memory budget for responses fits four of these.
     let cluster = start_with_memory(&source, 128 << 20).await;
     let node = &cluster.nodes[0];
     let mut unread = Vec::new();
@@ -305,7 +305,7 @@ async fn clients_that_do_not_read_lose_their_memory_to_others() {
     assert!(answer.expect("the memory is not freed").is_ok());
 }
 
-/// Fails if the key `a:b` of the only group is treated as a key of another group `a`, and so refused.
+/// Fails if the key `a:b` of the only group is treated as a key of another group `a`, and so rejected.
 #[tokio::test]
 async fn with_a_single_group_a_token_allows_keys_with_a_colon() {
     let source = Source::start().await;

@@ -1,4 +1,4 @@
-//! Redis commands that depend on the present value, or are about all keys, in a group without a loader.
+//! Redis read-modify-write and keyspace commands in a key-value group.
 
 use std::collections::BTreeSet;
 
@@ -124,7 +124,7 @@ async fn expired_keys_are_not_counted() {
     for cluster in [start_without_loader(2).await, start_owned(3, 2).await] {
         let mut client = Client::connect(&cluster, 0).await;
         client.call("SET stays 1\r\nSET goes 1 PX 300", "+OK\r\n+OK\r\n").await;
-        // Each holder has its own time of expiry.
+        // Each replica has its own expiry time.
         for expiring in ["EXISTS goes", "KEYS goes"] {
             loop {
                 client.send_lines(expiring).await;
@@ -172,7 +172,7 @@ async fn all_commands_of_a_client_that_closes_at_once_are_run() {
     timeout(Duration::from_secs(20), all_ran).await.expect("some additions were dropped");
 }
 
-/// Catches: an addition that is lost or made twice, through one connection or several, at one node or several.
+/// Catches: an increment that is lost or applied twice, over one connection or several, on one node or several.
 #[tokio::test(flavor = "multi_thread")]
 async fn additions_through_all_nodes_add_up() {
     add_up(start_without_loader(3).await).await;
@@ -193,7 +193,7 @@ async fn add_up(cluster: Cluster) {
             sums.extend(sum(client).await);
         }
     }
-    // On a busy machine a node may lose its grants for a moment. An addition that fails may have been made.
+    // On a busy host a node may briefly lose its read lease. An increment that fails may have been applied.
     let (acknowledged, distinct) = (sums.len(), sums.into_iter().collect::<BTreeSet<_>>());
     assert!(acknowledged > 0 && distinct.len() == acknowledged, "two additions had the same result");
     let total = loop {
@@ -209,7 +209,7 @@ async fn add_up(cluster: Cluster) {
     );
 }
 
-/// The result of an addition; `None` if it has failed.
+/// The result of an increment; `None` if it failed.
 async fn sum(client: &mut Client) -> Option<usize> {
     client.read_line().await.strip_prefix(':')?.trim().parse().ok()
 }

@@ -35,7 +35,7 @@ async fn commands_start_while_earlier_ones_wait_and_are_answered_in_order() {
 #[tokio::test]
 async fn commands_wait_for_memory_while_those_of_all_clients_fill_it() {
     let source = Source::start().await;
-    // Room for 1,536 commands, beside four of each client.
+    // Enough memory for 1,536 commands, in addition to four per client.
     let cluster = start_nodes(1, &source, 192 << 20).await;
     let mut clients = Vec::new();
     for _ in 0..3 {
@@ -76,7 +76,7 @@ async fn a_transaction_of_many_short_words_is_refused_for_its_memory() {
     client.call("EXEC", "-EXECABORT Transaction discarded because of previous errors.\r\n").await;
 }
 
-/// Fails if a change is made after its client has given up: it would undo what the client did next at another node.
+/// Fails if a write is applied after its client has given up: it would undo what the client did next on another node.
 #[tokio::test]
 async fn a_change_is_dropped_if_its_client_gives_up_but_not_if_the_input_ends_with_it() {
     let source = Source::start().await;
@@ -89,7 +89,7 @@ async fn a_change_is_dropped_if_its_client_gives_up_but_not_if_the_input_ends_wi
             client.0.shutdown().await.unwrap();
         }
         source.wait_for_slow_loads(1).await;
-        // The client's time limit.
+        // The client's timeout.
         sleep(Duration::from_millis(300)).await;
         if gives_up {
             client.0.shutdown().await.unwrap();
@@ -101,7 +101,8 @@ async fn a_change_is_dropped_if_its_client_gives_up_but_not_if_the_input_ends_wi
     }
 }
 
-/// Callers that share a connection go on sending until one of them gives up, so there is no silence before the end.
+/// Callers that share a connection keep sending until one of them gives up, so the connection is not idle before it
+/// closes.
 #[tokio::test]
 async fn waiting_changes_of_a_busy_client_that_gives_up_are_dropped() {
     let source = Source::start().await;
@@ -109,14 +110,14 @@ async fn waiting_changes_of_a_busy_client_that_gives_up_are_dropped() {
     let mut client = Client::connect(&cluster, 0).await;
     client.send_lines(&format!("GET slow-1\r\n{}SET last x", "SET slow-1 x\r\n".repeat(20))).await;
     source.wait_for_slow_loads(1).await;
-    // The client's time limit.
+    // The client's timeout.
     sleep(Duration::from_millis(300)).await;
     client.send_lines("PING").await;
     drop(client);
     let mut other = Client::connect(&cluster, 0).await;
     other.call("PING", "+PONG\r\n").await;
     source.release_slow_loads(1);
-    // The 20 changes would have ended by the end of these.
+    // The 20 writes would have finished by the end of these.
     other.call(&["SET another x"; 200].join("\r\n"), &"+OK\r\n".repeat(200)).await;
     other.call("GET last", "$4\r\nlast\r\n").await;
 }

@@ -30,7 +30,7 @@ async fn a_transaction_is_made_only_if_its_key_was_not_changed() {
         .await;
     other.call("GET k\r\nPERSIST k", "$2\r\n1x\r\n:1\r\n").await;
 
-    // Also an equal value is a change.
+    // Writing an equal value also counts as a modification.
     for (change, reply) in [("SET k 1x", "+OK\r\n"), ("DEL k", ":1\r\n"), ("INCR k", ":1\r\n")] {
         client.call("WATCH k", "+OK\r\n").await;
         other.call(change, reply).await;
@@ -60,7 +60,7 @@ async fn a_transaction_is_made_only_if_its_key_was_not_changed() {
     }
 }
 
-/// Catches: a change that comes between the check of the key and the commands.
+/// Catches: a write between the check of the key and the commands.
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_that_check_and_set_through_all_nodes_lose_no_change() {
     let cluster = start_without_loader(3).await;

@@ -41,7 +41,7 @@ async fn check_remove(source: &Source, key: &str, at: &Node, nodes: &[&Node]) {
     }
 }
 
-/// Fails if nodes believe an announcement while the member's former process still runs, or never do.
+/// Fails if nodes believe an announcement while the member's previous process still runs, or never do.
 #[tokio::test]
 async fn a_replacement_gets_no_calls_until_the_former_process_has_ended() {
     let source = Source::start().await;
@@ -69,11 +69,11 @@ async fn a_replacement_gets_no_calls_until_the_former_process_has_ended() {
     check_remove(&source, &key, &second, &[a, c, &second]).await;
 }
 
-/// Fails if a process that does not answer loses its place while it may still serve copies: it may only be cut off.
+/// Fails if an unresponsive process is replaced while it may still hold a read lease: it may only be partitioned.
 #[tokio::test]
 async fn a_silent_process_is_replaced_after_one_staleness_bound() {
     let source = Source::start().await;
-    // The former process accepts connections, but never answers.
+    // The previous process accepts connections, but never answers.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let nodes = vec![start(config("a")).await];
     let cluster = Cluster { nodes, configuration: users(source.address) };
@@ -95,7 +95,7 @@ async fn a_silent_process_is_replaced_after_one_staleness_bound() {
 }
 
 /// Fails if a process acts as the member of a fixed list although another one is at that address; or if a restarted
-/// process has to wait until the grants of its predecessor have run out.
+/// process has to wait until its predecessor's read lease has expired.
 #[tokio::test]
 async fn the_member_of_a_fixed_list_is_the_process_at_its_address() {
     let source = Source::start().await;
@@ -106,7 +106,7 @@ async fn the_member_of_a_fixed_list_is_the_process_at_its_address() {
     let snapshot = fixed_snapshot(&all, configuration.clone());
     let a = start_fixed(all[0], snapshot.clone()).await;
     let b = start_fixed(all[1], snapshot.clone()).await;
-    // This process grants itself the right to serve copies, because `a` is the only grantor.
+    // This process grants itself a read lease, because `a` is the only voter.
     let elsewhere = [("a", free_port()), all[1]];
     let second = start_fixed(elsewhere[0], fixed_snapshot(&elsewhere, configuration)).await;
     wait_for_refusal(&second).await;

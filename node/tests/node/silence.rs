@@ -1,4 +1,5 @@
-//! Nodes that are silent, lose connections or stop: they delay their peers only briefly, and are called again later.
+//! Nodes that are unresponsive, lose connections or stop: they delay their peers only briefly, and are called again
+//! later.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,7 @@ async fn a_silent_node_delays_only_the_first_fetches() {
     // Many calls that fail at the same time count as one failure, so there are three rounds.
     for round in 0..3 {
         for answer in join_all((0..64).map(|_| peers.ask(&a, fetch_request("k")))).await {
-            // On a busy machine the calls of one round fail at different times, so that the breaker opens sooner.
+            // On a busy host the calls of one round fail at different times, so that the breaker opens sooner.
             let is_silence = |why: &str| why.contains("no sign of life") || round > 0;
             assert!(matches!(&answer, Err(PeerError::Unreachable(why)) if is_silence(why)), "{answer:?}");
         }
@@ -145,7 +146,7 @@ async fn a_silent_connection_is_replaced() {
     peers.ask(&a, purge_request("k")).await.unwrap();
 }
 
-/// Fails if signs of life extend the deadline.
+/// Fails if keepalives extend the deadline.
 #[tokio::test]
 async fn a_fetch_ends_at_its_deadline_despite_signs_of_life() {
     let source = Source::start().await;

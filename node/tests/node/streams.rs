@@ -50,7 +50,7 @@ pub(crate) fn peers(idle_timeout: IdleTimeout) -> Arc<dyn Peers> {
     ))
 }
 
-/// Long timeouts, because test machines are busy.
+/// Long timeouts, because test hosts are busy.
 pub(crate) fn long_idle_timeout() -> IdleTimeout {
     IdleTimeout { first: Duration::from_secs(10), next: Duration::from_secs(10) }
 }
@@ -203,7 +203,7 @@ async fn a_thousand_concurrent_fetches_share_one_connection() {
 }
 
 /// Fails if the connection for fetches is opened by the first fetch. With a thousand concurrent ones the node would
-/// then count as silent, and the key would be loaded twice.
+/// then count as unresponsive, and the key would be loaded twice.
 #[tokio::test]
 async fn the_connection_for_fetches_is_opened_before_the_first_one() {
     let source = Source::start().await;
@@ -233,7 +233,7 @@ async fn a_node_of_the_previous_release_is_called_over_http() {
     }
 }
 
-/// Fails if signs of life are not sent, or are ignored.
+/// Fails if keepalives are not sent, or are ignored.
 #[tokio::test]
 async fn signs_of_life_keep_a_slow_fetch_from_timing_out() {
     let source = Source::start().await;
@@ -288,7 +288,7 @@ async fn a_call_for_a_former_process_is_refused() {
     assert_eq!(fetched_value(peers.ask(&a, fetch_request("k")).await), "k");
 }
 
-/// Fails if a node counts as silent while the connection for calls with several keys is being opened.
+/// Fails if a node counts as unresponsive while the connection for calls with several keys is being opened.
 #[tokio::test]
 async fn the_first_call_for_several_keys_waits_for_its_connection() {
     let source = Source::start().await;

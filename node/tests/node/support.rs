@@ -1,4 +1,4 @@
-//! A loader that counts its calls, clusters of nodes, and clients, for all tests of this folder.
+//! A loader that counts its calls, clusters of nodes, and clients, for all tests of this directory.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -135,8 +135,8 @@ pub(crate) fn configuration(kind: cluster::loader::Kind) -> Configuration {
             timeout_ms: 10_000,
             ..Default::default()
         }],
-        // Short, because a new node serves no copies before this time has passed. But long enough for heartbeats on a
-        // busy machine.
+        // Short, because a new node has no read lease until this time has passed, but long enough for heartbeats on a
+        // busy host.
         staleness_bound_ms: 2_000,
         purge_timeout_ms: 1_000,
         longest_staleness_bound_ms: 0,
@@ -154,7 +154,7 @@ pub(crate) struct Cluster {
     pub(crate) configuration: Configuration,
 }
 
-/// The settings of a node for tests. Its timeouts for peers are long, because test machines are busy.
+/// The settings of a node for tests. Its timeouts for peers are long, because test hosts are busy.
 pub(crate) fn config(name: &str) -> Config {
     let idle_timeout = IdleTimeout { first: Duration::from_secs(5), next: Duration::from_secs(10) };
     let redis_address = Some(([127, 0, 0, 1], 0).into());
@@ -174,7 +174,7 @@ pub(crate) async fn start(config: Config) -> Node {
 }
 
 impl Cluster {
-    /// Starts nodes called a, b, c…, pushes a first snapshot to each, and waits until they serve copies.
+    /// Starts nodes called a, b, c…, pushes a first snapshot to each, and waits until they hold read leases.
     pub(crate) async fn start(count: usize, configuration: Configuration) -> Self {
         Self::start_with(count, configuration, |config| config).await
     }
@@ -198,7 +198,7 @@ impl Cluster {
         cluster
     }
 
-    /// Waits until every node may serve copies.
+    /// Waits until every node holds a read lease.
     pub(crate) async fn wait_until_serving(&self) {
         for node in &self.nodes {
             wait_until_serving(node).await;
@@ -226,7 +226,7 @@ impl Cluster {
     }
 }
 
-/// A settled snapshot whose grantors are an odd number of Active members.
+/// A settled snapshot whose voters are an odd number of Active members.
 pub(crate) fn snapshot(
     version: Version,
     members: Vec<Member>,
@@ -241,7 +241,7 @@ pub(crate) fn snapshot(
     convert::snapshot_to_wire(&snapshot, configuration)
 }
 
-/// Waits until a node may serve copies.
+/// Waits until a node holds a read lease.
 pub(crate) async fn wait_until_serving(node: &Node) {
     while !node.groups().leases().serves_now() {
         tokio::time::sleep(POLL_INTERVAL).await;

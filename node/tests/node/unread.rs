@@ -122,7 +122,7 @@ pub(crate) async fn outgoing_bytes(node: &Node) -> u64 {
 pub(crate) async fn start_with_memory(source: &Source, memory: u64) -> Cluster {
     let node = start(changed("a", |member| member.memory = Memory::detect(Some(memory), 75))).await;
     let mut configuration = users(source.address);
-    // On a busy machine many loads at once wait longer than the default allows, and delay the heartbeats.
+    // On a busy host many loads at once wait longer than the default allows, and delay the heartbeats.
     (configuration.loaders[0].queue_timeout_ms, configuration.staleness_bound_ms) = (10_000, 8_000);
     let cluster = Cluster { nodes: vec![node], configuration };
     let pushed = cluster.snapshot(groupcache_ring::Version::new(1, 1));
@@ -156,7 +156,7 @@ async fn a_client_that_does_not_read_loses_its_connection() {
 async fn unread_responses_stay_within_the_memory_limit_and_make_room_for_others() {
     let source = Source::start().await;
     source.put("large", &"v".repeat(LARGE));
-    // An eighth of the memory is for data in flight, and a quarter of that for responses: four of these values.
+    // 1/8 of the memory is for data in flight, and 1/4 of that for responses: four of these values.
     let cluster = start_with_memory(&source, 128 << 20).await;
     let node = &cluster.nodes[0];
     let mut unread = Vec::new();
@@ -226,7 +226,7 @@ async fn unread_streams_stay_within_the_memory_limit_and_are_closed() {
     assert_eq!(value(node, "k").await, "k");
 }
 
-/// Many connections with many calls each, at a node with room for 128 calls.
+/// Many connections with many calls each, on a node with memory for 128 calls.
 const CONNECTIONS: usize = 10;
 const CALLS: usize = 100;
 const ROOM: usize = 128;
@@ -261,15 +261,15 @@ async fn wait_until_closed(node: &Node, connections: Vec<JoinHandle<()>>) {
     }
 }
 
-/// True if the call was refused in a way that tells the client that it was not begun.
+/// True if the call was rejected in a way that tells the client that it was not begun.
 fn is_refused(result: &hyper::Result<Response<Incoming>>) -> bool {
     let cause = result.as_ref().err().and_then(Error::source);
     let reason = cause.and_then(|cause| cause.downcast_ref::<h2::Error>()).and_then(h2::Error::reason);
     reason == Some(h2::Reason::REFUSED_STREAM)
 }
 
-/// Fails if calls that wait do not count towards the memory limit: 400 clients with 128 calls each used 700 MiB. Fails,
-/// too, if a client that does not read their answers keeps their memory.
+/// Fails if waiting calls do not count towards the memory limit, or if a client that does not read their responses
+/// keeps their memory.
 #[tokio::test]
 async fn calls_that_wait_for_a_load_stay_within_the_memory_limit() {
     let source = Source::start().await;

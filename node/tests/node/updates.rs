@@ -22,7 +22,7 @@ async fn connect(cluster: &Cluster, node: usize) -> Client {
     builder.connect(&cluster.nodes[node].data.to_string()).await.unwrap()
 }
 
-/// The value of a key, and the whole hours of its ttl, rounded up.
+/// The value of a key, and the whole hours of its TTL, rounded up.
 async fn read(client: &Client, key: &'static str) -> Option<(String, Option<u64>)> {
     let value = client.get(GROUP, key).await.unwrap()?;
     let hours = value.ttl.map(|ttl| ttl.as_secs().div_ceil(HOUR.as_secs()));

@@ -47,7 +47,7 @@ fn a_text_is_truncated_between_characters() {
     assert_eq!((truncate("über", 4).as_str(), truncate("über", 2).as_str()), ("...", ""));
 }
 
-/// Fails if a key that the loader cannot take is an invalid request over gRPC, but a failure of the loader over HTTP.
+/// Fails if a key that the loader rejects is an invalid request over gRPC but a loader failure over HTTP.
 #[test]
 fn a_key_that_the_loader_cannot_take_is_an_invalid_request_over_http_too() {
     for (code, status) in [(Code::InvalidArgument, 400), (Code::Unknown, 502), (Code::Unavailable, 502)] {

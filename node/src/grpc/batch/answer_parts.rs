@@ -1,4 +1,4 @@
-//! An answer to a call of a batch. A large one is sent in parts.
+//! The response to one call of a batch. Large responses are sent in parts.
 
 use std::collections::VecDeque;
 
@@ -8,7 +8,7 @@ use groupcache_proto::cache::batch_answer::Answer;
 use groupcache_proto::cache::get_response::Outcome;
 use groupcache_proto::cache::{self as wire, key_result};
 
-/// Most bytes of values in a part, and so between two small answers.
+/// Maximum bytes of values per part, which bounds how long a small response waits behind a large one.
 pub(super) const PART_BYTES: usize = 64 << 10;
 
 /// What is left to send of an answer.
@@ -137,7 +137,7 @@ mod tests {
         wire::KeyResult { result: Some(key_result::Result::Response(response)) }
     }
 
-    /// The parts of an answer: bytes of a value that goes on, or the sizes of whole results.
+    /// The parts of an answer: bytes of a value that continues, or the sizes of whole results.
     fn parts(mut answer: AnswerParts) -> Vec<Result<usize, Vec<usize>>> {
         let mut parts = Vec::new();
         while let Some(part) = answer.next() {

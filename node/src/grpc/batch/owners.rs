@@ -1,4 +1,4 @@
-//! Tells clients which nodes own keys: when they connect, and after each change.
+//! Tells clients which nodes own keys, when they connect and after each membership change.
 
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ use groupcache_group::view::View;
 use groupcache_proto::cache as wire;
 use groupcache_ring::State;
 
-/// The present owners, and the new ones after each change of the membership.
+/// The current owners, and the new ones after each change of the membership.
 pub(super) fn follow(groups: &Arc<Groups>) -> BoxStream<'static, wire::Owners> {
-    // Subscribed before the first look, so that no change in between is missed.
+    // Subscribe before the first read, so that no change in between is missed.
     let adopted = groups.subscribe();
     let first = present(groups);
     let changes = stream::unfold((Arc::clone(groups), adopted), async |(groups, mut adopted)| {
@@ -27,7 +27,7 @@ fn present(groups: &Groups) -> wire::Owners {
 fn owners(view: &View) -> wire::Owners {
     let members = view.snapshot().members().iter();
     let active = members.filter(|member| member.state == State::Active);
-    // If Go processes own keys, too, the ring is another one, and clients cannot call every owner.
+    // If Go processes also own keys, the ring is different and clients cannot call every owner.
     let owners = if view.fleet().is_some() { Vec::new() } else { active.map(|m| m.name.clone()).collect() };
     let version = view.version();
     wire::Owners { node: view.me().to_owned(), epoch: version.epoch, sequence: version.sequence, owners }

@@ -10,7 +10,7 @@ use crate::redis::commands::{Action, Command, MANY};
 use crate::redis::reply::{Reply, excerpt};
 use crate::redis::tracking::Tracking;
 
-/// The release of Redis that clients see. Some of them choose their commands by it.
+/// The Redis version reported to clients. Some use it to choose their commands.
 const REDIS_VERSION: &str = "7.4.0";
 
 pub(super) const COMMANDS: &[Command] = &[

@@ -1,4 +1,4 @@
-//! Times in commands, and commands that change when a key expires.
+//! Expiry arguments, and commands that change a key's TTL.
 
 use std::time::{Duration, SystemTime};
 
@@ -22,7 +22,7 @@ pub(super) const COMMANDS: &[Command] = &[
     Command::write("persist", 2..=2, Keys::First, |call| later(persist(call.clone()))),
 ];
 
-/// How a command says when a key expires.
+/// The unit of an expiry argument, and whether it is relative or absolute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Time {
     Seconds,
@@ -32,7 +32,7 @@ pub(super) enum Time {
 }
 
 impl Time {
-    /// The time with this name among the options of a command, such as `EX`.
+    /// The format that an option such as `EX` selects.
     pub(super) fn of_option(name: &[u8]) -> Option<Self> {
         let names = [
             ("EX", Time::Seconds),
@@ -45,7 +45,7 @@ impl Time {
             .find_map(|(option, time)| name.eq_ignore_ascii_case(option.as_bytes()).then_some(time))
     }
 
-    /// The ttl; zero if the time has passed.
+    /// The TTL; zero if the time has passed.
     pub(super) fn parse(self, number: &Bytes, command: &str) -> Result<Duration, Reply> {
         let number = parse_integer(number)?;
         let invalid = || Reply::error(format!("ERR invalid expire time in '{command}' command"));
@@ -63,7 +63,7 @@ impl Time {
         })
     }
 
-    /// The same for a value that is stored, which must not expire at once.
+    /// Like [`Self::parse`], for commands that store a value: the number must be positive.
     pub(super) fn parse_ttl(self, number: &Bytes, command: &str) -> Result<Duration, Reply> {
         if parse_integer(number)? <= 0 {
             return Err(Reply::error(format!("ERR invalid expire time in '{command}' command")));
@@ -72,12 +72,12 @@ impl Time {
     }
 }
 
-/// The number of a word, which must be written as Redis writes it: without a plus sign or zeros before it.
+/// Parses an integer as Redis does: no plus sign and no leading zeros.
 pub(super) fn parse_integer(word: &Bytes) -> Result<i64, Reply> {
     parse_number(word).ok_or_else(|| Reply::failure(&AddError::NotANumber.into()))
 }
 
-/// EXPIRE and its kin. Replies with 1 if the time was set.
+/// EXPIRE and its variants. Replies with 1 if the TTL was set.
 async fn expire(call: Call, time: Time) -> CallResult {
     let [mut nx, mut xx, mut gt, mut lt] = [false; 4];
     for option in &call.words[3..] {
@@ -109,7 +109,7 @@ async fn persist(call: Call) -> CallResult {
     change_ttl(&call, None, |present| present.is_some()).await
 }
 
-/// Gives a key a new ttl if it exists, and its present ttl allows that. Replies with 1 if so, else with 0.
+/// Gives a key a new TTL if it exists, and its current TTL allows that. Replies with 1 if so, else with 0.
 async fn change_ttl(
     call: &Call,
     ttl: Option<Duration>,

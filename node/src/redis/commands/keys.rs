@@ -1,4 +1,4 @@
-//! Commands about keys, whatever their values are.
+//! Generic key commands, which do not depend on the value.
 
 use std::time::Duration;
 

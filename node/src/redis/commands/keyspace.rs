@@ -1,4 +1,4 @@
-//! Commands about all keys.
+//! Commands on the whole keyspace.
 
 use std::sync::Arc;
 
@@ -27,13 +27,13 @@ pub(super) const COMMANDS: &[Command] = &[
     }),
 ];
 
-/// Most keys that KEYS lists. More would take much memory at once.
+/// Maximum number of keys that KEYS returns, to bound its memory use.
 const MAX_KEYS: usize = 100_000;
 
-/// Fewest keys of a part of a SCAN. Each part visits all entries, so small parts would take long.
+/// Minimum page size of SCAN. Each page visits all entries, so small pages would make a scan slow.
 const MIN_SCANNED: usize = 1000;
 
-/// Most entries of a group that DBSIZE counts one by one.
+/// Maximum number of entries of a group that DBSIZE counts one by one.
 const MAX_COUNTED: u64 = 10_000;
 
 async fn count(call: Call) -> CallResult {
@@ -42,8 +42,8 @@ async fn count(call: Call) -> CallResult {
     Ok(Reply::Integer(entries as i64).into())
 }
 
-/// The sizes of the stores include expired entries, and count wrongly while nodes come or go. So a small group is
-/// listed.
+/// Store sizes include expired entries and are inaccurate during membership changes, so small groups are counted by
+/// listing their keys.
 async fn count_keys(group: &Arc<Group>) -> Result<u64, CallError> {
     let estimate = group.count_entries().await;
     if estimate > MAX_COUNTED || !group.is_key_value() {
@@ -115,7 +115,7 @@ async fn list(call: &Call, from: u64, limit: usize, pattern: Bytes) -> Result<Ve
         if !groups.iter().any(|name| **name == *group) {
             return None;
         }
-        // Alone, such a key would be taken for a key of the group that it begins with.
+        // Without its group prefix, such a key would be mistaken for a key of the group that it starts with.
         let needs_group =
             || has_prefixes && split_prefix(key).is_some_and(|(prefix, _)| all.contains(prefix));
         if groups.len() == 1 && matches(&pattern, key) && !needs_group() {

@@ -1,4 +1,5 @@
-//! Scripts that are one atomic operation. Nodes run no Lua: they recognise these by their text, and refuse all others.
+//! Well-known scripts that map to one atomic operation. Nodes do not run Lua: they recognize these scripts by their
+//! text and reject all others.
 
 use bytes::Bytes;
 use groupcache_group::group::Expiry;
@@ -14,13 +15,13 @@ use crate::redis::reply::Reply;
 pub(super) const COMMANDS: &[Command] =
     &[Command::write("eval", 3..=MANY, Keys::Fourth, |call| later(evaluate(call.clone())))];
 
-/// Longer scripts are refused without a look at them.
+/// Longer scripts are rejected without hashing them.
 const MAX_SCRIPT_BYTES: usize = 1 << 10;
 
 /// A script with one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Script {
-    /// Laravel's `Cache::add`, on which its rate limiter depends: stores a value with a ttl if the key is missing.
+    /// Laravel's `Cache::add`, on which its rate limiter depends: stores a value with a TTL if the key is missing.
     Add,
     /// The usual release of a lock, also Laravel's: removes the key if it has the caller's value.
     Unlock,

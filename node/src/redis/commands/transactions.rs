@@ -1,7 +1,7 @@
-//! Commands that begin and end transactions.
+//! Transaction commands: MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 //!
-//! After WATCH a transaction may use only the watched key. Then it is one atomic update of that key. EXEC refuses all
-//! else, not WATCH: a client that sends both together would otherwise make its changes without the check.
+//! After WATCH, a transaction may use only the watched key, and runs as one atomic update of that key. Anything else is
+//! rejected by EXEC rather than by WATCH: a client that pipelines both would otherwise write without the check.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::redis::request::Words;
 use crate::redis::transaction::Execution;
 use crate::redis::watch::{Draft, Watch, Watched};
 
-/// Most commands of a transaction after WATCH. Other callers of the key wait while they run.
+/// Maximum number of commands of a transaction after WATCH. Other callers of the key wait while they run.
 const MAX_COMMANDS: usize = 64;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -42,7 +42,7 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 async fn begin_to_watch(watch: Watch, call: Call) -> CallResult {
-    // A second key is enough to refuse the transaction.
+    // A second key is enough to reject the transaction.
     let first = &call.words[1];
     let second = call.words[2..].iter().find(|name| call.group_key(name).ok() != call.group_key(first).ok());
     for name in [first].into_iter().chain(second) {

@@ -1,4 +1,4 @@
-//! Commands whose result depends on the present value: conditions, numbers, and values that are read and changed.
+//! Read-modify-write commands: conditional writes, increments, and get-and-modify.
 
 use bytes::Bytes;
 use groupcache_group::group::{Expiry, Update};
@@ -28,7 +28,7 @@ pub(super) const COMMANDS: &[Command] = &[
     Command::write("incrbyfloat", 3..=3, Keys::First, |call| later(add_float(call.clone()))),
 ];
 
-/// Significant digits of numbers that are no integers. More would show that they are stored in binary.
+/// Significant digits of floating-point results. More would expose binary rounding errors.
 const FLOAT_DIGITS: usize = 15;
 
 /// A reply with a value that was read.
@@ -37,7 +37,7 @@ fn value_reply(value: Option<Bytes>) -> CommandResult {
     CommandResult { bytes, ..value.map_or(Reply::Nil, Reply::Bulk).into() }
 }
 
-/// A SET with a condition, or one that replies with the former value.
+/// A SET with a condition, or one that replies with the previous value.
 pub(super) async fn set_if(
     call: &Call,
     condition: Option<Condition>,
@@ -88,7 +88,7 @@ async fn append(call: Call) -> CallResult {
     Ok(Reply::Integer(call.update(decide).await?).into())
 }
 
-/// INCR and its kin. Replies with the new number.
+/// INCR and its variants. Replies with the new number.
 async fn add(call: Call, amount: fn(&Call) -> Result<i64, Reply>) -> CallResult {
     let effect = call.apply(Action::Add { amount: amount(&call)?, ttl: None }).await?;
     Ok(effect.sum.map_or(Reply::Nil, Reply::Integer).into())

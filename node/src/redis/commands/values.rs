@@ -21,7 +21,7 @@ use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
 use crate::redis::reply::Reply;
 
-/// Most keys of a MSET that are Set at the same time.
+/// Maximum number of keys of a MSET that are Set at the same time.
 const CONCURRENT_SETS: usize = 64;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -69,7 +69,7 @@ fn get(call: &Call) -> Running {
     })
 }
 
-/// A GET after WATCH takes the way of MGET, which knows of the watched key.
+/// A GET after WATCH uses the MGET code path, which handles the watched key.
 async fn get_watched(call: Call) -> CallResult {
     let mut result = get_many(call).await?;
     if let Reply::Array(values) = &mut result.reply {
@@ -110,7 +110,7 @@ fn value(answer: Answer) -> Reply {
 /// SET, with its options in any order.
 async fn set(call: Call) -> CallResult {
     let (mut condition, mut keeps_ttl, mut returns_former) = (None, false, false);
-    // Redis takes the last of several times of one kind, and refuses two kinds.
+    // Redis uses the last of several expiry options of one kind, and rejects mixed kinds.
     let mut ttl: Option<(Time, &Bytes)> = None;
     let mut options = &call.words[3..];
     while let Some((option, rest)) = options.split_first() {
@@ -139,7 +139,7 @@ async fn set(call: Call) -> CallResult {
             _ => return Err(Reply::error("ERR syntax error").into()),
         };
     }
-    // A wrong time is reported only if the options are right, as by Redis.
+    // As in Redis, an invalid time is reported only if the options are valid.
     let ttl = ttl.map(|(time, number)| time.parse_ttl(number, "set")).transpose()?;
     let expiry = if keeps_ttl { Expiry::Keep } else { Expiry::After(ttl) };
     match expiry {
@@ -156,7 +156,7 @@ async fn set_for(call: Call, name: &str, time: Time) -> CallResult {
     store(&call, &call.words[1], &call.words[3], Some(ttl)).await
 }
 
-/// MSET. The keys are Set side by side, and others can see some of them earlier.
+/// MSET. The keys are Set concurrently and not atomically.
 async fn set_many(call: Call) -> CallResult {
     if call.words.len().is_multiple_of(2) {
         return Err(Reply::error("ERR wrong number of arguments for 'mset' command").into());

@@ -1,4 +1,4 @@
-//! The keys that clients have read and may keep copies of, within a limit for their memory.
+//! The memory-bounded table of keys that clients have read and may have cached.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -12,8 +12,8 @@ const KEY_BYTES: usize = 130;
 /// The expiry of a key that has none.
 const NEVER: u64 = u64::MAX;
 
-/// A set of clients, or one of them. With more than 64 clients several share a bit, and each is told about the keys of
-/// all of them: it may forget a copy too early, but keeps none too long.
+/// A set of clients, as a bitmask. With more than 64 clients, several share a bit and each is notified of the others'
+/// keys: a copy may be invalidated early, but never late.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Readers(pub(super) u64);
 
@@ -23,7 +23,7 @@ impl Readers {
     }
 }
 
-/// A key that is not tracked any more, and the clients that may have copies.
+/// A key that is no longer tracked, and the clients that may have copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Forgotten {
     pub(super) name: Bytes,
@@ -63,7 +63,7 @@ impl TrackedKeys {
         TrackedKeys { max_bytes, bytes: 0, keys, by_age, by_expiry, next_age: 0, started: Instant::now() }
     }
 
-    /// Notes that a client reads a key. If another key has the same hash, it is forgotten.
+    /// Records that a client reads a key. Evicts and returns any other key with the same hash.
     pub(super) fn note(&mut self, name: &[u8], reader: Readers) -> Option<Forgotten> {
         let hash = xxh64(name);
         if let Some(known) = self.keys.get_mut(&hash)
@@ -102,7 +102,7 @@ impl TrackedKeys {
         self.started.checked_add(Duration::from_millis(self.by_expiry.first()?.0))
     }
 
-    /// Forgets a key, and returns the clients that may have copies.
+    /// Stops tracking a key, and returns the clients that may have copies.
     pub(super) fn remove(&mut self, name: &[u8]) -> Readers {
         let hash = xxh64(name);
         let is_known = self.keys.get(&hash).is_some_and(|key| *key.name == *name);
@@ -113,7 +113,7 @@ impl TrackedKeys {
         }
     }
 
-    /// Forgets the oldest key while there are too many.
+    /// Evicts the oldest key if the table exceeds its memory limit.
     pub(super) fn pop_excess(&mut self) -> Option<Forgotten> {
         if self.bytes <= self.max_bytes {
             return None;
@@ -122,7 +122,7 @@ impl TrackedKeys {
         self.take(*hash)
     }
 
-    /// Forgets the next key that has expired.
+    /// Removes the next expired key.
     pub(super) fn pop_expired(&mut self, now: Instant) -> Option<Forgotten> {
         if self.next_expiry()? > now {
             return None;
@@ -131,7 +131,7 @@ impl TrackedKeys {
         self.take(*hash)
     }
 
-    /// Forgets all keys.
+    /// Removes all keys.
     pub(super) fn clear(&mut self) {
         *self = TrackedKeys::new(self.max_bytes);
     }
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!((keys.bytes, keys.remove(b"b")), (0, Readers(0)));
     }
 
-    /// Catches: an expiry for each Get of a key, until there is no room for others.
+    /// Catches: one expiry entry per Get of a key, which would crowd out other keys.
     #[tokio::test(start_paused = true)]
     async fn a_key_that_is_read_often_expires_once() {
         let (mut keys, start) = (TrackedKeys::new(1 << 10), Instant::now());

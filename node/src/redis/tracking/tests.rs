@@ -1,4 +1,4 @@
-//! Tests that each client is told of everything that makes its copies invalid.
+//! Tests that each client gets every invalidation that affects it.
 
 use std::time::Duration;
 
@@ -46,8 +46,7 @@ fn forget_all() -> Reply {
     invalidate(Reply::Nil)
 }
 
-/// Catches: a limit for each client and none for all together, and keys that are forgotten although a client still
-/// waits for their values.
+/// Catches: a per-client limit without a global one, and keys evicted while a client still waits for their values.
 #[tokio::test]
 async fn with_too_many_keys_the_oldest_are_told_as_changed_and_the_last_stay_tracked() {
     let (purges, tracker) = tracker(500);
@@ -61,7 +60,7 @@ async fn with_too_many_keys_the_oldest_are_told_as_changed_and_the_last_stay_tra
     assert_eq!((second.next().await, first.message()), (forget(&["g:d"]), None));
 }
 
-/// Catches: a client that does not read, for which any number of keys wait.
+/// Catches: unbounded pending invalidations for a client that does not read.
 #[tokio::test]
 async fn a_client_that_is_told_too_late_of_many_keys_forgets_all() {
     let (_purges, tracker) = tracker(0);
@@ -73,8 +72,8 @@ async fn a_client_that_is_told_too_late_of_many_keys_forgets_all() {
     assert_eq!(reader.message(), Some(forget(&["g:0"])));
 }
 
-/// Catches: a Flush after which a value that another node still had stays with the client, or that has it forget a
-/// Remove just before.
+/// Catches: a client that keeps a value which another node still served after a Flush, and a Flush that swallows a
+/// preceding Remove.
 #[tokio::test(start_paused = true)]
 async fn a_purge_is_repeated_when_its_window_is_over() {
     let (purges, tracker) = tracker(1 << 20);

@@ -1,6 +1,6 @@
-//! The short form of a node's own file, in which times and sizes have units: `"ttl": "5m"`.
+//! The short form of a node's configuration file, in which times and sizes have units: `"ttl": "5m"`.
 //!
-//! This form gets no new settings: the form of a `CacheCluster` can express all of them.
+//! This form gets no new settings: a `CacheCluster` can express all of them.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ enum Form {
     Seconds,
     /// A time such as `500ms`, in milliseconds in a spec.
     Milliseconds,
-    /// Fields of their own.
+    /// A nested object with these fields.
     Fields(&'static [Field]),
     /// A list of objects with these fields.
     List(&'static [Field]),

@@ -1,6 +1,6 @@
 //! Validates the names, types and limits of fields with a structural `OpenAPI` schema, as Kubernetes does.
 //!
-//! The messages are those of an API server, so that a fault looks the same wherever it is found.
+//! The messages are those of an API server, so that an error looks the same wherever it is found.
 
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 /// Fields of every object, which a definition need not contain.
 const COMMON_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
-/// All faults of an object that already has its defaults.
+/// All validation errors of an object that already has its defaults.
 pub(super) fn faults(schema: &Value, object: &Value) -> Vec<String> {
     let mut faults = Vec::new();
     let mut fields_to_check = object.clone();
@@ -167,7 +167,7 @@ mod tests {
 
     use super::*;
 
-    /// The faults of an object with these JSON fields, one per line.
+    /// The errors of an object with these JSON fields, one per line.
     fn faults_of(fields: &str) -> String {
         let name = json!({"type": "string", "minLength": 1, "maxLength": 3, "pattern": "^[a-z]*$"});
         let named = json!({"type": "object", "required": ["name"], "properties": {"name": name}});
