@@ -24,7 +24,7 @@ use groupcache_node::calls::Calls;
 use groupcache_node::calls::incoming::Incoming;
 use groupcache_node::data::hits::CachedKeys;
 use groupcache_node::redis::RedisServer;
-use groupcache_node::redis::database::ChosenGroup;
+use groupcache_node::redis::database::DatabaseGroups;
 use groupcache_proto::cache::GetRequest;
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -39,21 +39,21 @@ const HTTP2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0\0\0\
 
 /// The protocol with which the key is requested.
 #[derive(Clone, Copy)]
-enum Way {
+enum Protocol {
     Http,
     Grpc,
     Redis,
 }
 
-impl Way {
+impl Protocol {
     /// The request of the `number`th Get.
     fn request(self, number: usize) -> Result<Vec<u8>, Box<dyn std::error::Error>> {
         Ok(match self {
-            Way::Http => {
+            Protocol::Http => {
                 format!("GET /v1/groups/users/keys/{KEY} HTTP/1.1\r\nhost: localhost\r\n\r\n").into_bytes()
             }
-            Way::Redis => format!("*2\r\n$3\r\nGET\r\n${}\r\n{KEY}\r\n", KEY.len()).into_bytes(),
-            Way::Grpc => {
+            Protocol::Redis => format!("*2\r\n$3\r\nGET\r\n${}\r\n{KEY}\r\n", KEY.len()).into_bytes(),
+            Protocol::Grpc => {
                 let message = GetRequest { group: "users".into(), key: KEY.into(), fill_token_wanted: false };
                 let message = message.encode_to_vec();
                 let message = [&[0], &u32::try_from(message.len())?.to_be_bytes()[..], &message].concat();
@@ -73,9 +73,9 @@ impl Way {
     /// Whether the bytes end with the end of a response.
     fn is_complete(self, response: &[u8]) -> bool {
         match self {
-            Way::Http => response.ends_with(b"vvv"),
-            Way::Redis => response.ends_with(b"vvv\r\n"),
-            Way::Grpc => {
+            Protocol::Http => response.ends_with(b"vvv"),
+            Protocol::Redis => response.ends_with(b"vvv\r\n"),
+            Protocol::Grpc => {
                 let mut rest = response;
                 while let &[a, b, c, kind, flags, ..] = rest {
                     if kind == 1 && flags & 1 == 1 {
@@ -101,14 +101,14 @@ impl Acceptor for One {
 }
 
 /// Serves one connection on the port for this protocol.
-fn serve(way: Way, groups: Arc<Groups>, stream: DuplexStream) {
+fn serve(protocol: Protocol, groups: Arc<Groups>, stream: DuplexStream) {
     let calls = Calls::new(groups, Incoming::new(MEMORY_BYTES), Access::open());
     let (outgoing, metrics) = (Outgoing::new(MEMORY_BYTES), ConnectionMetrics::default());
     let (port, max_connections, max_streams) = ("data", 1, 128);
     let limits = Limits { port, max_connections, max_streams, max_age: None, spread: Duration::ZERO };
     let (acceptor, end) = (Box::new(One(Some(stream))), PortShutdown::default());
-    if let Way::Redis = way {
-        let server = RedisServer::new(calls, ChosenGroup::default(), outgoing, MEMORY_BYTES);
+    if let Protocol::Redis = protocol {
+        let server = RedisServer::new(calls, DatabaseGroups::default(), outgoing, MEMORY_BYTES);
         tokio::spawn(server.serve(acceptor, limits, end, metrics));
         return;
     }
@@ -124,10 +124,10 @@ fn serve(way: Way, groups: Arc<Groups>, stream: DuplexStream) {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     const USAGE: &str = "usage: hits-by-port http|grpc|redis GETS";
-    let way = match std::env::args().nth(1).as_deref() {
-        Some("http") => Way::Http,
-        Some("grpc") => Way::Grpc,
-        Some("redis") => Way::Redis,
+    let protocol = match std::env::args().nth(1).as_deref() {
+        Some("http") => Protocol::Http,
+        Some("grpc") => Protocol::Grpc,
+        Some("redis") => Protocol::Redis,
         _ => return Err(USAGE.into()),
     };
     // As in a node, where events are not logged at most levels.
@@ -137,19 +137,19 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let loader = FnLoader::new("example", |_| async { Ok(Loaded::value(Bytes::from(vec![b'v'; 100]))) });
     let ttl = Some(Duration::from_secs(3_600));
     groups.configure(vec![(Settings { ttl, ..Settings::new("users", MEMORY_BYTES) }, Arc::new(loader))]);
-    groups.adopt(Arc::new(View::alone("a").map_err(|faults| format!("{faults:?}"))?));
+    groups.adopt(Arc::new(View::alone("a").map_err(|errors| format!("{errors:?}"))?));
     let group = groups.get("users").ok_or("there is no group")?;
     group.get(&Key::new(KEY, 1_024)?, Origin::Client, Instant::now() + Duration::from_secs(60)).await?;
     let (mut client, server) = duplex(64 << 10);
-    serve(way, groups, server);
-    if let Way::Grpc = way {
+    serve(protocol, groups, server);
+    if let Protocol::Grpc = protocol {
         client.write_all(HTTP2).await?;
     }
     let mut response = Vec::with_capacity(64 << 10);
     for number in 0..gets {
-        client.write_all(&way.request(number)?).await?;
+        client.write_all(&protocol.request(number)?).await?;
         response.clear();
-        while !way.is_complete(&response) {
+        while !protocol.is_complete(&response) {
             client.read_buf(&mut response).await?;
         }
     }

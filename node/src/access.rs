@@ -269,10 +269,10 @@ impl TokenCheck {
                 let missing: Vec<&str> =
                     rules.iter().map(|rule| &*rule.name).filter(|name| tokens.get(name).is_none()).collect();
                 if !missing.is_empty() {
-                    let (missing, faults) = (missing.join(", "), tokens.faults().join("; "));
+                    let (missing, errors) = (missing.join(", "), tokens.errors().join("; "));
                     tracing::warn!(
                         missing,
-                        faults,
+                        faults = errors,
                         "these tokens are missing or invalid, so their rules have no effect"
                     );
                 }

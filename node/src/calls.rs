@@ -20,7 +20,7 @@ use crate::names::shortened;
 use crate::traces;
 
 mod error;
-mod filling;
+mod fill;
 mod go_peers;
 mod hit;
 pub mod incoming;
@@ -31,7 +31,7 @@ mod update;
 
 pub use error::CallError;
 pub(crate) use hit::LargeHit;
-pub(crate) use many::Gathered;
+pub(crate) use many::ManyResults;
 
 /// Maximum total size of the values in one GetMany. By default, gRPC clients reject messages over 4 MiB.
 const MAX_MANY_BYTES: usize = (4 << 20) - (256 << 10);
@@ -179,9 +179,7 @@ impl CallerCalls<'_> {
         let limit = MAX_KEY_BYTES as usize;
         let keys = keys.into_iter().map(|key| Key::new(key, limit)).collect::<Result<Vec<_>, _>>()?;
         // The Remove continues even if this wait times out.
-        call_result(
-            timeout_at(with_naming_time(deadline), group.remove(keys, source_version, deadline)).await,
-        )
+        call_result(timeout_at(with_grace(deadline), group.remove(keys, source_version, deadline)).await)
     }
 
     /// Removes every key of a group from every node.
@@ -191,7 +189,7 @@ impl CallerCalls<'_> {
     pub async fn flush(&self, group: &str, deadline: Instant) -> Result<(), CallError> {
         self.allow(Verb::Remove, group)?;
         let group = self.group(group)?;
-        call_result(timeout_at(with_naming_time(deadline), group.flush(deadline)).await)
+        call_result(timeout_at(with_grace(deadline), group.flush(deadline)).await)
     }
 
     /// Stores a value on the key's owner and invalidates older values on every node. The group's TTL caps `ttl`.
@@ -212,7 +210,7 @@ impl CallerCalls<'_> {
         let key = Key::new(key, group.settings().max_key_bytes)?;
         check_version(&group, source_version)?;
         let set = group.set(key, value, ttl, source_version, deadline);
-        call_result(timeout_at(with_naming_time(deadline), set).await)
+        call_result(timeout_at(with_grace(deadline), set).await)
     }
 
     /// The maximum value size for a Set of this key.
@@ -271,10 +269,10 @@ fn check_version(group: &Group, source_version: Option<u64>) -> Result<(), CallE
 }
 
 /// Extra time past the deadline for a Remove to report which nodes have not acknowledged.
-const NAMING_TIME: Duration = Duration::from_millis(10);
+const DEADLINE_GRACE: Duration = Duration::from_millis(10);
 
-fn with_naming_time(deadline: Instant) -> Instant {
-    deadline + NAMING_TIME
+fn with_grace(deadline: Instant) -> Instant {
+    deadline + DEADLINE_GRACE
 }
 
 /// Flattens the result of a write that may have timed out.

@@ -61,7 +61,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
             &[],
             "Bytes reserved for answers of loaders that are being read",
         ),
-        |node| one(node.program.room.taken()),
+        |node| one(node.program.load_budget.taken()),
     ),
     (
         Metric::read(

@@ -15,19 +15,19 @@ use groupcache_member::metrics::PeerMetrics;
 use groupcache_settings::go_peers::{self as settings, Library};
 use parking_lot::Mutex;
 
-use crate::go_peers::faults::{Fault, Faults};
 use crate::go_peers::metrics::GoMetrics;
+use crate::go_peers::problems::{GoPeerProblem, ProblemReporter};
 use crate::go_peers::process::GoProcess;
 
 pub(crate) mod family;
-pub(crate) mod faults;
 pub(crate) mod galaxycache;
 pub mod metrics;
-pub(crate) mod moment;
 pub(crate) mod owners;
+pub(crate) mod problems;
 pub(crate) mod process;
 mod response;
 pub(crate) mod server;
+pub(crate) mod timestamp;
 
 /// The Go processes that are peers of this node.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ pub struct GoPeers {
     processes: Mutex<HashMap<String, Arc<GoProcess>>>,
     pub(crate) metrics: GoMetrics,
     peer_metrics: PeerMetrics,
-    pub(crate) faults: Faults,
+    pub(crate) problems: ProblemReporter,
 }
 
 /// The settings, and the URL of this node in the Go processes' lists.
@@ -51,8 +51,8 @@ impl GoPeers {
     /// Creates an unconfigured instance.
     #[must_use]
     pub fn new(metrics: GoMetrics, peer_metrics: PeerMetrics) -> Arc<Self> {
-        let faults = Faults::new(metrics.clone());
-        Arc::new(GoPeers { metrics, peer_metrics, faults, ..GoPeers::default() })
+        let problems = ProblemReporter::new(metrics.clone());
+        Arc::new(GoPeers { metrics, peer_metrics, problems, ..GoPeers::default() })
     }
 
     /// Applies new settings and the membership that came with them.
@@ -98,7 +98,7 @@ impl GoPeers {
         let Some(CurrentSettings { own_url, .. }) = current.as_deref() else { return };
         let expected = own_url.split_once("://").map_or(own_url.as_str(), |(_, authority)| authority);
         if let Some(host) = host.filter(|host| !host.eq_ignore_ascii_case(expected)) {
-            return self.faults.report(Fault::OtherUrl, host, || {
+            return self.problems.report(GoPeerProblem::OtherUrl, host, || {
                 format!(
                     "a Go process calls this node {host}, but according to goPeers.nodeUrl it is {expected}. So keys have two owners, and are loaded twice: set goPeers.nodeUrl to the form in the Go processes' lists"
                 )
@@ -109,7 +109,7 @@ impl GoPeers {
             Place::Peer(owner) => Some(view.fleet()?.url_of(owner)),
         });
         if let Some(owner) = owner {
-            self.faults.report(Fault::NotTheOwner, &owner, || {
+            self.problems.report(GoPeerProblem::NotTheOwner, &owner, || {
                 format!(
                     "a Go process asks this node, {own_url}, for a key that {owner} owns according to this node. Compare the process's list of peers with the nodes and goPeers.processes, and its library with goPeers.library. For a short time after a change this is normal"
                 )

@@ -16,15 +16,15 @@ use crate::calls::responses::truncate;
 use crate::calls::{CallError, Calls};
 use crate::http::key_response::KeyResponse;
 use crate::http::problem::{error_response, problem};
-use crate::http::request::{KeyRequest, What, parse};
+use crate::http::request::{KeyRequest, Target, parse};
 use crate::owner_headers;
 
-mod change;
 mod conditions;
 pub(crate) mod key_response;
 pub(crate) mod problem;
 pub mod request;
 pub(crate) mod value;
+mod write;
 
 /// Maximum length of a path quoted in an error message.
 const MAX_SHOWN_BYTES: usize = 256;
@@ -44,7 +44,7 @@ pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Re
     let hit = request.extensions_mut().remove();
     let caller_calls = calls.of(request.extensions().get().copied());
     let response = match (&method, parse(&request)) {
-        (&Method::GET | &Method::HEAD, Ok(KeyRequest { group, what: What::Key(key), deadline })) => {
+        (&Method::GET | &Method::HEAD, Ok(KeyRequest { group, target: Target::Key(key), deadline })) => {
             let unsent = Connection::of(request.extensions()).unsent;
             match caller_calls.get_with_hit(hit, &group, key.clone(), deadline, &unsent).await {
                 Ok((answer, permit)) => {
@@ -60,19 +60,19 @@ pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Re
         }
         (
             &Method::PUT | &Method::DELETE | &Method::POST,
-            Ok(KeyRequest { group, what: What::Key(key), deadline }),
+            Ok(KeyRequest { group, target: Target::Key(key), deadline }),
         ) => {
-            let changed = Box::pin(change::serve(&calls, &group, key, deadline, request)).await;
+            let changed = Box::pin(write::serve(&calls, &group, key, deadline, request)).await;
             changed.unwrap_or_else(|error| error_response(&error))
         }
-        (&Method::DELETE, Ok(KeyRequest { group, what: What::All, deadline })) => {
+        (&Method::DELETE, Ok(KeyRequest { group, target: Target::All, deadline })) => {
             let flushed = caller_calls.flush(&group, deadline).await;
-            flushed.map_or_else(|error| error_response(&error), |()| change::no_content())
+            flushed.map_or_else(|error| error_response(&error), |()| write::no_content())
         }
         (&Method::GET | &Method::HEAD | &Method::PUT | &Method::DELETE | &Method::POST, Err(error)) => {
             error_response(&error)
         }
-        (_, Ok(KeyRequest { what: What::All, .. })) => method_not_allowed(&method, GROUP_METHODS),
+        (_, Ok(KeyRequest { target: Target::All, .. })) => method_not_allowed(&method, GROUP_METHODS),
         _ => method_not_allowed(&method, KEY_METHODS),
     };
     if method == Method::HEAD { head_response(response) } else { response }

@@ -25,7 +25,7 @@ use crate::data::encrypted;
 use crate::go_peers::GoPeers;
 use crate::go_peers::owners::NodesAndGoProcesses;
 use crate::metrics::Metrics;
-use crate::redis::database::ChosenGroup;
+use crate::redis::database::DatabaseGroups;
 use crate::start::config::Config;
 
 /// What a node adds to a member.
@@ -35,12 +35,12 @@ pub(crate) struct NodeProgram {
     pub(crate) feeds: Feeds,
     secrets: Secrets,
     /// The memory budget for responses of loaders.
-    pub(crate) room: MemoryBudget,
+    pub(crate) load_budget: MemoryBudget,
     /// The memory budget for requests of applications.
     pub(crate) incoming: Incoming,
     pub(crate) access: Access,
     pub(crate) go: Arc<GoPeers>,
-    pub(crate) redis_group: ChosenGroup,
+    pub(crate) redis_group: DatabaseGroups,
     /// The certificate of the ports for applications; `None`: they do not use TLS.
     pub(crate) data_certificate: Option<Reloader<ServerCertificate>>,
     pub(crate) metrics: Metrics,
@@ -53,20 +53,20 @@ impl NodeProgram {
     /// If they are invalid.
     pub(crate) fn new(config: &Config) -> anyhow::Result<Self> {
         let (metrics, share) = (Metrics::default(), config.member.memory.in_flight_share());
-        let (room, secrets) = (MemoryBudget::new(share), Secrets::new(config.secret_dir.clone()));
+        let (load_budget, secrets) = (MemoryBudget::new(share), Secrets::new(config.secret_dir.clone()));
         Ok(NodeProgram {
             own_groups: config.own_groups.clone(),
-            loaders: Loaders::new(room.clone(), metrics.loads.clone(), secrets.clone()),
+            loaders: Loaders::new(load_budget.clone(), metrics.loads.clone(), secrets.clone()),
             feeds: Feeds::new(secrets.clone(), config.feed_slots_stay, metrics.feeds.clone()),
             secrets,
-            room,
+            load_budget,
             incoming: Incoming::new(share),
             access: match &config.token_dir {
                 Some(folder) => Access::with_tokens(folder, metrics.access.clone())?,
                 None => Access::open(),
             },
             go: GoPeers::new(metrics.go.clone(), metrics.member.peers.clone()),
-            redis_group: ChosenGroup::default(),
+            redis_group: DatabaseGroups::default(),
             data_certificate: encrypted::certificate(config)?,
             metrics,
         })

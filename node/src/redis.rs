@@ -44,7 +44,7 @@ use groupcache_member::ports::poll_on_wake::poll_on_wake;
 use tokio::time::timeout;
 
 use crate::calls::Calls;
-use crate::redis::database::{ChosenGroup, Database};
+use crate::redis::database::{Database, DatabaseGroups};
 use crate::redis::request::MAX_COMMAND_BYTES;
 use crate::redis::session::Session;
 use crate::redis::suspensions::Suspensions;
@@ -76,7 +76,7 @@ impl RedisServer {
     /// Serves clients with `calls`. `chosen` maps databases to groups. The budgets for tracked keys, running commands
     /// and transactions are fractions of `memory_limit`.
     #[must_use]
-    pub fn new(calls: Calls, chosen: ChosenGroup, outgoing: Outgoing, memory_limit: u64) -> Self {
+    pub fn new(calls: Calls, chosen: DatabaseGroups, outgoing: Outgoing, memory_limit: u64) -> Self {
         let part = |divisor: u64| usize::try_from(memory_limit / divisor).unwrap_or(usize::MAX);
         let database = Database::new(Arc::clone(calls.groups()), chosen);
         let tracker = Arc::new(Tracker::new(database.clone(), part(TRACKING_DIVISOR)));

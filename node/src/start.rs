@@ -9,8 +9,8 @@
 
 pub(crate) mod cluster_object;
 pub mod config;
+pub mod config_file;
 pub(crate) mod file_text;
 pub mod flags;
 pub mod members;
-pub mod own_file;
 mod schema;

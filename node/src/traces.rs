@@ -60,7 +60,7 @@ pub(crate) async fn follow(request: Request<Body>, next: Next) -> Response {
     match Status::from_header_map(response.headers()) {
         Some(status) => {
             span.note(|| [KeyValue::new("rpc.grpc.status_code", i64::from(i32::from(status.code())))]);
-            if is_fault_of_server(status.code()) {
+            if is_server_error(status.code()) {
                 span.fail(status.message());
             }
         }
@@ -105,7 +105,7 @@ fn get_attributes(group: &str, answer: Option<&Answer>) -> impl Iterator<Item = 
 }
 
 /// The codes that mark the span of a server as failed, by the conventions of OpenTelemetry.
-fn is_fault_of_server(code: Code) -> bool {
+fn is_server_error(code: Code) -> bool {
     use Code::{DataLoss, DeadlineExceeded, Internal, Unavailable, Unimplemented, Unknown};
     matches!(code, Unknown | DeadlineExceeded | Unimplemented | Internal | Unavailable | DataLoss)
 }

@@ -73,7 +73,7 @@ fn a_token_allows_its_verbs_in_its_groups_and_nothing_else() {
 }
 
 #[test]
-fn a_caller_without_a_valid_token_is_refused_without_a_hint() {
+fn a_caller_without_a_valid_token_is_rejected_without_a_hint() {
     // `stray` has a token but no rule, and `gone` a rule but no token.
     let tokens = [("app", APP), ("other", OTHER), ("stray", "stray-0123456789abcdef")];
     let access = access(
@@ -124,7 +124,7 @@ fn two_rules_with_the_same_token_add_up() {
 }
 
 #[test]
-fn without_rules_calls_are_refused_unless_the_port_is_explicitly_open() {
+fn without_rules_calls_are_rejected_unless_the_port_is_explicitly_open() {
     let folder = folder(&[("app", APP)]);
     let access = Access::with_tokens(folder.path(), AccessMetrics::default()).unwrap();
     assert_eq!(may(&access, APP, Verb::Get, "users"), Err(Denied::NotReady));
@@ -142,7 +142,7 @@ fn without_rules_calls_are_refused_unless_the_port_is_explicitly_open() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replaced_token_is_refused_even_on_an_open_stream() {
+async fn a_replaced_token_is_rejected_even_on_an_open_stream() {
     let folder = folder(&[("app", APP)]);
     let access = Access::with_tokens(folder.path(), AccessMetrics::default()).unwrap();
     access.set_rules(AccessPolicy::Rules(vec![rule("app", &[], &[Verb::Get])]));

@@ -32,7 +32,7 @@ impl Digest {
 pub struct Tokens {
     digests: BTreeMap<String, Digest>,
     /// Files without a valid token, each with the reason, but never with its content.
-    faults: Vec<String>,
+    errors: Vec<String>,
 }
 
 impl Tokens {
@@ -46,7 +46,7 @@ impl Tokens {
             let text = text.map_err(|error| format!("it cannot be read: {error}"));
             match text.and_then(|text| token::of(&text).map(Digest::of)) {
                 Ok(digest) => drop(tokens.digests.insert(name, digest)),
-                Err(reason) => tokens.faults.push(format!("{name}: {reason}")),
+                Err(reason) => tokens.errors.push(format!("{name}: {reason}")),
             }
         }
         Ok(tokens)
@@ -58,14 +58,14 @@ impl Tokens {
 
     /// The files without a valid token, with the reasons.
     #[must_use]
-    pub fn faults(&self) -> &[String] {
-        &self.faults
+    pub fn errors(&self) -> &[String] {
+        &self.errors
     }
 
     /// True if `other` has the same tokens and errors.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let same = |(a, b): ((&String, &Digest), (&String, &Digest))| a.0 == b.0 && a.1.equals(b.1).into();
-        self.faults == other.faults
+        self.errors == other.errors
             && self.digests.len() == other.digests.len()
             && self.digests.iter().zip(&other.digests).all(same)
     }
@@ -97,9 +97,9 @@ mod tests {
         fs::create_dir(folder.path().join("folder")).unwrap();
         let tokens = Tokens::read(folder.path()).unwrap();
         assert_eq!(format!("{tokens:?}"), r#"{"good"}"#);
-        let names: Vec<_> = tokens.faults().iter().filter_map(|fault| fault.split(':').next()).collect();
+        let names: Vec<_> = tokens.errors().iter().filter_map(|error| error.split(':').next()).collect();
         assert_eq!(names, ["empty", "long", "short", "spaced"]);
-        assert!(!tokens.faults().concat().contains("tooshort"));
+        assert!(!tokens.errors().concat().contains("tooshort"));
         assert!(bool::from(tokens.get("good").unwrap().equals(&Digest::of(b"0123456789abcdef-._~+/=="))));
         assert!(Tokens::read(&folder.path().join("nowhere")).is_err());
     }

@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use crate::access::Denied;
 use crate::calls::MAX_MANY_BYTES;
-use crate::calls::incoming::{Late, NoRoom};
+use crate::calls::incoming::{BudgetExhausted, ReceiveError};
 
 /// Why a call failed. Each variant calls for a different reaction from the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -33,8 +33,8 @@ pub enum CallError {
     #[error("{}", partial_message(.0))]
     Partial(Vec<NodeFailure>),
     /// Some nodes have not acknowledged an atomic update, so it may or may not have been applied.
-    #[error("{}", unclear_message(.0))]
-    Unclear(Vec<NodeFailure>),
+    #[error("{}", outcome_unknown_message(.0))]
+    OutcomeUnknown(Vec<NodeFailure>),
     /// The value of a Set exceeds the group's size limit.
     #[error("{}", too_large_message(*.bytes, *.limit))]
     ValueTooLarge {
@@ -60,7 +60,7 @@ pub enum CallError {
     Fill(FillError),
     /// The memory budget for the request is exhausted.
     #[error(transparent)]
-    NoRoom(#[from] NoRoom),
+    BudgetExhausted(#[from] BudgetExhausted),
     /// The value of a PUT has a content encoding.
     #[error("the Content-Encoding {0:?} is not supported: values are stored as they are sent")]
     Encoded(String),
@@ -75,7 +75,7 @@ fn partial_message(failures: &[NodeFailure]) -> String {
     format!("not every node acknowledged; call again until it succeeds. {}", reasons(failures))
 }
 
-fn unclear_message(failures: &[NodeFailure]) -> String {
+fn outcome_unknown_message(failures: &[NodeFailure]) -> String {
     format!("the update may have been made; get the key before you call again. {}", reasons(failures))
 }
 
@@ -100,11 +100,11 @@ impl From<Refusal> for CallError {
     }
 }
 
-impl From<Late> for CallError {
-    fn from(late: Late) -> Self {
-        match late {
-            Late::Timeout => GetError::DeadlineExceeded.into(),
-            Late::Slow => NoRoom.into(),
+impl From<ReceiveError> for CallError {
+    fn from(receive_error: ReceiveError) -> Self {
+        match receive_error {
+            ReceiveError::Timeout => GetError::DeadlineExceeded.into(),
+            ReceiveError::Slow => BudgetExhausted.into(),
         }
     }
 }

@@ -20,7 +20,7 @@ impl CallerCalls<'_> {
         self.allow(Verb::Remove, group)?;
         check_key_count(keys.len())?;
         let keys = keys.into_iter().map(|key| Key::new(key, MAX_KEY_BYTES as usize));
-        self.group_with_loader(group)?.remove_here(keys.collect::<Result<_, _>>()?);
+        self.read_through_group(group)?.remove_here(keys.collect::<Result<_, _>>()?);
         Ok(())
     }
 
@@ -39,7 +39,7 @@ impl CallerCalls<'_> {
         if value.len() > limit {
             return Err(CallError::ValueTooLarge { bytes: Some(value.len() as u64), limit });
         }
-        let group = self.group_with_loader(group)?;
+        let group = self.read_through_group(group)?;
         group.set_here(&Key::new(key, group.settings().max_key_bytes)?, value, ttl);
         Ok(())
     }
@@ -54,7 +54,7 @@ impl CallerCalls<'_> {
     }
 
     /// Rejects key-value groups: a write to only one node would make the replicas diverge permanently.
-    fn group_with_loader(&self, name: &str) -> Result<Arc<Group>, CallError> {
+    fn read_through_group(&self, name: &str) -> Result<Arc<Group>, CallError> {
         let group = self.group(name)?;
         if group.is_key_value() {
             let text = "has no loader, and a Go process cannot change it: Set and Remove its keys through the API of the nodes";

@@ -20,10 +20,10 @@ use tokio::time::{Instant, Sleep, sleep};
 const SMALL_BYTES: u64 = 4 << 10;
 
 /// A request is large if it needs more than 1/8 of the budget. Large requests together leave 1/8 free.
-const SHARES: u64 = 8;
+const LARGE_DIVISOR: u64 = 8;
 
 /// While other requests are being rejected, an incomplete request must receive this many bytes per interval.
-const PRESSED_BYTES: usize = 1 << 20;
+const MIN_BYTES_PER_INTERVAL: usize = 1 << 20;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The memory budget for requests. Cheap to clone; clones share it.
@@ -32,19 +32,19 @@ pub struct Incoming {
     budget: ByteBudget,
     /// The part of the budget that large requests may use together.
     large: ByteBudget,
-    share: u64,
+    large_threshold: u64,
     /// The number of requests rejected because the budget was exhausted.
-    refusals: Arc<AtomicU64>,
+    rejections: Arc<AtomicU64>,
 }
 
 /// The memory budget for a request or its response is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("this node has no room for a call of this size now; try again later, or at another node")]
-pub struct NoRoom;
+pub struct BudgetExhausted;
 
 /// Why the node stopped waiting for the rest of a request. The message is appended to a description of the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub(crate) enum Late {
+pub(crate) enum ReceiveError {
     #[error("did not arrive completely within {} s", MAX_DEADLINE.as_secs())]
     Timeout,
     #[error("arrived too slowly while this node had no room for other requests")]
@@ -53,33 +53,33 @@ pub(crate) enum Late {
 
 /// Memory reserved for one request; released when dropped.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct Reservation {
     incoming: Incoming,
     reserved: Reserved,
     reserved_as_large: Reserved,
-    arrival: Option<Arrival>,
+    progress: Option<Progress>,
 }
 
 /// The progress of a partially received request.
 #[derive(Debug)]
-struct Arrival {
+struct Progress {
     deadline: Instant,
     interval: Pin<Box<Sleep>>,
     /// The bytes received and the total number of rejections at the start of the interval.
     received: usize,
-    refusals: u64,
+    rejections: u64,
 }
 
 impl Incoming {
     /// Creates a budget of `bytes`.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
-        let share = bytes / SHARES;
+        let large_threshold = bytes / LARGE_DIVISOR;
         Incoming {
             budget: ByteBudget::new(bytes),
-            large: ByteBudget::new(bytes - share),
-            share,
-            refusals: Arc::default(),
+            large: ByteBudget::new(bytes - large_threshold),
+            large_threshold,
+            rejections: Arc::default(),
         }
     }
 
@@ -90,65 +90,65 @@ impl Incoming {
     }
 
     /// An empty reservation for a new request.
-    pub(crate) fn room(&self) -> Room {
+    pub(crate) fn reservation(&self) -> Reservation {
         let (reserved, reserved_as_large) = Default::default();
-        Room { incoming: self.clone(), reserved, reserved_as_large, arrival: None }
+        Reservation { incoming: self.clone(), reserved, reserved_as_large, progress: None }
     }
 }
 
-impl Room {
+impl Reservation {
     /// Grows the reservation to `bytes`.
-    pub(crate) fn grow_to(&mut self, bytes: u64) -> Result<(), NoRoom> {
+    pub(crate) fn grow_to(&mut self, bytes: u64) -> Result<(), BudgetExhausted> {
         if bytes <= SMALL_BYTES {
             return Ok(());
         }
-        let Incoming { budget, large, share, refusals } = &self.incoming;
-        let fits = if bytes <= *share {
+        let Incoming { budget, large, large_threshold, rejections } = &self.incoming;
+        let fits = if bytes <= *large_threshold {
             budget.grow(&mut self.reserved, bytes)
         } else {
             // Cap the charge at the limit for large requests, so that a request of any size can be admitted.
-            let bytes = bytes.min(share * (SHARES - 1));
+            let bytes = bytes.min(large_threshold * (LARGE_DIVISOR - 1));
             large.grow(&mut self.reserved_as_large, bytes) && budget.grow(&mut self.reserved, bytes)
         };
         if !fits {
-            refusals.fetch_add(1, Ordering::Relaxed);
-            return Err(NoRoom);
+            rejections.fetch_add(1, Ordering::Relaxed);
+            return Err(BudgetExhausted);
         }
         Ok(())
     }
 
     /// Polls for a receive timeout. Call it whenever the rest of a request is pending, with the bytes `received` so
     /// far.
-    pub(crate) fn poll_late(&mut self, received: usize, cx: &mut Context<'_>) -> Poll<Late> {
-        let refusals = self.incoming.refusals.load(Ordering::Relaxed);
-        let arrival = self.arrival.get_or_insert_with(|| Arrival {
+    pub(crate) fn poll_timeout(&mut self, received: usize, cx: &mut Context<'_>) -> Poll<ReceiveError> {
+        let rejections = self.incoming.rejections.load(Ordering::Relaxed);
+        let progress = self.progress.get_or_insert_with(|| Progress {
             deadline: Instant::now() + MAX_DEADLINE,
             interval: Box::pin(sleep(INTERVAL)),
             received,
-            refusals,
+            rejections,
         });
-        let late = loop {
-            ready!(arrival.interval.as_mut().poll(cx));
+        let receive_error = loop {
+            ready!(progress.interval.as_mut().poll(cx));
             let now = Instant::now();
-            if now >= arrival.deadline {
-                break Late::Timeout;
+            if now >= progress.deadline {
+                break ReceiveError::Timeout;
             }
             if !self.reserved.is_empty()
-                && refusals != arrival.refusals
-                && received < arrival.received + PRESSED_BYTES
+                && rejections != progress.rejections
+                && received < progress.received + MIN_BYTES_PER_INTERVAL
             {
-                break Late::Slow;
+                break ReceiveError::Slow;
             }
-            (arrival.received, arrival.refusals) = (received, refusals);
-            arrival.interval.as_mut().reset(arrival.deadline.min(now + INTERVAL));
+            (progress.received, progress.rejections) = (received, rejections);
+            progress.interval.as_mut().reset(progress.deadline.min(now + INTERVAL));
         };
         self.stop_waiting();
-        Poll::Ready(late)
+        Poll::Ready(receive_error)
     }
 
     /// Stops the receive timeout. The next request gets the full time again.
     pub(crate) fn stop_waiting(&mut self) {
-        self.arrival = None;
+        self.progress = None;
     }
 
     /// Releases all of the memory.
@@ -166,28 +166,29 @@ mod tests {
     use super::*;
 
     /// When and why a request of `bytes` times out if it arrives at this rate, with or without memory pressure.
-    async fn lateness(bytes: u64, bytes_per_second: usize, is_pressed: bool) -> (u64, Late) {
+    async fn time_out(bytes: u64, bytes_per_second: usize, under_pressure: bool) -> (u64, ReceiveError) {
         let (incoming, began) = (Incoming::new(16 << 20), Instant::now());
-        let (mut room, mut others) = (incoming.room(), [incoming.room(), incoming.room()]);
-        room.grow_to(bytes).unwrap();
+        let (mut reservation, mut others) =
+            (incoming.reservation(), [incoming.reservation(), incoming.reservation()]);
+        reservation.grow_to(bytes).unwrap();
         // Leaves too little memory for a request of the maximum size.
         others.iter_mut().for_each(|other| other.grow_to(2 << 20).unwrap());
         let mut received = 0;
         loop {
-            let late = poll_fn(|cx| room.poll_late(received, cx));
-            if let Ok(late) = timeout(Duration::from_secs(1), late).await {
-                return (began.elapsed().as_secs(), late);
+            let receive_error = poll_fn(|cx| reservation.poll_timeout(received, cx));
+            if let Ok(receive_error) = timeout(Duration::from_secs(1), receive_error).await {
+                return (began.elapsed().as_secs(), receive_error);
             }
-            assert!(!is_pressed || incoming.room().grow_to(16 << 20).is_err());
+            assert!(!under_pressure || incoming.reservation().grow_to(16 << 20).is_err());
             received += bytes_per_second;
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_slow_request_with_memory_that_others_lack_ends_early() {
-        assert_eq!(lateness(8 << 20, 100_000, true).await, (5, Late::Slow));
-        assert_eq!(lateness(8 << 20, 270_000, true).await, (30, Late::Timeout));
-        assert_eq!(lateness(8 << 20, 0, false).await, (30, Late::Timeout));
-        assert_eq!(lateness(SMALL_BYTES, 0, true).await, (30, Late::Timeout));
+        assert_eq!(time_out(8 << 20, 100_000, true).await, (5, ReceiveError::Slow));
+        assert_eq!(time_out(8 << 20, 270_000, true).await, (30, ReceiveError::Timeout));
+        assert_eq!(time_out(8 << 20, 0, false).await, (30, ReceiveError::Timeout));
+        assert_eq!(time_out(SMALL_BYTES, 0, true).await, (30, ReceiveError::Timeout));
     }
 }

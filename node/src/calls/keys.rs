@@ -13,7 +13,7 @@ use crate::access::rules::Verb;
 use crate::calls::{CallError, CallerCalls, check_key_count};
 
 /// Timeout for counting keys before a Remove, so that an unresponsive node does not delay it.
-const COUNTING_TIME: Duration = Duration::from_secs(2);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The names of keys, with their hashes.
 pub(crate) type ListedKeys = Vec<(u64, Bytes)>;
@@ -69,7 +69,7 @@ impl CallerCalls<'_> {
             let distinct: HashSet<&Bytes> = keys.iter().collect();
             let valid = distinct.into_iter().filter_map(|key| Key::new(key.clone(), usize::MAX).ok());
             count =
-                group.count_present(valid.collect(), Instant::now() + COUNTING_TIME).await.unwrap_or(count);
+                group.count_present(valid.collect(), Instant::now() + COUNT_TIMEOUT).await.unwrap_or(count);
         }
         self.remove(group, keys, None, deadline).await?;
         Ok(count)

@@ -9,12 +9,12 @@ use groupcache_member::ports::outgoing::buffered::BufferReservation;
 use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
 use tokio::time::Instant;
 
-use crate::calls::incoming::NoRoom;
+use crate::calls::incoming::BudgetExhausted;
 use crate::calls::{CallError, CallerCalls, MAX_MANY_BYTES, check_key_count};
 
 /// The results of a multi-key Get in request order, before a send permit is acquired.
 #[derive(Debug)]
-pub(crate) struct Gathered {
+pub(crate) struct ManyResults {
     pub(crate) results: Vec<Result<Answer, CallError>>,
     /// The size of all values.
     pub(crate) bytes: usize,
@@ -34,8 +34,8 @@ impl CallerCalls<'_> {
         deadline: Instant,
         unsent: &UnsentResponses,
     ) -> Result<(Vec<Result<Answer, CallError>>, Option<SendPermit>), CallError> {
-        let Gathered { results, bytes, buffer: _buffer } =
-            self.gather(group, &keys, deadline, unsent).await?;
+        let ManyResults { results, bytes, buffer: _buffer } =
+            self.collect_many(group, &keys, deadline, unsent).await?;
         Ok((results, unsent.reserve(bytes, deadline).await?))
     }
 
@@ -43,13 +43,13 @@ impl CallerCalls<'_> {
     ///
     /// # Errors
     /// If the request as a whole is invalid, or the memory budget for its values is exhausted.
-    pub(crate) async fn gather<K: Borrow<[u8]> + AsRef<[u8]> + Sync>(
+    pub(crate) async fn collect_many<K: Borrow<[u8]> + AsRef<[u8]> + Sync>(
         &self,
         group: &str,
         keys: &[K],
         deadline: Instant,
         unsent: &UnsentResponses,
-    ) -> Result<Gathered, CallError> {
+    ) -> Result<ManyResults, CallError> {
         let group = self.readable(group)?;
         check_key_count(keys.len())?;
         let mut buffer = unsent.buffer_reservation(MAX_MANY_BYTES);
@@ -59,7 +59,7 @@ impl CallerCalls<'_> {
         let answers = group.get_many(&keys[invalid..], Origin::Client, deadline, &mut buffer).await;
         let bytes = answers.iter().flatten().map(|answer| answer.entry.value_bytes()).sum();
         if !buffer.grow(bytes) {
-            return Err(NoRoom.into());
+            return Err(BudgetExhausted.into());
         }
         let mut answers = answers.into_iter();
         let result_of = |(at, key): (usize, &K)| {
@@ -67,12 +67,12 @@ impl CallerCalls<'_> {
                 Some(Ok(answer)) => return Ok(answer),
                 Some(Err(error)) => error.into(),
                 // Only the first keys are answered if the values of all of them are too large.
-                None if buffer.is_full() => NoRoom.into(),
+                None if buffer.is_full() => BudgetExhausted.into(),
                 None => CallError::TooLarge,
             };
             Key::check(key.borrow(), limit)?;
             Err(error)
         };
-        Ok(Gathered { results: keys.iter().enumerate().map(result_of).collect(), bytes, buffer })
+        Ok(ManyResults { results: keys.iter().enumerate().map(result_of).collect(), bytes, buffer })
     }
 }

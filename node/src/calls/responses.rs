@@ -62,7 +62,9 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
             (Code::FailedPrecondition, 400, Reason::UnknownGroup, "There is no such group")
         }
         CallError::Partial(_) => (Code::Unavailable, 503, Reason::Partial, "Not every node acknowledged"),
-        CallError::Unclear(_) => (Code::Unknown, 500, Reason::Partial, "The update may have been made"),
+        CallError::OutcomeUnknown(_) => {
+            (Code::Unknown, 500, Reason::Partial, "The update may have been made")
+        }
         CallError::ValueTooLarge { .. } => {
             (Code::InvalidArgument, 413, Reason::ValueTooLarge, "The value is too large")
         }
@@ -78,7 +80,7 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
             (Code::FailedPrecondition, 412, Reason::Condition, "The condition does not hold")
         }
         CallError::Add(_) => (Code::FailedPrecondition, 409, Reason::NotANumber, "Nothing can be added"),
-        CallError::NoRoom(_) => {
+        CallError::BudgetExhausted(_) => {
             (Code::ResourceExhausted, 503, Reason::NoRoom, "No room for this request now")
         }
         CallError::Encoded(_) => (Code::InvalidArgument, 415, Reason::Encoded, "An encoded value"),
@@ -107,14 +109,14 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
 }
 
 /// Retry delay after the budget was exhausted. Clients that are making progress have finished sending by then.
-const NO_ROOM_RETRY_AFTER: Duration = Duration::from_secs(1);
+const EXHAUSTED_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// When a client should retry, if that is known.
 #[must_use]
 pub fn retry_after(error: &CallError) -> Option<Duration> {
     match error {
         CallError::Get(GetError::Load(LoadError::Overloaded { retry_after, .. })) => Some(*retry_after),
-        CallError::NoRoom(_) => Some(NO_ROOM_RETRY_AFTER),
+        CallError::BudgetExhausted(_) => Some(EXHAUSTED_RETRY_AFTER),
         _ => None,
     }
 }
@@ -123,7 +125,7 @@ pub fn retry_after(error: &CallError) -> Option<Duration> {
 #[must_use]
 pub fn status(error: &CallError) -> Status {
     let codes = error_codes(error);
-    if let CallError::Partial(failures) | CallError::Unclear(failures) = error {
+    if let CallError::Partial(failures) | CallError::OutcomeUnknown(failures) = error {
         return partial_status(&codes, error, failures);
     }
     let mut details = ErrorDetails::new();
@@ -141,8 +143,8 @@ pub fn truncate(text: &str, max_bytes: usize) -> String {
     if text.len() <= max_bytes {
         return text.to_owned();
     }
-    let Some(room) = max_bytes.checked_sub(MORE.len()) else { return String::new() };
-    format!("{}{MORE}", &text[..text.floor_char_boundary(room)])
+    let Some(remaining) = max_bytes.checked_sub(MORE.len()) else { return String::new() };
+    format!("{}{MORE}", &text[..text.floor_char_boundary(remaining)])
 }
 
 fn partial_status(
@@ -153,14 +155,14 @@ fn partial_status(
     // First the names of all nodes; their reasons share the rest of the space.
     let names: usize = failures.iter().map(|f| f.node.len() + FRAMING_BYTES).sum();
     let reason_bytes = MAX_NODES_BYTES.saturating_sub(names) / failures.len().max(1);
-    let mut room = MAX_NODES_BYTES;
+    let mut remaining = MAX_NODES_BYTES;
     let failures = failures
         .iter()
         .map(|f| cache::NodeFailure { node: f.node.clone(), reason: truncate(&f.reason, reason_bytes) })
         .take_while(|f| {
             let bytes = f.node.len() + f.reason.len() + FRAMING_BYTES;
-            let fits = bytes <= room;
-            room = room.saturating_sub(bytes);
+            let fits = bytes <= remaining;
+            remaining = remaining.saturating_sub(bytes);
             fits
         })
         .collect();

@@ -7,7 +7,7 @@ use groupcache_group::value::{Entry, Key};
 use tokio::time::{Instant, timeout_at};
 
 use crate::access::rules::Verb;
-use crate::calls::{CallError, CallerCalls, call_result, with_naming_time};
+use crate::calls::{CallError, CallerCalls, call_result, with_grace};
 
 impl CallerCalls<'_> {
     /// Applies an atomic operation.
@@ -40,7 +40,7 @@ impl CallerCalls<'_> {
         }
         let group = self.group(group)?;
         let key = Key::new(key, group.settings().max_key_bytes)?;
-        call_result(timeout_at(with_naming_time(deadline), group.update(key, decide, deadline)).await)
+        call_result(timeout_at(with_grace(deadline), group.update(key, decide, deadline)).await)
     }
 }
 
@@ -49,7 +49,7 @@ impl From<UpdateError> for CallError {
         match error {
             UpdateError::HasLoader(_) => CallError::Invalid(error.to_string()),
             UpdateError::Set(SetError::Remove(RemoveError::Partial(failures))) => {
-                CallError::Unclear(failures)
+                CallError::OutcomeUnknown(failures)
             }
             UpdateError::Set(SetError::Remove(RemoveError::NotReady)) => GetError::NotReady.into(),
             UpdateError::Set(error) => error.into(),

@@ -75,7 +75,7 @@ pub(super) type LoaderAddresses = BTreeMap<String, String>;
 pub(super) fn check(text: &str) -> anyhow::Result<()> {
     let ClusterFile { object, checked, .. } = cluster_object::read(cluster_object::documents(text)?, None)?;
     let settings = serde_json::from_value::<Settings>(checked["spec"].clone())?;
-    configuration(&settings).map(drop).map_err(|faults| invalid(&object, &faults))
+    configuration(&settings).map(drop).map_err(|errors| invalid(&object, &errors))
 }
 
 /// Reads a file; `before` is its previous content.
@@ -92,7 +92,7 @@ pub(super) fn read(
         cluster_object::read(documents, before.map(|before| &before.object))?;
     let mut settings = serde_json::from_value::<Settings>(checked["spec"].clone())?;
     replace_addresses(&mut settings, addresses)?;
-    let configuration = configuration(&settings).map_err(|faults| invalid(&object, &faults))?;
+    let configuration = configuration(&settings).map_err(|errors| invalid(&object, &errors))?;
     let limit = settings.resources.as_ref().and_then(|resources| resources.limits.get("memory"));
     let secret = |name: Option<&str>| name.map(|name| secret(&documents, name)).transpose();
     let certificate = secret(checked["spec"]["tls"]["data"]["secretName"].as_str())?;
@@ -159,9 +159,9 @@ fn values(documents: &[Value], settings: &Settings) -> anyhow::Result<Files> {
     let names = settings.secrets().into_iter().map(|wanted| wanted.secret);
     let found: BTreeMap<&str, Files> =
         names.map(|name| Ok((name, secret(documents, name)?))).collect::<anyhow::Result<_>>()?;
-    let (values, faults) = secrets::collect(settings, |name| found.get(name));
-    if !faults.is_empty() {
-        bail!("{}", faults.join("; "));
+    let (values, errors) = secrets::collect(settings, |name| found.get(name));
+    if !errors.is_empty() {
+        bail!("{}", errors.join("; "));
     }
     Ok(values)
 }
@@ -231,7 +231,7 @@ spec:
     }
 
     #[test]
-    fn faults_have_the_form_of_kubectl() {
+    fn errors_have_the_form_of_kubectl() {
         let error =
             parse(&VALID_FILE.replace("ttlSeconds: 60", "ttlSeconds: 0, negativeTtl: 1")).unwrap_err();
         assert_eq!(
@@ -290,7 +290,7 @@ spec:
 
     /// Catches: a Secret that stops all nodes as soon as they use it.
     #[test]
-    fn an_invalid_secret_is_refused_with_the_file() {
+    fn an_invalid_secret_is_rejected_with_the_file() {
         let secured = format!("{VALID_FILE}  tls: {{ data: {{ secretName: web }} }}\n");
         for (data, error) in [
             ("tls.crt: none, tls.key: none", "the Secret of tls.data: tls.crt holds no PEM certificate"),

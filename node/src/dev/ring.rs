@@ -29,7 +29,7 @@ use crate::dev::slot::{Ports, Slot, StartSettings};
 const RESTART_DELAY: Duration = Duration::from_secs(2);
 
 /// Timeout for the handoff of a leaving node, which cannot finish if there is no other node.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
+const HANDOFF_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The cluster, with its desired and its current state.
 pub(super) struct Ring {
@@ -247,9 +247,9 @@ impl Ring {
         let Some(ledger) = &self.ledger else { return Ok(()) };
         let (signed, mut result) = (ledger.to_wire(), Ok(()));
         for node in self.nodes.values() {
-            if let Some(Outcome::Refused(faults)) = node.offer(ledger.version(), &signed) {
+            if let Some(Outcome::Refused(errors)) = node.offer(ledger.version(), &signed) {
                 result =
-                    Err(anyhow::anyhow!("{} refuses the configuration: {}", node.name, faults.join("; ")));
+                    Err(anyhow::anyhow!("{} refuses the configuration: {}", node.name, errors.join("; ")));
             }
         }
         result
@@ -282,7 +282,7 @@ impl Ring {
         let may_stop = |node: &Slot| {
             let since = node.leaving_since()?;
             let is_done =
-                replicas == 0 || now >= since + HANDOVER_TIMEOUT || (taken_over && is_draining(&node.name));
+                replicas == 0 || now >= since + HANDOFF_TIMEOUT || (taken_over && is_draining(&node.name));
             is_done.then_some(())
         };
         let done: Vec<usize> = self

@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 
 use crate::calls::Calls;
 use crate::calls::responses::status;
-use crate::go_peers::moment::unix_nanos;
+use crate::go_peers::timestamp::unix_nanos;
 use crate::grpc::server::{caller_of, deadline_of};
 
 /// Serves `groupcachepb.GroupCache`.

@@ -11,9 +11,9 @@ use tonic::{Request, Response, Status};
 
 use crate::calls::CallError;
 use crate::calls::responses::status;
-use crate::go_peers::faults::Fault;
-use crate::go_peers::moment::unix_nanos;
+use crate::go_peers::problems::GoPeerProblem;
 use crate::go_peers::server::GoPeerServer;
+use crate::go_peers::timestamp::unix_nanos;
 use crate::grpc::server::{caller_of, deadline_of};
 
 const NANOS: i64 = 1_000_000_000;
@@ -23,7 +23,7 @@ impl GoPeerServer {
         if self.go.library() == Some(Library::Galaxycache) {
             return Ok(());
         }
-        self.go.faults.report(Fault::NotTurnedOn, "galaxycache", || {
+        self.go.problems.report(GoPeerProblem::NotTurnedOn, "galaxycache", || {
             "a galaxycache process was refused: set goPeers.library to Galaxycache".to_owned()
         });
         Err(Status::unimplemented("this node does not serve galaxycache: set goPeers.library to Galaxycache"))

@@ -13,7 +13,7 @@ groupcache_process::metrics! {
             &[("call", &["get", "set", "remove"]), ("code", &["ok", "unreachable", "refused", "deadline"])],
             "Calls to Go processes by how they ended: ok, unreachable, refused or deadline",
         ),
-        faults: Counter(
+        problems: Counter(
             "groupcache_go_faults_total",
             &[(
                 "fault",

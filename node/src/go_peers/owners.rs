@@ -22,9 +22,9 @@ use prost::Message;
 use tokio::time::{Instant, timeout_at};
 
 use crate::go_peers::GoPeers;
-use crate::go_peers::faults::Fault;
-use crate::go_peers::moment::unix_nanos;
+use crate::go_peers::problems::GoPeerProblem;
 use crate::go_peers::response::quote;
+use crate::go_peers::timestamp::unix_nanos;
 
 /// Number of parallel requests for a call with several keys: Go processes accept one key per request.
 const PARALLEL_REQUESTS: usize = 16;
@@ -63,7 +63,7 @@ impl NodesAndGoProcesses {
         let outcome = response.and_then(|response| self.go.fetch_outcome(url, response, self.clock.now()));
         asking.ended(&outcome);
         if let Err(PeerError::Unreachable(reason)) = &outcome {
-            self.go.faults.report(Fault::Unreachable, url, || {
+            self.go.problems.report(GoPeerProblem::Unreachable, url, || {
                 format!("the Go process {url} does not answer: {reason}. Nodes load its keys meanwhile; if it was removed for good, delete it from goPeers.processes")
             });
         }

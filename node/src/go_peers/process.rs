@@ -42,7 +42,7 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 pub(super) struct GoProcess {
     pool: Arc<Pool>,
     pub(super) breaker: Arc<Breaker>,
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 /// The response of a Go process.
@@ -64,7 +64,7 @@ impl GoProcess {
         GoProcess {
             pool: Pool::new(Resolver::system(&target), host, Dialer::http(None, ASSUMED_CALL_TIME)),
             breaker: Arc::new(Breaker::new(xxh64(url.as_bytes()), metrics)),
-            places: Semaphore::new(MAX_CALLS),
+            permits: Semaphore::new(MAX_CALLS),
         }
     }
 
@@ -76,7 +76,7 @@ impl GoProcess {
         key: &Key,
         body: Bytes,
     ) -> Result<Response, PeerError> {
-        let _place = self.places.acquire().await;
+        let _permit = self.permits.acquire().await;
         let target: Uri = target(group, key.as_bytes()).parse().map_err(|error| {
             PeerError::Refused(format!("the key cannot be part of a URL: {error}").into())
         })?;
@@ -115,18 +115,18 @@ async fn read(mut body: Incoming) -> Result<Option<Bytes>, PeerError> {
     if declared.is_some_and(|length| length > limit) {
         return Ok(None);
     }
-    let mut whole = BytesMut::with_capacity(declared.unwrap_or_default());
+    let mut buffer = BytesMut::with_capacity(declared.unwrap_or_default());
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
             PeerError::Unreachable(format!("the connection closed early: {}", causes(&error)).into())
         })?;
         let Ok(data) = frame.into_data() else { continue };
-        if whole.len() + data.len() > limit {
+        if buffer.len() + data.len() > limit {
             return Ok(None);
         }
-        whole.extend_from_slice(&data);
+        buffer.extend_from_slice(&data);
     }
-    Ok(Some(whole.freeze()))
+    Ok(Some(buffer.freeze()))
 }
 
 #[cfg(test)]

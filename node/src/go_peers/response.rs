@@ -17,9 +17,9 @@ use prost::Message;
 use tokio::time::Instant;
 
 use crate::go_peers::GoPeers;
-use crate::go_peers::faults::Fault;
-use crate::go_peers::moment::{Expiry, clock_difference, expiry};
+use crate::go_peers::problems::GoPeerProblem;
 use crate::go_peers::process::Response;
+use crate::go_peers::timestamp::{Expiry, clock_difference, expiry};
 
 /// The beginning of every library's response for an unknown group. Two libraries use the same status for a missing key.
 const UNKNOWN_GROUP: &str = "no such group: ";
@@ -37,7 +37,7 @@ impl GoPeers {
     ) -> Result<FetchOutcome, PeerError> {
         let Response { status, date, body } = response;
         let Some(body) = body else {
-            self.faults.report(Fault::TooLarge, url, || {
+            self.problems.report(GoPeerProblem::TooLarge, url, || {
                 format!("the Go process {url} returned a value of more than {MAX_VALUE_BYTES} bytes, the limit of nodes: they load it themselves each time")
             });
             return Err(PeerError::Refused("its value exceeds the limit of nodes".into()));
@@ -47,7 +47,7 @@ impl GoPeers {
         match status {
             StatusCode::OK => self.value(url, body, date, now),
             StatusCode::NOT_FOUND if text().starts_with(UNKNOWN_GROUP) => {
-                self.faults.report(Fault::UnknownGroup, url, || {
+                self.problems.report(GoPeerProblem::UnknownGroup, url, || {
                     format!("the Go process {url} responded {:?}: a group must have the same name there as here. Until then nodes load its keys", text())
                 });
                 Ok(FetchOutcome::UnknownGroup)
@@ -83,7 +83,7 @@ impl GoPeers {
         let clock = SystemTime::now();
         let difference = date.and_then(|date| Some((date, clock_difference(date, clock)?)));
         if let Some((_, difference)) = difference {
-            self.faults.report(Fault::Clock, url, || {
+            self.problems.report(GoPeerProblem::Clock, url, || {
                 format!("the clocks of the Go process {url} and this node differ by {} s, so values from nodes expire too early or too late there: synchronize the clocks", difference.as_secs())
             });
         }
@@ -93,7 +93,7 @@ impl GoPeers {
             Expiry::Never => (None, true),
             Expiry::In(left) => (Some(now + left), true),
             Expiry::Past(over) => {
-                self.faults.report(Fault::Expired, url, || {
+                self.problems.report(GoPeerProblem::Expired, url, || {
                     format!("the Go process {url} returned a value that expired {} s ago; it is passed on, but not cached", over.as_secs())
                 });
                 (None, false)
@@ -106,7 +106,7 @@ impl GoPeers {
 
     /// Reports a response that does not follow the protocol.
     pub(super) fn invalid_response(&self, url: &str, response: &str) -> PeerError {
-        self.faults.report(Fault::NoGroupcache, url, || {
+        self.problems.report(GoPeerProblem::NoGroupcache, url, || {
             format!("{url} is listed in goPeers.processes, but does not respond like a groupcache process: {response}. Until then nodes load its keys")
         });
         PeerError::Refused(format!("it does not respond like a groupcache process: {response}").into())

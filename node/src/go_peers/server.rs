@@ -35,9 +35,9 @@ use serde::Deserialize;
 use crate::calls::responses::error_codes;
 use crate::calls::{CallError, Calls};
 use crate::go_peers::GoPeers;
-use crate::go_peers::faults::Fault;
-use crate::go_peers::moment::{Expiry, expiry, unix_nanos};
+use crate::go_peers::problems::GoPeerProblem;
 use crate::go_peers::process::BASE;
+use crate::go_peers::timestamp::{Expiry, expiry, unix_nanos};
 use crate::http::value;
 
 /// The route of these requests.
@@ -95,7 +95,7 @@ impl GoPeerServer {
     fn parse_path(&self, request: &Request<Body>) -> Result<(String, Bytes), (StatusCode, String)> {
         if !self.go.library().is_some_and(|library| library != Library::Galaxycache) {
             let text = "this node does not serve Go peers: set goPeers.library to the library of the caller";
-            self.go.faults.report(Fault::NotTurnedOn, BASE, || {
+            self.go.problems.report(GoPeerProblem::NotTurnedOn, BASE, || {
                 format!("a Go process was refused at {BASE}: set goPeers.library to its library")
             });
             return Err((StatusCode::NOT_IMPLEMENTED, text.to_owned()));
@@ -147,9 +147,10 @@ impl GoPeerServer {
         let (head, body) = request.into_parts();
         let calls = self.calls.of(head.extensions.get().copied());
         let limit = calls.max_value_bytes(group, key)?;
-        let mut room = self.calls.incoming().room();
+        let mut reservation = self.calls.incoming().reservation();
         let body =
-            value::read(&head, body, limit + MAX_FIELDS_BYTES, &mut room, deadlines::deadline(None)).await;
+            value::read(&head, body, limit + MAX_FIELDS_BYTES, &mut reservation, deadlines::deadline(None))
+                .await;
         let set = body.and_then(|body| {
             SetRequest::decode(body)
                 .map_err(|error| CallError::Invalid(format!("the body is not a valid SetRequest: {error}")))
@@ -160,7 +161,7 @@ impl GoPeerServer {
                 Expiry::Never => None,
                 Expiry::In(left) => Some(left),
                 Expiry::Past(over) => {
-                    self.go.faults.report(Fault::Expired, "PUT", || {
+                    self.go.problems.report(GoPeerProblem::Expired, "PUT", || {
                         format!("a Go process Set a value that expired {} s ago by this node's clock: nothing is stored; compare the clocks", over.as_secs())
                     });
                     return calls.remove_here(group, vec![set.key]);
@@ -170,7 +171,7 @@ impl GoPeerServer {
         });
         stored.inspect_err(|error| {
             if too_large(error) {
-                self.go.faults.report(Fault::TooLarge, group, || {
+                self.go.problems.report(GoPeerProblem::TooLarge, group, || {
                     format!("a Go process Set a value that is refused: {error}")
                 });
             }
@@ -180,9 +181,9 @@ impl GoPeerServer {
     async fn remove_keys(&self, group: &str, request: Request<Body>) -> Result<(), CallError> {
         self.go.metrics.asked.with(["remove"]).inc();
         let (head, body) = request.into_parts();
-        let mut room = self.calls.incoming().room();
+        let mut reservation = self.calls.incoming().reservation();
         let max_bytes = MAX_KEYS * MAX_KEY_BYTES as usize;
-        let body = value::read(&head, body, max_bytes, &mut room, deadlines::deadline(None)).await?;
+        let body = value::read(&head, body, max_bytes, &mut reservation, deadlines::deadline(None)).await?;
         let RemoveKeys { keys } = serde_json::from_slice(&body)
             .map_err(|error| CallError::Invalid(format!("the body is not a valid list of keys: {error}")))?;
         let keys: Vec<Bytes> = keys.into_iter().map(Bytes::from).collect();

@@ -29,7 +29,7 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Status, Streaming};
 
 use crate::calls::CallError;
-use crate::calls::incoming::Room;
+use crate::calls::incoming::Reservation;
 use crate::calls::responses::{failure, get_response, key_result as result_of, response_metadata};
 use crate::grpc::batch::answer_parts::{AnswerParts, PART_BYTES};
 use crate::grpc::stream::StreamContext;
@@ -39,7 +39,7 @@ mod owners;
 
 /// Maximum number of calls per stream that are in progress or waiting to be sent, as for `Stream`. Reading resumes when
 /// one of them has been answered.
-const CALLS_AT_ONCE: usize = 256;
+const MAX_CONCURRENT_CALLS: usize = 256;
 
 /// A message is sent once the values of its small answers have this size.
 const MESSAGE_BYTES: usize = 64 << 10;
@@ -71,7 +71,7 @@ pub(crate) struct Batch {
     in_progress: FuturesUnordered<BoxFuture<'static, FinishedCall>>,
     abort_handles: HashMap<u64, AbortHandle>,
     /// Memory for the keys of all calls in progress.
-    room: Room,
+    reservation: Reservation,
     key_bytes: usize,
     /// Answers that are sent one after the other, large ones in parts.
     to_send: VecDeque<AnswerParts>,
@@ -116,7 +116,7 @@ impl Batch {
             current_group: None,
             in_progress: FuturesUnordered::new(),
             abort_handles: HashMap::new(),
-            room: context.calls.incoming().room(),
+            reservation: context.calls.incoming().reservation(),
             key_bytes: 0,
             to_send: VecDeque::new(),
             owners: owners::follow(context.calls.groups()),
@@ -141,7 +141,7 @@ impl Batch {
     fn handle_calls(&mut self, message: &mut Message, cx: &mut Context<'_>) -> bool {
         let before = self.in_progress.len();
         let now = self.context.calls.now();
-        while !message.is_full() && self.in_progress.len() + self.to_send.len() < CALLS_AT_ONCE {
+        while !message.is_full() && self.in_progress.len() + self.to_send.len() < MAX_CONCURRENT_CALLS {
             let Some(current) = &mut self.current_group else {
                 if self.next_group(cx) { continue } else { break }
             };
@@ -240,7 +240,7 @@ impl Batch {
         let (context, unsent) = (self.context.clone(), self.connection.unsent.clone());
         let key_bytes: usize = keys.iter().map(Bytes::len).sum();
         self.key_bytes += key_bytes;
-        let refused = self.room.grow_to(self.key_bytes as u64).err();
+        let refused = self.reservation.grow_to(self.key_bytes as u64).err();
         let answer = async move {
             let calls = context.calls.of(context.caller);
             let failed = |error| {
@@ -248,8 +248,8 @@ impl Batch {
                 // A GetMany failure follows the cached results and applies to all remaining keys.
                 if single { AnswerParts::get(id, result, None) } else { AnswerParts::rest_failed(id, result) }
             };
-            if let Some(no_room) = refused {
-                return failed(no_room.into());
+            if let Some(exhausted) = refused {
+                return failed(exhausted.into());
             }
             if single {
                 let result = calls.get(&group, keys.pop().unwrap_or_default(), deadline, &unsent).await;
@@ -287,7 +287,7 @@ impl Batch {
         {
             self.key_bytes -= key_bytes;
             if self.key_bytes == 0 {
-                self.room.release();
+                self.reservation.release();
             }
             let Some(mut answer) = answer else { continue };
             self.abort_handles.remove(&id);

@@ -19,7 +19,7 @@ use crate::calls::responses::{failure, get_response, key_result};
 use crate::calls::{CallError, Calls};
 
 /// Maximum number of concurrent calls per stream. Reading resumes when one of them has been answered.
-const CALLS_AT_ONCE: usize = 256;
+const MAX_CONCURRENT_CALLS: usize = 256;
 
 /// The status of a stream whose connection is being closed: because of its age, or because the node stops.
 const ENDING: &str =
@@ -53,7 +53,7 @@ pub(crate) fn answers(
         .take_until(closing)
         .scan(Arc::clone(&end), |end, request| ready(request.map_err(|status| drop(end.set(status))).ok()))
         .map(move |request| answer_with_id(context.clone(), unsent.clone(), request))
-        .buffer_unordered(CALLS_AT_ONCE)
+        .buffer_unordered(MAX_CONCURRENT_CALLS)
         .map(move |(response, permit)| {
             permits.add(permit);
             Ok(response)
@@ -72,10 +72,10 @@ async fn answer_with_id(
     let timeout = (request.deadline_ms > 0).then(|| Duration::from_millis(request.deadline_ms));
     let deadline = deadlines::deadline(timeout);
     // Each call reserves its own memory until it is answered: many calls of a stream wait at the same time.
-    let mut room = context.calls.incoming().room();
-    let (answer, permit) = match room.grow_to(request.encoded_len() as u64) {
+    let mut reservation = context.calls.incoming().reservation();
+    let (answer, permit) = match reservation.grow_to(request.encoded_len() as u64) {
         Ok(()) => answer(&context, request, deadline, &unsent).await,
-        Err(no_room) => (Answer::Failure(failure(&no_room.into())), None),
+        Err(exhausted) => (Answer::Failure(failure(&exhausted.into())), None),
     };
     (wire::StreamResponse { id, answer: Some(answer) }, permit)
 }

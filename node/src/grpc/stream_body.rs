@@ -14,7 +14,7 @@ use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use tonic::Status;
 
-use crate::calls::incoming::{Incoming, NoRoom, Room};
+use crate::calls::incoming::{BudgetExhausted, Incoming, Reservation};
 use crate::calls::responses::status;
 use crate::grpc::unary_body::PREFIX_BYTES;
 
@@ -24,18 +24,24 @@ pub(crate) async fn reserve_memory(
     request: Request,
     next: Next,
 ) -> Response {
-    let with_room = |inner| {
-        let room = incoming.room();
-        Body::new(StreamBody { inner, room, max_message_bytes, received: 0, prefix: [0; PREFIX_BYTES] })
+    let with_reservation = |inner| {
+        let reservation = incoming.reservation();
+        Body::new(StreamBody {
+            inner,
+            reservation,
+            max_message_bytes,
+            received: 0,
+            prefix: [0; PREFIX_BYTES],
+        })
     };
-    next.run(request.map(with_room)).await
+    next.run(request.map(with_reservation)).await
 }
 
 /// The body of a stream of gRPC messages.
 struct StreamBody {
     inner: Body,
     /// Memory for the incomplete message.
-    room: Room,
+    reservation: Reservation,
     /// The largest message.
     max_message_bytes: usize,
     /// Bytes received of the incomplete message, with its prefix.
@@ -45,7 +51,7 @@ struct StreamBody {
 
 impl StreamBody {
     /// Reads the lengths of the messages in these bytes, and reserves memory for the last message if it is incomplete.
-    fn receive(&mut self, mut data: &[u8]) -> Result<(), NoRoom> {
+    fn receive(&mut self, mut data: &[u8]) -> Result<(), BudgetExhausted> {
         while !data.is_empty() {
             let missing = PREFIX_BYTES.saturating_sub(self.received).min(data.len());
             let (prefix, rest) = data.split_at(missing);
@@ -66,11 +72,11 @@ impl StreamBody {
             let (part, rest) = rest.split_at(rest.len().min(total - self.received));
             self.received += part.len();
             if self.received < total {
-                return self.room.grow_to(total as u64);
+                return self.reservation.grow_to(total as u64);
             }
             self.received = 0;
-            self.room.stop_waiting();
-            self.room.release();
+            self.reservation.stop_waiting();
+            self.reservation.release();
             data = rest;
         }
         Ok(())
@@ -90,15 +96,15 @@ impl http_body::Body for StreamBody {
         match &polled {
             Poll::Ready(Some(Ok(frame))) => {
                 if let Some(data) = frame.data_ref()
-                    && let Err(no_room) = self.receive(data)
+                    && let Err(exhausted) = self.receive(data)
                 {
-                    return refused(status(&no_room.into()));
+                    return refused(status(&exhausted.into()));
                 }
             }
             Poll::Pending if self.received > 0 => {
                 let received = self.received;
-                let late = ready!(self.room.poll_late(received, cx));
-                let text = format!("a message of this stream {late}");
+                let receive_error = ready!(self.reservation.poll_timeout(received, cx));
+                let text = format!("a message of this stream {receive_error}");
                 return refused(Status::deadline_exceeded(text));
             }
             Poll::Ready(_) | Poll::Pending => {}

@@ -13,7 +13,7 @@ use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
 
 use crate::calls::CallError;
-use crate::calls::incoming::{Incoming, Room};
+use crate::calls::incoming::{Incoming, Reservation};
 use crate::calls::responses::status;
 
 /// The length of the prefix of each gRPC message: a flag for compression, and the length of the message.
@@ -34,19 +34,19 @@ pub(crate) async fn reserve_memory(
     request: Request,
     next: Next,
 ) -> Response {
-    let room = Arc::new(Mutex::new(incoming.room()));
-    let with_room = |inner| {
+    let reservation = Arc::new(Mutex::new(incoming.reservation()));
+    let with_reservation = |inner| {
         Body::new(UnaryBody {
             inner,
-            room: Arc::clone(&room),
+            reservation: Arc::clone(&reservation),
             limits,
             received: 0,
             prefix: [0; PREFIX_BYTES],
         })
     };
-    let response = next.run(request.map(with_room)).await;
+    let response = next.run(request.map(with_reservation)).await;
     // The handler has kept the message until now, longer than the body.
-    drop(room);
+    drop(reservation);
     response
 }
 
@@ -54,7 +54,7 @@ pub(crate) async fn reserve_memory(
 struct UnaryBody {
     inner: Body,
     /// Never contended: one task uses it at a time.
-    room: Arc<Mutex<Room>>,
+    reservation: Arc<Mutex<Reservation>>,
     limits: SizeLimits,
     received: usize,
     prefix: [u8; PREFIX_BYTES],
@@ -82,7 +82,7 @@ impl UnaryBody {
             };
         }
         let bytes = self.received.max(message + PREFIX_BYTES);
-        Ok(self.room.lock().grow_to(bytes as u64)?)
+        Ok(self.reservation.lock().grow_to(bytes as u64)?)
     }
 }
 
@@ -95,8 +95,8 @@ impl http_body::Body for UnaryBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let Poll::Ready(polled) = Pin::new(&mut self.inner).poll_frame(cx) else {
-            let late = ready!(self.room.lock().poll_late(self.received, cx));
-            return Poll::Ready(Some(Err(axum::Error::new(status(&late.into())))));
+            let receive_error = ready!(self.reservation.lock().poll_timeout(self.received, cx));
+            return Poll::Ready(Some(Err(axum::Error::new(status(&receive_error.into())))));
         };
         if let Some(Ok(frame)) = &polled
             && let Some(data) = frame.data_ref()

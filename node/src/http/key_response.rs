@@ -35,11 +35,11 @@ pub(crate) struct KeyResponse<'a> {
 }
 
 /// The value of a header.
-enum Text<'a> {
+enum HeaderText<'a> {
     /// The same in every response.
     Fixed(&'a HeaderValue),
     /// Written by this function, because `format!` costs more than the cache lookup.
-    Made(&'a dyn Fn(&mut BytesMut)),
+    Formatted(&'a dyn Fn(&mut BytesMut)),
 }
 
 impl<'a> KeyResponse<'a> {
@@ -68,8 +68,8 @@ impl<'a> KeyResponse<'a> {
         let mut text = BytesMut::with_capacity(HEADER_BYTES);
         self.each_header(|name, value| {
             let value = match value {
-                Text::Fixed(value) => Some(value.clone()),
-                Text::Made(put) => {
+                HeaderText::Fixed(value) => Some(value.clone()),
+                HeaderText::Formatted(put) => {
                     put(&mut text);
                     HeaderValue::from_maybe_shared(text.split().freeze()).ok()
                 }
@@ -88,8 +88,8 @@ impl<'a> KeyResponse<'a> {
                 text.put_slice(name.as_str().as_bytes());
                 text.put_slice(b": ");
                 match value {
-                    Text::Fixed(value) => text.put_slice(value.as_bytes()),
-                    Text::Made(put) => put(text),
+                    HeaderText::Fixed(value) => text.put_slice(value.as_bytes()),
+                    HeaderText::Formatted(put) => put(text),
                 }
                 text.put_slice(b"\r\n");
             });
@@ -97,21 +97,21 @@ impl<'a> KeyResponse<'a> {
         responses.add(self.status, put_headers, self.body);
     }
 
-    fn each_header(&self, mut add: impl FnMut(HeaderName, Text<'_>)) {
+    fn each_header(&self, mut add: impl FnMut(HeaderName, HeaderText<'_>)) {
         let entry = &self.answer.entry;
         let Outcome::Value(value) = &entry.outcome else {
             return NO_SUCH_KEY
                 .headers()
                 .iter()
-                .for_each(|(name, value)| add(name.clone(), Text::Fixed(value)));
+                .for_each(|(name, value)| add(name.clone(), HeaderText::Fixed(value)));
         };
         let age = self.now.saturating_duration_since(entry.loaded).as_secs();
-        add(ETAG, Text::Made(&|text| put_tag(text, value)));
-        add(AGE, Text::Made(&|text| put_number(text, age)));
-        add(CACHE_CONTROL, Text::Fixed(&NO_CACHE));
-        add(CACHE_STATUS, Text::Made(&|text| put_cache_status(text, self.answer, self.now)));
+        add(ETAG, HeaderText::Formatted(&|text| put_tag(text, value)));
+        add(AGE, HeaderText::Formatted(&|text| put_number(text, age)));
+        add(CACHE_CONTROL, HeaderText::Fixed(&NO_CACHE));
+        add(CACHE_STATUS, HeaderText::Formatted(&|text| put_cache_status(text, self.answer, self.now)));
         if self.status == StatusCode::OK {
-            add(CONTENT_TYPE, Text::Fixed(&BYTES));
+            add(CONTENT_TYPE, HeaderText::Fixed(&BYTES));
         }
     }
 }

@@ -31,14 +31,14 @@ pub struct KeyRequest {
     /// The name of the group. There may be no such group.
     pub group: String,
     /// The key or the whole group.
-    pub what: What,
+    pub target: Target,
     /// The time by which the caller must have a response.
     pub deadline: Instant,
 }
 
 /// The target of a request.
 #[derive(Debug)]
-pub enum What {
+pub enum Target {
     /// A key. The group's limits are not checked yet.
     Key(Bytes),
     /// The whole group.
@@ -46,7 +46,7 @@ pub enum What {
 }
 
 /// The headers of a PUT or DELETE.
-pub(super) struct ChangeOptions {
+pub(super) struct WriteOptions {
     pub(super) source_version: Option<u64>,
     pub(super) conditions: Vec<Condition>,
 }
@@ -54,7 +54,7 @@ pub(super) struct ChangeOptions {
 /// The headers of a PUT or POST that say how to store its value.
 pub(super) struct PutOptions {
     pub(super) ttl: Option<Duration>,
-    pub(super) change: ChangeOptions,
+    pub(super) write: WriteOptions,
 }
 
 /// The group and the key in a path.
@@ -73,7 +73,7 @@ pub fn parse<B>(request: &Request<B>) -> Result<KeyRequest, CallError> {
     let KeyPath { group, key } = parse_path(request.uri())?;
     Ok(KeyRequest {
         group: group.into_owned(),
-        what: key.map_or(What::All, |key| What::Key(key.into_owned().into())),
+        target: key.map_or(Target::All, |key| Target::Key(key.into_owned().into())),
         deadline: deadlines::deadline(requested_timeout(request.headers())?),
     })
 }
@@ -122,7 +122,7 @@ pub(crate) fn requested_timeout(headers: &HeaderMap) -> Result<Option<Duration>,
 }
 
 /// Parses the headers of a PUT or DELETE.
-pub(super) fn change_options(headers: &HeaderMap) -> Result<ChangeOptions, CallError> {
+pub(super) fn write_options(headers: &HeaderMap) -> Result<WriteOptions, CallError> {
     let name = HeaderName::from_static(SOURCE_VERSION_HEADER);
     let source_version = number(headers, &name, "a whole number of at most 64 bits")?;
     let conditions = conditions::of(headers)?;
@@ -130,7 +130,7 @@ pub(super) fn change_options(headers: &HeaderMap) -> Result<ChangeOptions, CallE
         // Conditions require a key-value group, and source versions a read-through group.
         return Err(CallError::Invalid(format!("use either {name} or conditions such as {IF_MATCH}")));
     }
-    Ok(ChangeOptions { source_version, conditions })
+    Ok(WriteOptions { source_version, conditions })
 }
 
 /// Parses the headers of a PUT or POST. Unsupported headers are rejected, not ignored.
@@ -144,7 +144,7 @@ pub(super) fn put_options(headers: &HeaderMap) -> Result<PutOptions, CallError> 
         return Err(invalid("the header content-range is not supported: values are stored whole"));
     }
     let ttl = number(headers, &HeaderName::from_static(TTL_HEADER), "whole milliseconds, such as 60000")?;
-    Ok(PutOptions { ttl: ttl.map(Duration::from_millis), change: change_options(headers)? })
+    Ok(PutOptions { ttl: ttl.map(Duration::from_millis), write: write_options(headers)? })
 }
 
 fn number(headers: &HeaderMap, name: &HeaderName, form: &str) -> Result<Option<u64>, CallError> {

@@ -13,7 +13,7 @@ use http_body_util::BodyExt;
 use tokio::time::{Instant, timeout_at};
 
 use crate::calls::CallError;
-use crate::calls::incoming::Room;
+use crate::calls::incoming::Reservation;
 
 /// Maximum number of bytes to drain from a rejected body. Most clients read no response until they have sent
 /// everything, and would otherwise see only a closed connection.
@@ -27,31 +27,31 @@ pub(crate) async fn read(
     head: &Parts,
     mut body: Body,
     limit: usize,
-    room: &mut Room,
+    reservation: &mut Reservation,
     deadline: Instant,
 ) -> Result<Bytes, CallError> {
-    let read = timeout_at(deadline, read_all(&mut body, limit, room)).await;
+    let read = timeout_at(deadline, read_all(&mut body, limit, reservation)).await;
     let result = read.unwrap_or(Err(GetError::DeadlineExceeded.into()));
-    if matches!(result, Err(CallError::ValueTooLarge { .. } | CallError::NoRoom(_))) {
-        room.release();
+    if matches!(result, Err(CallError::ValueTooLarge { .. } | CallError::BudgetExhausted(_))) {
+        reservation.release();
         drain(head, &mut body, deadline).await;
     }
     result
 }
 
-async fn read_all(body: &mut Body, limit: usize, room: &mut Room) -> Result<Bytes, CallError> {
+async fn read_all(body: &mut Body, limit: usize, reservation: &mut Reservation) -> Result<Bytes, CallError> {
     let declared = body.size_hint().exact().unwrap_or_default();
     if declared > limit as u64 {
         return Err(CallError::ValueTooLarge { bytes: Some(declared), limit });
     }
     // Reserve everything up front if the length is known: two bodies with half of their memory each could not finish.
-    room.grow_to(declared)?;
+    reservation.grow_to(declared)?;
     let mut value = Vec::with_capacity(usize::try_from(declared).unwrap_or_default());
     loop {
         let frame = tokio::select! {
             biased;
             frame = body.frame() => frame,
-            late = poll_fn(|cx| room.poll_late(value.len(), cx)) => return Err(late.into()),
+            receive_error = poll_fn(|cx| reservation.poll_timeout(value.len(), cx)) => return Err(receive_error.into()),
         };
         let Some(frame) = frame else { return Ok(Bytes::from(value)) };
         let frame = frame.map_err(|error| CallError::Invalid(format!("the body ended early: {error}")))?;
@@ -60,7 +60,7 @@ async fn read_all(body: &mut Body, limit: usize, room: &mut Room) -> Result<Byte
             return Err(CallError::ValueTooLarge { bytes: None, limit });
         }
         // A growing buffer may have twice the capacity of its content.
-        room.grow_to((value.len() + data.len()).max(value.capacity()) as u64)?;
+        reservation.grow_to((value.len() + data.len()).max(value.capacity()) as u64)?;
         value.extend_from_slice(&data);
     }
 }

@@ -15,7 +15,7 @@ use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
 use tokio::time::Instant;
 
 use crate::access::Caller;
-use crate::calls::{CallError, CallerCalls, Gathered};
+use crate::calls::{CallError, CallerCalls, ManyResults};
 use crate::redis::RedisServer;
 use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::reply::{Reply, excerpt};
@@ -194,8 +194,8 @@ impl Call {
             // Each part has at least its first key.
             while seen.len() < places.len() {
                 let rest = &keys[seen.len() - first..];
-                let Gathered { results, buffer, .. } =
-                    calls.gather(&group, rest, deadline, &self.connection.unsent).await?;
+                let ManyResults { results, buffer, .. } =
+                    calls.collect_many(&group, rest, deadline, &self.connection.unsent).await?;
                 for result in
                     results.into_iter().take_while(|result| !matches!(result, Err(CallError::TooLarge)))
                 {

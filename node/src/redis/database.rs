@@ -9,9 +9,9 @@ use groupcache_settings::redis_port::RedisPort;
 
 /// The groups that `redis.group` and `redis.databases` name. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct ChosenGroup(Arc<ArcSwap<RedisPort>>);
+pub struct DatabaseGroups(Arc<ArcSwap<RedisPort>>);
 
-impl ChosenGroup {
+impl DatabaseGroups {
     pub(crate) fn set(&self, settings: RedisPort) {
         self.0.store(Arc::new(settings));
     }
@@ -21,13 +21,13 @@ impl ChosenGroup {
 #[derive(Clone, Debug)]
 pub(super) struct Database {
     groups: Arc<Groups>,
-    chosen: ChosenGroup,
+    chosen: DatabaseGroups,
     pub(super) number: i32,
 }
 
 impl Database {
     /// Database 0, with which each client begins.
-    pub(super) fn new(groups: Arc<Groups>, chosen: ChosenGroup) -> Self {
+    pub(super) fn new(groups: Arc<Groups>, chosen: DatabaseGroups) -> Self {
         Database { groups, chosen, number: 0 }
     }
 

@@ -9,49 +9,49 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, ReadHalf};
 use tokio::time::{Instant, timeout};
 
-use crate::calls::incoming::{Late, NoRoom, Room};
+use crate::calls::incoming::{BudgetExhausted, ReceiveError, Reservation};
 use crate::redis::request::{MAX_COMMAND_BYTES, ProtocolError, ReceiveBuffer, Words};
 
 /// How long the end of the input may take to be reported after a suspension of the process.
-const NOTICE_TIME: Duration = Duration::from_millis(10);
+const EOF_WAIT: Duration = Duration::from_millis(10);
 
 /// A client that closes its input after being idle this long has given up waiting. One that closes it right after its
 /// last command, as `printf … | nc` does, still expects its commands to run.
-pub(super) const PATIENCE: Duration = Duration::from_millis(100);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The input of one connection.
 pub(super) struct Input<I> {
     io: ReadHalf<I>,
     received: ReceiveBuffer,
-    room: Room,
+    reservation: Reservation,
     reserved: usize,
     /// True if the received input exceeds the memory budget. Reading pauses until a command has been consumed.
     is_full: bool,
     /// True once the client sends no more.
     pub(super) has_ended: bool,
     /// True if the client has given up. It may retry its writes on another node, and send newer ones.
-    pub(super) has_left: bool,
+    pub(super) has_given_up: bool,
     /// When the input became idle.
-    silent_since: Option<Instant>,
+    idle_since: Option<Instant>,
     /// True if the session waits for the rest of a command.
     is_incomplete: bool,
     /// Why the session stopped waiting for it.
-    late: Option<Late>,
+    receive_error: Option<ReceiveError>,
 }
 
 impl<I: AsyncRead> Input<I> {
-    pub(super) fn new(io: ReadHalf<I>, room: Room) -> Self {
+    pub(super) fn new(io: ReadHalf<I>, reservation: Reservation) -> Self {
         Input {
             io,
             received: ReceiveBuffer::default(),
-            room,
+            reservation,
             reserved: 0,
             is_full: false,
             has_ended: false,
-            has_left: false,
-            silent_since: None,
+            has_given_up: false,
+            idle_since: None,
             is_incomplete: false,
-            late: None,
+            receive_error: None,
         }
     }
 
@@ -63,24 +63,28 @@ impl<I: AsyncRead> Input<I> {
         let received = self.received.len();
         let has_more = {
             let mut read = pin!(self.received.read(&mut self.io));
-            let noting_silence = poll_fn(|cx| {
+            let read_noting_idle = poll_fn(|cx| {
                 if let Poll::Ready(has_more) = read.as_mut().poll(cx) {
                     return Poll::Ready(Ok(has_more));
                 }
-                self.silent_since.get_or_insert_with(Instant::now);
-                if self.is_incomplete { self.room.poll_late(received, cx).map(Err) } else { Poll::Pending }
+                self.idle_since.get_or_insert_with(Instant::now);
+                if self.is_incomplete {
+                    self.reservation.poll_timeout(received, cx).map(Err)
+                } else {
+                    Poll::Pending
+                }
             });
-            noting_silence.await
+            read_noting_idle.await
         };
         match has_more {
             Ok(has_more) => self.has_ended = !has_more?,
-            Err(late) => {
-                self.late = Some(late);
+            Err(receive_error) => {
+                self.receive_error = Some(receive_error);
                 return Ok(());
             }
         }
-        let silent_since = self.silent_since.take();
-        self.has_left = self.has_ended && silent_since.is_some_and(|since| since.elapsed() > PATIENCE);
+        let idle_since = self.idle_since.take();
+        self.has_given_up = self.has_ended && idle_since.is_some_and(|since| since.elapsed() > IDLE_TIMEOUT);
         self.is_full = self.received.len() > MAX_COMMAND_BYTES || self.reserve(in_use).is_err();
         Ok(())
     }
@@ -88,7 +92,7 @@ impl<I: AsyncRead> Input<I> {
     /// Reads everything that has arrived.
     pub(super) async fn read_all(&mut self, in_use: usize) -> io::Result<()> {
         while !self.has_ended && !self.is_full {
-            match timeout(NOTICE_TIME, self.read(in_use)).await {
+            match timeout(EOF_WAIT, self.read(in_use)).await {
                 Ok(read) => read?,
                 Err(_) => break,
             }
@@ -104,33 +108,33 @@ impl<I: AsyncRead> Input<I> {
     pub(super) fn next(&mut self, in_use: usize, is_idle: bool) -> Result<Option<Words>, String> {
         let words = self.received.next().map_err(|ProtocolError(message)| message)?;
         if words.is_some() {
-            (self.is_full, self.is_incomplete, self.late) = (false, false, None);
-            self.room.stop_waiting();
+            (self.is_full, self.is_incomplete, self.receive_error) = (false, false, None);
+            self.reservation.stop_waiting();
             return Ok(words);
         }
-        if let Some(late) = self.late {
-            return Err(format!("ERR Protocol error: the command {late}"));
+        if let Some(receive_error) = self.receive_error {
+            return Err(format!("ERR Protocol error: the command {receive_error}"));
         }
         self.received.shrink();
-        let has_room = self.reserve(in_use);
-        self.is_full = has_room.is_err();
+        let fits = self.reserve(in_use);
+        self.is_full = fits.is_err();
         if is_idle {
-            has_room.map_err(|no_room| format!("ERR {no_room}"))?;
+            fits.map_err(|exhausted| format!("ERR {exhausted}"))?;
         }
         self.is_incomplete = self.received.len() > 0 && !self.is_full;
         if !self.is_incomplete {
-            self.room.stop_waiting();
+            self.reservation.stop_waiting();
         }
         Ok(None)
     }
 
     /// Reserves memory for what was received, and for the commands in use.
-    fn reserve(&mut self, in_use: usize) -> Result<(), NoRoom> {
+    fn reserve(&mut self, in_use: usize) -> Result<(), BudgetExhausted> {
         let bytes = self.received.len() + in_use;
         if bytes < self.reserved / 2 {
-            self.room.release();
+            self.reservation.release();
         }
         self.reserved = bytes;
-        self.room.grow_to(bytes as u64)
+        self.reservation.grow_to(bytes as u64)
     }
 }

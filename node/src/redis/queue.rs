@@ -14,7 +14,7 @@ use groupcache_member::ports::outgoing::SMALL_BYTES;
 use tokio::time::Instant;
 
 use crate::calls::CallError;
-use crate::calls::incoming::NoRoom;
+use crate::calls::incoming::BudgetExhausted;
 use crate::redis::call::{Call, CallResult, Failure, RunWithKeys};
 use crate::redis::keys::EVERYTHING;
 
@@ -45,18 +45,18 @@ pub(super) struct Queue {
     /// How the keys of these commands are used, by their hashes.
     keys: HashMap<u64, Uses>,
     /// The number of running writes.
-    pub(super) changes: usize,
+    pub(super) writes: usize,
     /// The size of the running commands.
     pub(super) running_bytes: usize,
     waiting_bytes: usize,
     /// One reservation for each running command beyond the free ones.
-    rooms: Vec<Reserved>,
+    reservations: Vec<Reserved>,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Uses {
     reads: u32,
-    changes: u32,
+    writes: u32,
 }
 
 struct InProgress {
@@ -102,23 +102,23 @@ impl Queue {
     }
 
     /// Reserves memory for one more running command. False if it must wait for another one to finish.
-    pub(super) fn make_room(&mut self, budget: &ByteBudget) -> bool {
-        if self.running.len() >= FREE_COMMANDS + self.rooms.len() {
-            let mut room = Reserved::default();
-            if !budget.grow(&mut room, COMMAND_BYTES) {
+    pub(super) fn try_reserve(&mut self, budget: &ByteBudget) -> bool {
+        if self.running.len() >= FREE_COMMANDS + self.reservations.len() {
+            let mut reservation = Reserved::default();
+            if !budget.grow(&mut reservation, COMMAND_BYTES) {
                 return false;
             }
-            self.rooms.push(room);
+            self.reservations.push(reservation);
         }
         true
     }
 
     /// True if an earlier command must end first.
-    pub(super) fn blocks(&self, keys: &[u64], is_change: bool) -> bool {
+    pub(super) fn blocks(&self, keys: &[u64], is_write: bool) -> bool {
         if self.keys.contains_key(&EVERYTHING) || (keys == [EVERYTHING] && !self.is_empty()) {
             return true;
         }
-        let blocks = |uses: &Uses| uses.changes > 0 || (is_change && uses.reads > 0);
+        let blocks = |uses: &Uses| uses.writes > 0 || (is_write && uses.reads > 0);
         keys.iter().any(|key| self.keys.get(key).is_some_and(blocks))
     }
 
@@ -152,9 +152,9 @@ impl Queue {
     pub(super) fn push_running(&mut self, command: Started, result: BoxFuture<'static, CallResult>) {
         for key in &command.keys {
             let uses = self.keys.entry(*key).or_default();
-            *(if command.read.is_none() { &mut uses.changes } else { &mut uses.reads }) += 1;
+            *(if command.read.is_none() { &mut uses.writes } else { &mut uses.reads }) += 1;
         }
-        self.changes += usize::from(command.read.is_none());
+        self.writes += usize::from(command.read.is_none());
         self.running_bytes += command.call.bytes();
         self.running.push(Numbered { number: self.next_number(), result });
         self.commands.push_back(InProgress { result: None, run: Some(command), began: Some(Instant::now()) });
@@ -165,13 +165,13 @@ impl Queue {
         // Polling even an empty set would register a waker, on every command.
         let next = if self.running.is_empty() { None } else { self.running.next().await };
         let Some((number, result)) = next else { return std::future::pending().await };
-        self.rooms.truncate(self.running.len().saturating_sub(FREE_COMMANDS));
+        self.reservations.truncate(self.running.len().saturating_sub(FREE_COMMANDS));
         self.waiting_bytes += small_bytes(&result);
         let Some(command) = self.commands.get_mut((number - self.first) as usize) else { return };
         command.result = Some(result);
         let Some(started) = &command.run else { return };
         self.running_bytes -= started.call.bytes();
-        self.changes -= usize::from(started.read.is_none());
+        self.writes -= usize::from(started.read.is_none());
         // A read may be repeated, so its keys must not change until its result is taken.
         if started.read.is_none()
             && let Some(started) = command.run.take()
@@ -198,7 +198,7 @@ impl Queue {
         for result in results.filter_map(|command| command.result.as_mut()) {
             if result.as_ref().is_ok_and(|result| !result.buffers.is_empty()) {
                 self.waiting_bytes -= small_bytes(result);
-                *result = Err(NoRoom.into());
+                *result = Err(BudgetExhausted.into());
             }
         }
     }
@@ -206,8 +206,8 @@ impl Queue {
     fn release_keys(&mut self, command: &Started) {
         for key in &command.keys {
             if let Some(uses) = self.keys.get_mut(key) {
-                *(if command.read.is_none() { &mut uses.changes } else { &mut uses.reads }) -= 1;
-                if uses.reads + uses.changes == 0 {
+                *(if command.read.is_none() { &mut uses.writes } else { &mut uses.reads }) -= 1;
+                if uses.reads + uses.writes == 0 {
                     self.keys.remove(key);
                 }
             }
@@ -222,5 +222,5 @@ fn small_bytes(result: &CallResult) -> usize {
 
 /// True if the command failed because there was no memory for its values.
 pub(super) fn lacked_memory(result: &CallResult) -> bool {
-    matches!(result, Err(Failure::Call(CallError::NoRoom(_))))
+    matches!(result, Err(Failure::Call(CallError::BudgetExhausted(_))))
 }

@@ -50,8 +50,8 @@ impl ReceiveBuffer {
     pub(super) async fn read(&mut self, io: &mut (impl AsyncRead + Unpin)) -> io::Result<bool> {
         let wanted = (2 * self.last_read).clamp(READ_BYTES.start, READ_BYTES.end);
         // Reuse a small, unshared buffer from its start, which is still in the CPU cache.
-        let has_room = self.bytes.is_empty() && self.bytes.try_reclaim(wanted);
-        if !has_room && self.bytes.capacity() - self.bytes.len() < READ_BYTES.start / 4 {
+        let fits = self.bytes.is_empty() && self.bytes.try_reclaim(wanted);
+        if !fits && self.bytes.capacity() - self.bytes.len() < READ_BYTES.start / 4 {
             self.bytes.reserve(wanted);
         }
         self.last_read = io.read_buf(&mut self.bytes).await?;
@@ -217,7 +217,7 @@ mod tests {
 
     /// Catches: a length that is not checked before its bytes are waited for.
     #[test]
-    fn invalid_commands_are_refused_at_once_with_the_messages_of_redis() {
+    fn invalid_commands_are_rejected_immediately_with_the_messages_of_redis() {
         for (sent, message) in [
             ("*1\r\n$536870912\r\n", "invalid bulk length"),
             ("*2\r\n$3\r\nGET\r\n$-5\r\n", "invalid bulk length"),

@@ -22,12 +22,12 @@ use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::queue::{Started, lacked_memory};
 use crate::redis::reply::Reply;
 use crate::redis::request::Words;
-use crate::redis::suspensions::Presence;
+use crate::redis::suspensions::DisconnectCheck;
 use crate::redis::work::Work;
 
 /// Replies are coalesced and flushed at this size. The buffer kept for later replies may be twice as large.
-const GATHERED_BYTES: usize = 64 << 10;
-const MAX_KEPT_BYTES: usize = 2 * GATHERED_BYTES;
+const FLUSH_BYTES: usize = 64 << 10;
+const MAX_KEPT_BYTES: usize = 2 * FLUSH_BYTES;
 
 /// A client's connection.
 pub(super) struct Session<I> {
@@ -48,12 +48,12 @@ pub(super) struct Session<I> {
 impl<I: AsyncRead + AsyncWrite> Session<I> {
     pub(super) fn new(server: RedisServer, unsent: UnsentResponses, io: I) -> Self {
         let (input, output) = tokio::io::split(io);
-        let input = Input::new(input, server.calls.incoming().room());
-        let presence = Presence::new(server.suspensions.clone());
+        let input = Input::new(input, server.calls.incoming().reservation());
+        let disconnect_check = DisconnectCheck::new(server.suspensions.clone());
         Session {
             connection: Arc::new(Connection { server, unsent }),
             client: Client::new(),
-            work: Work::new(input, presence),
+            work: Work::new(input, disconnect_check),
             postponed: None,
             end: None,
             last_message: None,
@@ -68,7 +68,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         loop {
             self.run_commands().await?;
             self.write(None).await?;
-            if self.work.has_news {
+            if self.work.has_progress {
                 continue;
             }
             let is_idle = self.work.queue.is_empty() && self.postponed.is_none();
@@ -105,7 +105,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
 
     /// Starts all commands that may run now, and replies to those that have ended.
     async fn run_commands(&mut self) -> io::Result<()> {
-        self.work.has_news = false;
+        self.work.has_progress = false;
         loop {
             self.reply_in_order().await?;
             if self.client.quits || self.end.is_some() || self.work.queue.is_full() {
@@ -146,9 +146,8 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Ok(command) => command,
             Err(refused) => return self.finish(Err(refused.into())).await,
         };
-        let (has_room, queue) =
-            (self.work.queue.make_room(&self.connection.server.running), &self.work.queue);
-        let (run, is_change) = match command.action {
+        let (fits, queue) = (self.work.queue.try_reserve(&self.connection.server.running), &self.work.queue);
+        let (run, is_write) = match command.action {
             Action::Read(run) => (run, false),
             Action::Write(run) => (run, true),
             // What it changes must not affect earlier commands and their replies.
@@ -167,17 +166,17 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         // Maximum number of commands are answered immediately while no other one runs, and need no hashes.
         let keys =
             (queue.uses_keys() || command.keys == Keys::Everything).then(|| call.key_hashes(command.keys));
-        if !has_room || keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_change)) {
+        if !fits || keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_write)) {
             self.postponed = Some(call.words);
             return Ok(());
         }
-        if let Some(tracking) = self.client.tracking.as_ref().filter(|_| !is_change) {
+        if let Some(tracking) = self.client.tracking.as_ref().filter(|_| !is_write) {
             tracking.note_reads(command.keys.of(&call.words));
         }
         let mut running = run(&call);
         // A read of cached keys is ready immediately. In the queue it would pay for the hash of each key.
         if let Either::Right(result) = &mut running
-            && !is_change
+            && !is_write
             && queue.is_empty()
             && let Some(result) = result.now_or_never()
         {
@@ -189,7 +188,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 let keys = keys.unwrap_or_else(|| call.key_hashes(command.keys));
                 self.work
                     .queue
-                    .push_running(Started { read: (!is_change).then_some(run), call, keys }, result);
+                    .push_running(Started { read: (!is_write).then_some(run), call, keys }, result);
                 Ok(())
             }
         }
@@ -283,7 +282,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         }
         reply.write(self.client.version, &mut self.replies);
         drop((reply, buffers));
-        if self.replies.len() >= GATHERED_BYTES || permit.is_some() {
+        if self.replies.len() >= FLUSH_BYTES || permit.is_some() {
             self.write(permit).await?;
         }
         Ok(())

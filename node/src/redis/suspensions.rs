@@ -22,24 +22,28 @@ const DELAY: Duration = Duration::from_millis(100);
 const RECENT: Duration = Duration::from_secs(5);
 
 /// The interval between checks for a disconnect while a client's write is in progress.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Detects that this process was suspended.
 #[derive(Clone, Debug)]
-pub(super) struct Suspensions(Arc<Times>);
+pub(super) struct Suspensions(Arc<SuspensionTimes>);
 
 /// In milliseconds since `start`.
 #[derive(Debug)]
-struct Times {
+struct SuspensionTimes {
     start: Instant,
-    last_look: AtomicU64,
+    last_check: AtomicU64,
     /// When the last suspension ended; 0 if there was none.
     resumed: AtomicU64,
 }
 
 impl Suspensions {
     pub(super) fn new() -> Self {
-        let times = Times { start: Instant::now(), last_look: AtomicU64::new(0), resumed: AtomicU64::new(0) };
+        let times = SuspensionTimes {
+            start: Instant::now(),
+            last_check: AtomicU64::new(0),
+            resumed: AtomicU64::new(0),
+        };
         Suspensions(Arc::new(times))
     }
 
@@ -49,7 +53,7 @@ impl Suspensions {
             if self.is_just_over() {
                 self.0.resumed.store(self.now(), Ordering::Relaxed);
             }
-            self.0.last_look.store(self.now(), Ordering::Relaxed);
+            self.0.last_check.store(self.now(), Ordering::Relaxed);
             sleep(INTERVAL).await;
         }
     }
@@ -62,7 +66,7 @@ impl Suspensions {
 
     /// True if the process was suspended since the last check.
     fn is_just_over(&self) -> bool {
-        self.now() > self.0.last_look.load(Ordering::Relaxed) + (INTERVAL + DELAY).as_millis() as u64
+        self.now() > self.0.last_check.load(Ordering::Relaxed) + (INTERVAL + DELAY).as_millis() as u64
     }
 
     fn now(&self) -> u64 {
@@ -71,20 +75,20 @@ impl Suspensions {
 }
 
 /// Tracks whether a client is still connected after a suspension.
-pub(super) struct Presence {
+pub(super) struct DisconnectCheck {
     suspensions: Suspensions,
-    last_look: Option<Instant>,
+    last_check: Option<Instant>,
 }
 
-impl Presence {
+impl DisconnectCheck {
     pub(super) fn new(suspensions: Suspensions) -> Self {
-        Presence { suspensions, last_look: None }
+        DisconnectCheck { suspensions, last_check: None }
     }
 
     /// True if the client may have disconnected during a suspension. Its input must then be read before its writes
     /// continue.
-    pub(super) fn is_doubtful(&self) -> bool {
-        self.suspensions.is_recent() && self.last_look.is_none_or(|look| look.elapsed() > LOOK_INTERVAL)
+    pub(super) fn needs_check(&self) -> bool {
+        self.suspensions.is_recent() && self.last_check.is_none_or(|check| check.elapsed() > CHECK_INTERVAL)
     }
 
     /// Notes that the input was read, and whether that was its end.
@@ -92,7 +96,7 @@ impl Presence {
     /// # Errors
     /// If the client has left.
     pub(super) fn note(&mut self, input_has_ended: bool) -> io::Result<()> {
-        self.last_look = Some(Instant::now());
+        self.last_check = Some(Instant::now());
         if input_has_ended {
             let reason = "the client left while this process was suspended";
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason));
@@ -106,21 +110,21 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_is_looked_for_only_after_a_suspension() {
+    async fn a_client_is_checked_only_after_a_suspension() {
         let suspensions = Suspensions::new();
         let watch = suspensions.clone();
         let watching = tokio::spawn(async move { watch.watch().await });
-        let mut presence = Presence::new(suspensions);
+        let mut disconnect_check = DisconnectCheck::new(suspensions);
         sleep(INTERVAL * 20).await;
-        assert!(!presence.is_doubtful());
+        assert!(!disconnect_check.needs_check());
         // No task runs meanwhile, as in a process that is suspended.
         watching.abort();
         tokio::time::advance(INTERVAL * 10).await;
-        assert!(presence.is_doubtful());
-        assert!(presence.note(false).is_ok());
-        assert!(!presence.is_doubtful());
-        tokio::time::advance(LOOK_INTERVAL * 2).await;
-        assert!(presence.is_doubtful());
-        assert!(presence.note(true).is_err());
+        assert!(disconnect_check.needs_check());
+        assert!(disconnect_check.note(false).is_ok());
+        assert!(!disconnect_check.needs_check());
+        tokio::time::advance(CHECK_INTERVAL * 2).await;
+        assert!(disconnect_check.needs_check());
+        assert!(disconnect_check.note(true).is_err());
     }
 }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::redis::database::Database;
 use crate::redis::reply::Reply;
-use crate::redis::tracking::keys::{Forgotten, Readers, TrackedKeys};
+use crate::redis::tracking::keys::{Readers, TrackedKeys, UntrackedKey};
 
 /// Maximum number of purges queued for repetition. Beyond that, the last one is widened to all keys.
 const MAX_PURGES: usize = 1024;
@@ -31,13 +31,13 @@ const MAX_WAITING_BYTES: usize = 128 << 10;
 #[derive(Debug)]
 pub(super) struct Tracker {
     database: Database,
-    state: Mutex<State>,
+    state: Mutex<TrackerState>,
     /// Notified when a key expires before all others.
     expires_sooner: Notify,
 }
 
 #[derive(Debug)]
-struct State {
+struct TrackerState {
     keys: TrackedKeys,
     clients: HashMap<u64, Client>,
     next_id: u64,
@@ -50,7 +50,7 @@ struct Client {
     /// Broadcast mode: the client is notified of all keys with one of these prefixes. `None`: only of keys it has read.
     prefixes: Option<Vec<Bytes>>,
     /// The keys to invalidate. `None`: all.
-    to_forget: Option<Vec<Bytes>>,
+    to_invalidate: Option<Vec<Bytes>>,
     waiting_bytes: usize,
     wake: Arc<Notify>,
 }
@@ -58,7 +58,7 @@ struct Client {
 impl Tracker {
     /// Tracks keys in at most `max_bytes` of memory.
     pub(super) fn new(database: Database, max_bytes: usize) -> Self {
-        let state = State { keys: TrackedKeys::new(max_bytes), clients: HashMap::new(), next_id: 0 };
+        let state = TrackerState { keys: TrackedKeys::new(max_bytes), clients: HashMap::new(), next_id: 0 };
         Tracker { database, state: Mutex::new(state), expires_sooner: Notify::new() }
     }
 
@@ -96,7 +96,7 @@ impl Tracker {
                     }
                     let mut state = self.state.lock();
                     while let Some(expired) = state.keys.pop_expired(now) {
-                        state.tell_readers(expired);
+                        state.notify_readers(expired);
                     }
                 }
                 () = self.expires_sooner.notified() => {}
@@ -113,14 +113,14 @@ impl Tracker {
         let needs_no_prefix = groups.iter().any(|group| purge.names.contains(&group.settings().name));
         let PurgeTarget::Keys(keys) = &purge.what else {
             state.keys.clear();
-            return state.clients.values_mut().for_each(Client::forget_all);
+            return state.clients.values_mut().for_each(Client::invalidate_all);
         };
         for key in keys.iter() {
             let key = key.as_bytes();
             let with_group =
                 purge.names.iter().map(|name| Bytes::from([name.as_bytes(), b":", key].concat()));
             let alone = needs_no_prefix.then(|| Bytes::copy_from_slice(key));
-            with_group.chain(alone).for_each(|name| state.tell_of_change(&name));
+            with_group.chain(alone).for_each(|name| state.notify_change(&name));
         }
     }
 }
@@ -142,44 +142,44 @@ fn repeat_later(repeats: &mut VecDeque<(Instant, Arc<Purge>)>, purge: Arc<Purge>
     repeats.extend(at.map(|at| (at, repeated)));
 }
 
-impl State {
+impl TrackerState {
     /// Notifies the clients that may have read a key, or subscribe to its prefix.
-    fn tell_of_change(&mut self, name: &Bytes) {
+    fn notify_change(&mut self, name: &Bytes) {
         let readers = self.keys.remove(name);
         for client in self.clients.values_mut() {
-            let is_told = match &client.prefixes {
+            let is_affected = match &client.prefixes {
                 None => readers.contains(client.reader),
                 Some(prefixes) => {
                     prefixes.is_empty() || prefixes.iter().any(|prefix| name.starts_with(prefix))
                 }
             };
-            if is_told {
-                client.forget(name.clone());
+            if is_affected {
+                client.invalidate_key(name.clone());
             }
         }
     }
 
     /// Notifies the clients that may have read a key that is no longer tracked.
-    fn tell_readers(&mut self, Forgotten { name, readers }: Forgotten) {
-        let told = self.clients.values_mut().filter(|client| readers.contains(client.reader));
-        told.for_each(|client| client.forget(name.clone()));
+    fn notify_readers(&mut self, UntrackedKey { name, readers }: UntrackedKey) {
+        let affected = self.clients.values_mut().filter(|client| readers.contains(client.reader));
+        affected.for_each(|client| client.invalidate_key(name.clone()));
     }
 }
 
 impl Client {
-    fn forget(&mut self, name: Bytes) {
+    fn invalidate_key(&mut self, name: Bytes) {
         self.waiting_bytes += size_of::<Bytes>() + name.len();
         if self.waiting_bytes > MAX_WAITING_BYTES {
-            return self.forget_all();
+            return self.invalidate_all();
         }
-        if let Some(names) = &mut self.to_forget {
+        if let Some(names) = &mut self.to_invalidate {
             names.push(name);
         }
         self.wake.notify_one();
     }
 
-    fn forget_all(&mut self) {
-        self.to_forget = None;
+    fn invalidate_all(&mut self) {
+        self.to_invalidate = None;
         self.wake.notify_one();
     }
 }
@@ -205,8 +205,8 @@ impl Tracking {
         let reader = Readers(1 << (0..u64::BITS).min_by_key(sharing).unwrap_or_default());
         let id = state.next_id;
         state.next_id += 1;
-        let (to_forget, waiting_bytes) = (Some(Vec::new()), 0);
-        let client = Client { reader, prefixes, to_forget, waiting_bytes, wake: Arc::clone(&wake) };
+        let (to_invalidate, waiting_bytes) = (Some(Vec::new()), 0);
+        let client = Client { reader, prefixes, to_invalidate, waiting_bytes, wake: Arc::clone(&wake) };
         state.clients.insert(id, client);
         drop(state);
         Ok(Tracking { tracker: Arc::clone(tracker), id, reader, follows_prefixes, wake })
@@ -237,12 +237,12 @@ impl Tracking {
         }
     }
 
-    fn note(&self, state: &mut State, key: &Bytes) {
+    fn note(&self, state: &mut TrackerState, key: &Bytes) {
         if let Some(replaced) = state.keys.note(key, self.reader) {
-            state.tell_readers(replaced);
+            state.notify_readers(replaced);
         }
         while let Some(oldest) = state.keys.pop_excess() {
-            state.tell_readers(oldest);
+            state.notify_readers(oldest);
         }
     }
 
@@ -262,7 +262,7 @@ impl Tracking {
         let mut state = self.tracker.state.lock();
         let client = state.clients.get_mut(&self.id)?;
         client.waiting_bytes = 0;
-        match client.to_forget.replace(Vec::new()) {
+        match client.to_invalidate.replace(Vec::new()) {
             None => Some(invalidate(Reply::Nil)),
             Some(names) if names.is_empty() => None,
             Some(names) => Some(invalidate(Reply::Array(names.into_iter().map(Reply::Bulk).collect()))),

@@ -38,7 +38,7 @@ struct Transaction {
 }
 
 /// The commands that are not queued, but run immediately.
-const AT_ONCE: [&str; 7] = ["exec", "discard", "multi", "watch", "quit", "reset", "hello"];
+const UNQUEUED_COMMANDS: [&str; 7] = ["exec", "discard", "multi", "watch", "quit", "reset", "hello"];
 
 impl Transactions {
     /// True while the commands of a transaction run.
@@ -55,7 +55,7 @@ impl Transactions {
         max_bytes: usize,
     ) -> Option<Reply> {
         let transaction = self.open.as_mut()?;
-        if AT_ONCE.iter().any(|name| words[0].eq_ignore_ascii_case(name.as_bytes())) {
+        if UNQUEUED_COMMANDS.iter().any(|name| words[0].eq_ignore_ascii_case(name.as_bytes())) {
             return None;
         }
         let too_large = (self.bytes + bytes_of(words) > max_bytes).then(|| {

@@ -26,7 +26,7 @@ pub(super) struct Watched {
     /// The value is not kept, because it may be large.
     tag: Option<ETag>,
     /// The version of the write that stored the value. It distinguishes the value from an equal one stored later.
-    change: Option<u64>,
+    version: Option<u64>,
     /// True if the client has read a different value since. A missing key has no version, so this is the only sign that
     /// it was created and removed again.
     has_read_other: bool,
@@ -38,14 +38,14 @@ fn tag_of(entry: Option<&Entry>) -> Option<ETag> {
 
 impl Watched {
     pub(super) fn new(key: GroupKey, present: Option<&Entry>) -> Self {
-        let change = present.and_then(|entry| entry.source_version);
-        Watched { key, tag: tag_of(present), change, has_read_other: false }
+        let version = present.and_then(|entry| entry.source_version);
+        Watched { key, tag: tag_of(present), version, has_read_other: false }
     }
 
     /// True if the key, which now has this entry, was not changed.
     pub(super) fn is_unchanged(&self, present: Option<&Entry>) -> bool {
-        let change = present.and_then(|entry| entry.source_version);
-        !self.has_read_other && self.change == change && self.tag == tag_of(present)
+        let version = present.and_then(|entry| entry.source_version);
+        !self.has_read_other && self.version == version && self.tag == tag_of(present)
     }
 }
 

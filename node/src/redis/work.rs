@@ -7,32 +7,32 @@ use std::task::Poll;
 
 use tokio::io::AsyncRead;
 
-use crate::redis::input::{Input, PATIENCE};
+use crate::redis::input::{IDLE_TIMEOUT, Input};
 use crate::redis::queue::Queue;
-use crate::redis::suspensions::Presence;
+use crate::redis::suspensions::DisconnectCheck;
 
 /// The input and the running commands of a session.
 pub(super) struct Work<I> {
     pub(super) input: Input<I>,
     pub(super) queue: Queue,
-    presence: Presence,
+    disconnect_check: DisconnectCheck,
     /// The size of the commands in a transaction.
     pub(super) transaction_bytes: usize,
     /// True if there was progress that the session has not handled yet.
-    pub(super) has_news: bool,
+    pub(super) has_progress: bool,
     /// Whether the client closed its input without waiting for replies; `None` while the input is open.
-    has_ended_at_once: Option<bool>,
+    closed_without_waiting: Option<bool>,
 }
 
 impl<I: AsyncRead> Work<I> {
-    pub(super) fn new(input: Input<I>, presence: Presence) -> Self {
+    pub(super) fn new(input: Input<I>, disconnect_check: DisconnectCheck) -> Self {
         Work {
             input,
             queue: Queue::default(),
-            presence,
+            disconnect_check,
             transaction_bytes: 0,
-            has_news: false,
-            has_ended_at_once: None,
+            has_progress: false,
+            closed_without_waiting: None,
         }
     }
 
@@ -59,29 +59,29 @@ impl<I: AsyncRead> Work<I> {
     /// If writes are in progress and the client has given up, or disconnected while this process was suspended.
     pub(super) async fn progress(&mut self) -> io::Result<()> {
         let in_use = self.in_use();
-        let Work { input, queue, presence, .. } = self;
-        let is_changing = queue.changes > 0;
-        if is_changing && input.has_left {
+        let Work { input, queue, disconnect_check, .. } = self;
+        let is_writing = queue.writes > 0;
+        if is_writing && input.has_given_up {
             return Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
                 "the client left before its change was made",
             ));
         }
-        let must_look = poll_fn(|_| match is_changing && presence.is_doubtful() {
+        let must_check = poll_fn(|_| match is_writing && disconnect_check.needs_check() {
             true => Poll::Ready(()),
             false => Poll::Pending,
         });
         tokio::select! {
             // Check for a disconnect before the client's writes continue.
             biased;
-            () = must_look => {
+            () = must_check => {
                 input.read_all(in_use).await?;
-                presence.note(input.has_ended)?;
+                disconnect_check.note(input.has_ended)?;
             }
             () = queue.next_result() => {}
             read = input.read(in_use) => read?,
         }
-        self.note_news();
+        self.note_progress();
         Ok(())
     }
 
@@ -89,16 +89,16 @@ impl<I: AsyncRead> Work<I> {
     /// Any other client may retry its writes on another node.
     pub(super) async fn wants_no_replies(&mut self) -> io::Result<bool> {
         self.input.read_all(self.in_use()).await?;
-        self.note_news();
-        Ok(self.has_ended_at_once == Some(true))
+        self.note_progress();
+        Ok(self.closed_without_waiting == Some(true))
     }
 
-    fn note_news(&mut self) {
-        self.has_news = true;
+    fn note_progress(&mut self) {
+        self.has_progress = true;
         if self.input.has_ended {
             // Idle time alone is not enough: callers that share a connection keep sending until one of them gives up.
-            self.has_ended_at_once
-                .get_or_insert_with(|| !self.input.has_left && self.queue.longest_wait() <= PATIENCE);
+            self.closed_without_waiting
+                .get_or_insert_with(|| !self.input.has_given_up && self.queue.longest_wait() <= IDLE_TIMEOUT);
         }
     }
 }

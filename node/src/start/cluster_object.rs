@@ -31,7 +31,7 @@ pub(crate) fn documents(text: &str) -> anyhow::Result<Vec<Value>> {
 /// All validation errors, formatted as an API server would.
 pub(crate) fn read(documents: Vec<Value>, before: Option<&Value>) -> anyhow::Result<ClusterFile> {
     let object = find_cluster(&documents)?;
-    let checked = schema::check(&object, before).map_err(|faults| invalid(&object, &faults))?;
+    let checked = schema::check(&object, before).map_err(|errors| invalid(&object, &errors))?;
     Ok(ClusterFile { documents, object, checked })
 }
 
@@ -75,7 +75,7 @@ fn find_cluster(documents: &[Value]) -> anyhow::Result<Value> {
 }
 
 /// Combines validation errors in the format of `kubectl apply`.
-pub(crate) fn invalid(object: &Value, faults: &[String]) -> anyhow::Error {
+pub(crate) fn invalid(object: &Value, errors: &[String]) -> anyhow::Error {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    anyhow::anyhow!("the CacheCluster {name:?} is invalid:\n* {}", faults.join("\n* "))
+    anyhow::anyhow!("the CacheCluster {name:?} is invalid:\n* {}", errors.join("\n* "))
 }

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_text_is_refused_with_its_place() {
+    fn invalid_text_is_rejected_with_its_place() {
         let error = decode(b"a: 1\nname: K\xE4se\n").unwrap_err().to_string();
         assert!(error.starts_with("line 2 has an invalid UTF-8 byte (0xe4)"), "{error}");
         assert!(decode(&[0xFF, 0xFE, 0x00, 0xD8, 0x41, 0x00]).unwrap_err().to_string().contains("UTF-16"));

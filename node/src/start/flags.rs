@@ -16,9 +16,9 @@ use groupcache_process::telemetry::TelemetryArgs;
 
 use crate::dev::DevArgs;
 use crate::start::config::{self, Config};
+use crate::start::config_file::{self, PortFlags};
 use crate::start::file_text;
 use crate::start::members;
-use crate::start::own_file::{self, PortFlags};
 use crate::traces::flags::TraceArgs;
 
 /// A node of groupcache, a read-through cache that applications call with gRPC or HTTP.
@@ -208,7 +208,7 @@ impl Args {
     pub fn into_config(self) -> anyhow::Result<Config> {
         let name = self.name.unwrap_or_default();
         check_name(&name).context("--name")?;
-        let file_config = self.config.as_deref().map(own_file::read).transpose()?.unwrap_or_default();
+        let file_config = self.config.as_deref().map(config_file::read).transpose()?.unwrap_or_default();
         let fixed = match &self.members {
             Some(members) => Some(
                 members::snapshot(&name, members, file_config.configuration.clone())
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn units_are_parsed_and_invalid_ones_refused() {
+    fn units_are_parsed_and_invalid_ones_rejected() {
         let args = Args::try_parse_from([
             "groupcache-node",
             "--name=a",

@@ -27,9 +27,9 @@ pub fn snapshot(me: &str, members: &str, configuration: Configuration) -> anyhow
         bail!("this node, {me:?}, is not among the members ({}): name it in the list, too", names.join(", "));
     }
     let snapshot = Snapshot::new(FIXED_CLUSTER_UID, VERSION, VERSION, voters(&list), list);
-    let snapshot = snapshot.map_err(|faults| {
-        let faults: Vec<_> = faults.iter().map(ToString::to_string).collect();
-        anyhow::anyhow!("the list of members is invalid: {}", faults.join("; "))
+    let snapshot = snapshot.map_err(|errors| {
+        let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
+        anyhow::anyhow!("the list of members is invalid: {}", errors.join("; "))
     })?;
     Ok(convert::unsigned(&convert::snapshot_to_wire(&snapshot, configuration)))
 }

@@ -26,10 +26,10 @@ static RULES: LazyLock<CompiledSchema> = LazyLock::new(|| compile_schema(&PARSED
 pub(crate) fn check(object: &Value, before: Option<&Value>) -> Result<Value, Vec<String>> {
     let schema = &*PARSED;
     let object = kube_cel::apply_defaults(schema, object);
-    let faults = structure::faults(schema, &object);
+    let errors = structure::errors(schema, &object);
     // Like an API server: rules are evaluated only if the structure is valid.
-    if !faults.is_empty() {
-        return Err(faults);
+    if !errors.is_empty() {
+        return Err(errors);
     }
     match validate_compiled(&RULES, &object, before) {
         Ok(()) => Ok(object),
@@ -70,35 +70,35 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_reported_with_the_field() {
+    fn errors_are_reported_with_the_field() {
         let mut faulty = valid_spec();
         faulty["groups"][0]["maxBytes"] = json!("512Ki");
         faulty["groups"][0]["loaderName"] = json!("nobody");
-        let faults = check(&object(&faulty), None).unwrap_err();
+        let errors = check(&object(&faulty), None).unwrap_err();
         assert!(
-            faults[0]
+            errors[0]
                 .starts_with("spec.groups: Invalid value: groups[].loaderName must name an entry of loaders"),
-            "{faults:?}"
+            "{errors:?}"
         );
         assert!(
-            faults[1].starts_with("spec.groups[0].maxValueBytes: Invalid value: maxValueBytes must not be"),
-            "{faults:?}"
+            errors[1].starts_with("spec.groups[0].maxValueBytes: Invalid value: maxValueBytes must not be"),
+            "{errors:?}"
         );
-        assert_eq!(faults.len(), 2, "{faults:?}");
-        let faults = check(&object(&json!({"replica": 3})), None).unwrap_err();
-        assert_eq!(faults, ["unknown field \"spec.replica\""]);
+        assert_eq!(errors.len(), 2, "{errors:?}");
+        let errors = check(&object(&json!({"replica": 3})), None).unwrap_err();
+        assert_eq!(errors, ["unknown field \"spec.replica\""]);
     }
 
     #[test]
-    fn forbidden_changes_are_refused() {
+    fn forbidden_changes_are_rejected() {
         let before = check(&object(&valid_spec()), None).unwrap();
         let mut open = valid_spec();
         open["tls"] = json!({"peer": {"mode": "Disabled"}});
         assert!(check(&object(&open), None).is_ok());
-        let faults = check(&object(&open), Some(&before)).unwrap_err();
+        let errors = check(&object(&open), Some(&before)).unwrap_err();
         assert!(
-            faults[0].starts_with("spec.tls: Invalid value: tls.peer.mode must not be changed"),
-            "{faults:?}"
+            errors[0].starts_with("spec.tls: Invalid value: tls.peer.mode must not be changed"),
+            "{errors:?}"
         );
     }
 
@@ -111,19 +111,19 @@ mod tests {
         assert!(check(&spec(group.clone()), Some(&before)).is_ok());
         let mut none = group.clone();
         none["maxKeys"] = json!(0);
-        let faults = check(&spec(none), None).unwrap_err();
-        assert!(faults[0].starts_with("spec.groups[0].maxKeys: Invalid value: 0"), "{faults:?}");
+        let errors = check(&spec(none), None).unwrap_err();
+        assert!(errors[0].starts_with("spec.groups[0].maxKeys: Invalid value: 0"), "{errors:?}");
         let mut owned = valid_spec();
         owned["groups"] = json!([{"name": "sessions", "maxBytes": "64Mi"}]);
-        let faults = check(&object(&owned), Some(&before)).unwrap_err();
-        assert!(faults[0].contains("mode must not change"), "{faults:?}");
+        let errors = check(&object(&owned), Some(&before)).unwrap_err();
+        assert!(errors[0].contains("mode must not change"), "{errors:?}");
         let copies =
             |copies| spec(json!({"name": "pages", "loader": "None", "copies": copies, "maxBytes": "64Mi"}));
-        let faults = check(&copies(2), Some(&check(&copies(1), None).unwrap())).unwrap_err();
-        assert!(faults[0].contains("loader and copies must not change"), "{faults:?}");
+        let errors = check(&copies(2), Some(&check(&copies(1), None).unwrap())).unwrap_err();
+        assert!(errors[0].contains("loader and copies must not change"), "{errors:?}");
         let mut stale = group;
         (stale["ttlSeconds"], stale["staleIfErrorSeconds"]) = (json!(60), json!(60));
-        let faults = check(&spec(stale), None).unwrap_err();
-        assert!(faults[0].contains("they only affect loads"), "{faults:?}");
+        let errors = check(&spec(stale), None).unwrap_err();
+        assert!(errors[0].contains("they only affect loads"), "{errors:?}");
     }
 }

@@ -63,7 +63,7 @@ impl Collector {
         let given =
             |flag: &Option<String>| Some(flag.as_deref()?.trim().to_owned()).filter(|text| !text.is_empty());
         let (url, path) = match (given(&args.otlp_traces_endpoint), given(&args.otlp_endpoint)) {
-            (Some(whole), _) => (whole, ""),
+            (Some(full_url), _) => (full_url, ""),
             (None, Some(base)) => (base.trim_end_matches('/').to_owned(), "/v1/traces"),
             (None, None) => return Ok(None),
         };
@@ -105,9 +105,9 @@ fn tls(args: &TraceArgs, address: &str) -> anyhow::Result<rustls::ClientConfig> 
     let read =
         |file: &std::path::Path| file_text::read(file).with_context(|| format!("reading {}", file.display()));
     let expected = ServerRequirements::parse(file.map(read).transpose()?.as_deref(), None, address);
-    let faults = |faults: Vec<_>| faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+    let errors = |errors: Vec<_>| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     let expected =
-        expected.map_err(|all| anyhow!("the collector's certificate cannot be checked: {}", faults(all)))?;
+        expected.map_err(|all| anyhow!("the collector's certificate cannot be checked: {}", errors(all)))?;
     Ok(anonymous_config(&expected))
 }
 

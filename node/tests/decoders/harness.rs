@@ -17,8 +17,8 @@ use groupcache_member::metrics::SnapshotMetrics;
 use groupcache_member::ports::deadlines::MAX_DEADLINE;
 use groupcache_member::wire;
 use groupcache_member::wire::fetches::fetched;
-use groupcache_node::http::request::{TIMEOUT_HEADER, What, parse};
-use groupcache_node::start::own_file;
+use groupcache_node::http::request::{TIMEOUT_HEADER, Target, parse};
+use groupcache_node::start::config_file;
 use groupcache_proto::cluster::{self, SignedSnapshot};
 use groupcache_proto::{cache, convert, family, loader};
 use groupcache_sources::loaders::freshness;
@@ -46,10 +46,10 @@ pub(crate) const DECODERS: &[(&str, Decode)] = &[
 const GROUP_BYTES: u64 = 1 << 30;
 
 /// Maximum number of errors in a response, with a last line that counts the others.
-const MAX_FAULTS: usize = 65;
+const MAX_ERRORS: usize = 65;
 
 /// The longest text of an error, with the sign that it was cut.
-const MAX_FAULT_CHARS: usize = 513;
+const MAX_ERROR_CHARS: usize = 513;
 
 /// A pushed snapshot. It is adopted, or rejected with a bounded list of errors and without any effect.
 fn snapshot(bytes: &[u8]) -> bool {
@@ -87,11 +87,11 @@ fn snapshot(bytes: &[u8]) -> bool {
         }
         Outcome::Refused(faults) => {
             assert!(
-                !faults.is_empty() && faults.len() <= MAX_FAULTS,
+                !faults.is_empty() && faults.len() <= MAX_ERRORS,
                 "{} faults in the response",
                 faults.len()
             );
-            assert!(faults.iter().all(|fault| fault.chars().count() <= MAX_FAULT_CHARS), "{faults:?}");
+            assert!(faults.iter().all(|fault| fault.chars().count() <= MAX_ERROR_CHARS), "{faults:?}");
             assert!(membership.in_force().is_none(), "a refused snapshot must not be in force");
             false
         }
@@ -225,16 +225,18 @@ fn parse_path(bytes: &[u8]) -> Option<(String, Option<Bytes>)> {
             );
         }
     }
-    parsed.map(|request| match request.what {
-        What::Key(key) => (request.group, Some(key)),
-        What::All => (request.group, None),
+    parsed.map(|request| match request.target {
+        Target::Key(key) => (request.group, Some(key)),
+        Target::All => (request.group, None),
     })
 }
 
 /// The configuration file of a node with a fixed membership.
 fn fixed_configuration(bytes: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(bytes) else { return false };
-    let Ok(own_file::Own { configuration: wire, .. }) = own_file::parse(text) else { return false };
+    let Ok(config_file::ConfigFile { configuration: wire, .. }) = config_file::parse(text) else {
+        return false;
+    };
     let again = cluster::Configuration::decode(wire.encode_to_vec().as_slice());
     assert_eq!(again.as_ref(), Ok(&wire), "encoding and decoding must not change it");
     check_configuration(&wire)

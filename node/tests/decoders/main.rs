@@ -68,7 +68,7 @@ fn every_folder_of_seeds_belongs_to_a_decoder() {
 }
 
 #[test]
-fn every_seed_is_accepted_or_refused_without_a_panic() {
+fn every_seed_is_accepted_or_rejected_without_a_panic() {
     for (name, decode) in DECODERS {
         decode_seeds(name, *decode);
     }

@@ -49,7 +49,7 @@ async fn each_invalid_request_gets_its_own_error() {
 }
 
 #[tokio::test]
-async fn a_node_without_a_membership_refuses_every_request_as_not_ready() {
+async fn a_node_without_a_membership_rejects_every_request_as_not_ready() {
     let node = start(config("a")).await;
     let mut client = client(&node).await;
     for status in [
@@ -89,7 +89,7 @@ async fn a_call_ends_at_its_deadline_and_does_not_delay_others() {
 }
 
 #[tokio::test]
-async fn loads_that_exceed_concurrency_and_queue_are_refused_at_once() {
+async fn loads_that_exceed_concurrency_and_queue_are_rejected_immediately() {
     let source = Source::start().await;
     let mut configuration = users(source.address);
     configuration.loaders[0].max_in_flight = 1;

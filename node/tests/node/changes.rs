@@ -110,7 +110,7 @@ async fn flush_and_remove_many_reach_every_node() {
 }
 
 #[tokio::test]
-async fn a_set_over_the_limit_is_refused_and_changes_nothing() {
+async fn a_set_over_the_limit_is_rejected_and_changes_nothing() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
     let mut client = client(&cluster.nodes[0]).await;
@@ -124,7 +124,7 @@ async fn a_set_over_the_limit_is_refused_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn without_enough_voters_every_change_fails_and_names_the_unreachable_nodes() {
+async fn without_enough_voters_every_write_fails_and_names_the_unreachable_nodes() {
     let source = Source::start().await;
     let mut cluster = Cluster::start(3, users(source.address)).await;
     cluster.nodes.remove(2).kill().await;
@@ -150,7 +150,7 @@ async fn without_enough_voters_every_change_fails_and_names_the_unreachable_node
 }
 
 #[tokio::test]
-async fn with_one_dead_node_a_change_succeeds_if_its_deadline_is_long_enough() {
+async fn with_one_dead_node_a_write_succeeds_if_its_deadline_is_long_enough() {
     let source = Source::start().await;
     let mut cluster = Cluster::start(3, users(source.address)).await;
     let key = cluster.key_of(0, "key");

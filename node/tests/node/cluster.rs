@@ -105,7 +105,7 @@ async fn gets_of_a_dead_nodes_keys_go_to_the_second_owner() {
 }
 
 #[tokio::test]
-async fn a_silent_owner_delays_a_get_only_by_milliseconds() {
+async fn an_unresponsive_owner_delays_a_get_only_by_milliseconds() {
     let source = Source::start().await;
     // The member accepts connections but never answers.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -148,7 +148,7 @@ async fn a_new_process_announces_its_address_to_the_other_nodes() {
 }
 
 #[tokio::test]
-async fn an_owner_sends_signs_of_life_while_it_loads() {
+async fn an_owner_sends_keepalives_while_it_loads() {
     use groupcache_proto::cluster::{FetchRequest, fetch_response::Outcome};
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;

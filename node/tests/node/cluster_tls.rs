@@ -140,7 +140,7 @@ impl TlsCluster {
 
 /// Fails if a node accepts an unsigned snapshot because the caller has a valid certificate.
 #[tokio::test]
-async fn a_snapshot_without_a_trusted_signature_is_refused() {
+async fn a_snapshot_without_a_trusted_signature_is_rejected() {
     let source = Source::start().await;
     let (ours, other) = (authority("ours"), authority("other"));
     let tls_cluster = TlsCluster::start(&source, &ours).await;

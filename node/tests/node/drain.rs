@@ -347,7 +347,7 @@ fn the_process_drains_on_sigterm_and_exits_with_zero() {
 }
 
 #[test]
-fn the_program_prints_every_fault_of_its_configuration_and_fails() {
+fn the_binary_prints_every_error_of_its_configuration_and_fails() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("groups.json");
     let group = r#"{"name": "g", "loader": "nobody", "maxBytes": "0"}"#;

@@ -101,7 +101,7 @@ async fn the_log_is_kept_for_changes_that_are_not_removed_and_for_no_others() {
 
 /// Catches: values that are kept for long although no node learns of their changes.
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_publication_values_are_kept_for_seconds_and_the_node_says_what_to_type() {
+async fn without_a_publication_values_are_kept_for_seconds_and_the_node_says_what_to_run() {
     let server = Postgres::start(&USERS.replace("create publication cache for table users;", ""));
     let fed = FedCluster::start_unfed(1, &settings(&server, &sql(NAMES), &by_id())).await;
     fed.wait_for("1", "name 1").await;
@@ -128,7 +128,7 @@ async fn without_a_publication_values_are_kept_for_seconds_and_the_node_says_wha
 
 /// Catches: slots that nothing reads any more, and that fill the disk of the database.
 #[tokio::test(flavor = "multi_thread")]
-async fn slots_of_former_settings_are_dropped() {
+async fn slots_of_previous_settings_are_dropped() {
     let server = Postgres::start(USERS);
     let mut settings = settings(&server, &sql(NAMES), &by_id());
     let fed = FedCluster::start(1, &settings).await;

@@ -94,7 +94,7 @@ async fn the_advice_leads_from_a_new_server_to_a_feed() {
 
 /// Catches: changes that are silently not sent, and advice that does not help.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_advice_mends_a_publication() {
+async fn the_advice_repairs_a_publication() {
     let server = Postgres::start(&format!(
         "{TABLES} alter table events replica identity full;
          create publication cache for table users, events;
@@ -189,7 +189,7 @@ async fn a_new_feed_waits_until_queries_see_what_ran_before() {
 
 /// Catches: a standby that commits wait for, a slot that fills the disk, and a login that cannot read changes.
 #[tokio::test(flavor = "multi_thread")]
-async fn standbys_forgotten_slots_and_missing_rights_are_named() {
+async fn standbys_forgotten_slots_and_missing_privileges_are_named() {
     let server = Postgres::start(&format!(
         "create role cache login password '{PASSWORD}'; create table users (id int primary key);
          create publication cache for table users;"

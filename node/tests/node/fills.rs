@@ -92,7 +92,7 @@ async fn callers_that_wait_learn_that_there_is_no_value() {
 
 /// Catches: a stalled caller that keeps the others in its process waiting.
 #[tokio::test]
-async fn another_caller_computes_the_value_of_one_that_does_not_go_on() {
+async fn another_caller_computes_the_value_of_one_that_does_not_continue() {
     let (_cluster, client) = start().await;
     let has_begun = Notify::new();
     let never = || async {

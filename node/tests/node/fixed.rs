@@ -47,7 +47,7 @@ fn disagreement(node: &Node) -> Option<String> {
 
 /// Fails if nodes compare only the versions of their memberships.
 #[tokio::test]
-async fn a_node_with_another_list_of_members_is_refused_and_not_ready() {
+async fn a_node_with_another_list_of_members_is_rejected_and_not_ready() {
     let source = Source::start().await;
     let all = [("a", free_port()), ("b", free_port()), ("c", free_port())];
     // The order of the list and a node's own settings may differ.

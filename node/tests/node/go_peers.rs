@@ -125,7 +125,7 @@ async fn without_go_peers_the_node_answers_not_implemented_instead_of_missing_ke
 }
 
 #[tokio::test]
-async fn a_go_process_with_another_ring_is_counted_as_a_fault() {
+async fn a_go_process_with_another_ring_is_counted_as_a_problem() {
     let source = Source::start().await;
     let cluster = Cluster::start(2, with_go_peers(Library::Golang, vec![], &users(source.address))).await;
     let node = &cluster.nodes[0];

@@ -25,7 +25,7 @@ use crate::support::{Cluster, Source, client, get, http, http_put, metric, remov
 
 /// The response of a process to a GET.
 #[derive(Clone, Debug)]
-enum Answer {
+enum ProcessResponse {
     Value {
         expire: Option<i64>,
         date: Option<SystemTime>,
@@ -42,7 +42,7 @@ enum Answer {
 #[derive(Clone)]
 struct Process {
     url: String,
-    answer: Arc<Mutex<Answer>>,
+    answer: Arc<Mutex<ProcessResponse>>,
     /// The method, path and body of each request.
     requests: Arc<Mutex<Vec<(Method, String, Bytes)>>>,
 }
@@ -52,7 +52,7 @@ impl Process {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let process = Process {
             url: format!("http://{}", listener.local_addr().unwrap()),
-            answer: Arc::new(Mutex::new(Answer::Value { expire: None, date: None })),
+            answer: Arc::new(Mutex::new(ProcessResponse::Value { expire: None, date: None })),
             requests: Arc::default(),
         };
         let router = Router::new().fallback(respond).with_state(process.clone());
@@ -77,7 +77,7 @@ async fn respond(State(process): State<Process>, request: Request) -> Response {
     }
     let answer = process.answer.lock().clone();
     match answer {
-        Answer::Value { expire, date } => {
+        ProcessResponse::Value { expire, date } => {
             let value = Some(Bytes::from_static(b"theirs"));
             *response.body_mut() = GetResponse { value, minute_qps: None, expire }.encode_to_vec().into();
             if let Some(date) = date {
@@ -85,12 +85,12 @@ async fn respond(State(process): State<Process>, request: Request) -> Response {
                 response.headers_mut().insert(DATE, date);
             }
         }
-        Answer::Status(status, text) => {
+        ProcessResponse::Status(status, text) => {
             *response.status_mut() = status;
             *response.body_mut() = text.into();
         }
-        Answer::None => std::future::pending().await,
-        Answer::Huge => *response.body_mut() = vec![0; 9 << 20].into(),
+        ProcessResponse::None => std::future::pending().await,
+        ProcessResponse::Huge => *response.body_mut() = vec![0; 9 << 20].into(),
     }
     response
 }
@@ -146,12 +146,12 @@ async fn a_process_whose_library_has_no_remove_gets_none_and_makes_sets_fail() {
 }
 
 #[tokio::test]
-async fn a_process_that_misbehaves_fails_no_get_and_is_counted_by_its_fault() {
+async fn a_process_that_misbehaves_fails_no_get_and_is_counted_by_its_problem() {
     let (source, process) = (Source::start().await, Process::start().await);
     let (cluster, key) = start_beside(Library::Mailgun, &process, source.address).await;
     let node = &cluster.nodes[0];
-    let status = |status, text| Answer::Status(status, text);
-    let value_at = |expire, date| Answer::Value { expire, date };
+    let status = |status, text| ProcessResponse::Status(status, text);
+    let value_at = |expire, date| ProcessResponse::Value { expire, date };
     let (now, hour) = (SystemTime::now(), Duration::from_secs(3_600));
     let nanos = |time: SystemTime| {
         Some(i64::try_from(time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_nanos()).unwrap())
@@ -160,11 +160,11 @@ async fn a_process_that_misbehaves_fails_no_get_and_is_counted_by_its_fault() {
         (status(StatusCode::OK, "\u{7}hello"), key.as_str(), "no_groupcache"),
         (status(StatusCode::FOUND, "over there"), &key, "no_groupcache"),
         (status(StatusCode::NOT_FOUND, "no such group: users\n"), &key, "unknown_group"),
-        (Answer::Huge, &key, "too_large"),
+        (ProcessResponse::Huge, &key, "too_large"),
         (value_at(nanos(now - hour), None), "theirs", "expired"),
         // The clock of the process is an hour behind. By that clock the value lives for another minute.
         (value_at(nanos(now - hour + Duration::from_secs(60)), Some(now - hour)), "theirs", "clock"),
-        (Answer::None, &key, "unreachable"),
+        (ProcessResponse::None, &key, "unreachable"),
     ] {
         *process.answer.lock() = answer.clone();
         let series = format!("groupcache_go_faults_total{{fault=\"{fault}\"}}");
@@ -188,10 +188,10 @@ async fn an_error_of_the_processs_loader_is_returned_and_not_retried() {
     let (source, process) = (Source::start().await, Process::start().await);
     let (cluster, key) = start_beside(Library::GroupcacheGo, &process, source.address).await;
     let path = format!("/v1/groups/users/keys/{key}");
-    *process.answer.lock() = Answer::Status(StatusCode::SERVICE_UNAVAILABLE, "the disk is full\n");
+    *process.answer.lock() = ProcessResponse::Status(StatusCode::SERVICE_UNAVAILABLE, "the disk is full\n");
     let answer = http(cluster.nodes[0].data, "GET", &path, "").await;
     assert!(answer.starts_with("HTTP/1.1 502 ") && answer.contains("the disk is full"), "{answer}");
-    *process.answer.lock() = Answer::Status(StatusCode::NOT_FOUND, "no row\n");
+    *process.answer.lock() = ProcessResponse::Status(StatusCode::NOT_FOUND, "no row\n");
     let answer = http(cluster.nodes[0].data, "GET", &path, "").await;
     assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
     assert_eq!(source.loads_of(&key), 0);
@@ -199,7 +199,7 @@ async fn an_error_of_the_processs_loader_is_returned_and_not_retried() {
 
 /// Fails if Go processes must acknowledge writes to a group that they do not know.
 #[tokio::test]
-async fn a_group_without_a_loader_is_not_shared_with_go_processes() {
+async fn a_key_value_group_is_not_shared_with_go_processes() {
     let (source, process) = (Source::start().await, Process::start().await);
     let mut settings = settings(&users(source.address)).unwrap();
     let sessions = "{ name: sessions, mode: Replicated, maxBytes: 1Mi }";

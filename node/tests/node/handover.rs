@@ -38,7 +38,7 @@ fn stats(node: &Node) -> groupcache_group::stats::Stats {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_added_node_takes_over_its_share_and_no_key_is_loaded_again() {
+async fn an_added_node_receives_its_partition_and_no_key_is_loaded_again() {
     let source = Source::start().await;
     let configuration =
         Configuration { staleness_bound_ms: 1_000, purge_timeout_ms: 500, ..users(source.address) };

@@ -65,7 +65,7 @@ fn message(key: &str) -> Vec<u8> {
     [&[0], &u32::try_from(message.len()).unwrap().to_be_bytes()[..], &message].concat()
 }
 
-fn whole_get(stream: u32, key: &str) -> Vec<u8> {
+fn complete_get(stream: u32, key: &str) -> Vec<u8> {
     [head(stream), frame(DATA, END_STREAM, stream, &message(key))].concat()
 }
 
@@ -196,7 +196,7 @@ async fn responses_that_are_ready_together_are_written_together() {
         let streams = || streams(numbers.clone());
         // All arrive at once.
         client.writes.store(0, Ordering::Relaxed);
-        client.send(&streams().flat_map(|stream| whole_get(stream, key)).collect::<Vec<_>>()).await;
+        client.send(&streams().flat_map(|stream| complete_get(stream, key)).collect::<Vec<_>>()).await;
         client.expect(streams(), key).await;
         assert_eq!(client.writes.load(Ordering::Relaxed), 1, "{key}");
     }
@@ -252,7 +252,7 @@ async fn a_call_that_is_no_hit_soon_goes_to_the_router() {
 #[tokio::test(start_paused = true)]
 async fn a_response_waits_for_its_flow_control_window_and_delays_no_other() {
     let mut client = Client::connect(only_hits(&["k"]).await, LARGE_BUFFER, 1).await;
-    client.send(&[whole_get(1, "k"), head(3)].concat()).await;
+    client.send(&[complete_get(1, "k"), head(3)].concat()).await;
     client.wait_until_read().await;
     client.send(&frame(DATA, END_STREAM, 3, &message("k"))).await;
     let mut first_bytes = 0;

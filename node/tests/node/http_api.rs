@@ -3,7 +3,7 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::redis_commands::start_without_loader;
+use crate::redis_commands::start_key_value;
 use crate::support::{Cluster, Source, http, http_put, users, value};
 
 #[tokio::test]
@@ -143,7 +143,7 @@ async fn responses_have_the_headers_for_conditional_requests() {
 }
 
 #[tokio::test]
-async fn a_value_over_the_limit_is_refused_with_or_without_a_content_length() {
+async fn a_value_over_the_limit_is_rejected_with_or_without_a_content_length() {
     let source = Source::start().await;
     let mut configuration = users(source.address);
     configuration.groups[0].max_value_bytes = 1000;
@@ -197,8 +197,8 @@ async fn a_client_that_expects_100_continue_gets_it_or_an_error() {
 
 /// Catches: a condition that is not checked atomically with the write, so that two callers succeed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_with_a_condition_is_made_only_if_the_present_value_fits() {
-    let cluster = start_without_loader(2).await;
+async fn a_conditional_write_is_applied_only_if_the_current_value_matches() {
+    let cluster = start_key_value(2).await;
     let nodes = [cluster.nodes[0].data, cluster.nodes[1].data];
     let path = "/v1/groups/sessions/keys/k";
     let puts = (0..20).map(|n| async move {

@@ -216,7 +216,7 @@ async fn the_age_of_a_loaded_value_is_subtracted_from_its_ttl() {
 
 /// Fails if the circuit breaker counts the rejection of a key as a failure of the source.
 #[tokio::test]
-async fn refused_keys_do_not_open_the_circuit_breaker() {
+async fn rejected_keys_do_not_open_the_circuit_breaker() {
     let web = start_web_server().await;
     let cluster = Cluster::start(1, with_http_loader(&web.url)).await;
     let mut client = client(&cluster.nodes[0]).await;

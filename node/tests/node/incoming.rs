@@ -246,7 +246,7 @@ async fn incomplete_messages_of_streams_count_towards_the_memory_limit_and_time_
 
 /// Fails if such a service accepts messages of up to 4 MB, which is the library's default.
 #[tokio::test]
-async fn services_with_small_requests_refuse_large_messages() {
+async fn services_with_small_requests_reject_large_messages() {
     let source = Source::start().await;
     let cluster = start_nodes(1, &source, 192 << 20).await;
     let too_large = Some((Code::OutOfRange as i32).to_string());
@@ -265,7 +265,7 @@ async fn services_with_small_requests_refuse_large_messages() {
 
 /// Fails if clients that stop within their requests keep all memory from the others until their deadlines.
 #[tokio::test]
-async fn clients_that_stop_sending_lose_their_memory_when_another_one_is_refused() {
+async fn clients_that_stop_sending_lose_their_memory_when_another_one_is_rejected() {
     const BYTES: usize = 1 << 20;
     let source = Source::start().await;
     // 1/8 of the memory is for data in flight, and 1/4 of that for requests: eight of these.

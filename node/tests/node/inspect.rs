@@ -8,7 +8,7 @@ use crate::support::{Cluster, Source, channel, client, get, http, users, value};
 use crate::tokens::{OTHER, READER, authorized, start_with_tokens};
 
 #[tokio::test]
-async fn a_node_tells_its_ring_its_hot_keys_and_why_a_key_is_not_cached() {
+async fn a_node_reports_its_ring_its_hot_keys_and_why_a_key_is_not_cached() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
     let node = &cluster.nodes[0];

@@ -42,7 +42,7 @@ fn code(answer: Result<Loaded, LoadError>) -> i32 {
 }
 
 #[tokio::test]
-async fn a_call_that_the_loader_has_not_processed_is_sent_again_at_once() {
+async fn a_call_that_the_loader_has_not_processed_is_sent_again_immediately() {
     for refusal in [Reaction::GoAway, Reaction::AnnounceGoAway, Reaction::Reset(REFUSED_STREAM)] {
         // The first connection answers one call and rejects the second.
         let source = ScriptedLoader::start(move |connection, place| match (connection, place, &refusal) {
@@ -126,7 +126,7 @@ async fn no_load_fails_on_a_connection_that_was_closed_while_idle() {
 
 /// Fails if the node still uses a connection on which a call has timed out.
 #[tokio::test]
-async fn a_silent_connection_delays_only_one_load() {
+async fn an_unresponsive_connection_delays_only_one_load() {
     let source = ScriptedLoader::start(|connection, place| match (connection, place) {
         (1, 2) => Reaction::Hang,
         _ => Reaction::Answer("ada"),

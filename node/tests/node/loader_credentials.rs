@@ -79,7 +79,7 @@ async fn failure(loader: &Arc<dyn Loader>, name: &str) -> (i32, String) {
 
 /// Catches: a token that is used until a restart, or that is in a message.
 #[tokio::test]
-async fn every_load_has_the_present_headers_and_no_message_has_a_secret() {
+async fn every_load_has_the_current_headers_and_no_message_has_a_secret() {
     let fixture = Fixture::start().await;
     fixture.write("keys_api", "first-api-key\n");
     fixture.write("keys_token", "first-token");
@@ -115,7 +115,7 @@ async fn every_load_has_the_present_headers_and_no_message_has_a_secret() {
 
 /// Catches: connections that keep presenting a replaced certificate, and loads that fail while it is replaced.
 #[tokio::test]
-async fn a_renewed_certificate_is_presented_at_once_and_no_load_fails() {
+async fn a_renewed_certificate_is_presented_immediately_and_no_load_fails() {
     let fixture = Fixture::start().await;
     for loader in &fixture.loaders("{}") {
         let (_, message) = failure(loader, "ada").await;

@@ -298,7 +298,7 @@ async fn certificate_authorities_can_be_replaced_while_the_node_runs() {
 }
 
 #[tokio::test]
-async fn a_snapshot_with_an_invalid_ca_bundle_is_refused() {
+async fn a_snapshot_with_an_invalid_ca_bundle_is_rejected() {
     let ours = Authority::new("ours");
     let loader = TlsLoader::start(ours.server_config("127.0.0.1", 2100)).await;
     let mut node = TestNode::start().await;

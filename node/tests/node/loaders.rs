@@ -135,12 +135,12 @@ pub(crate) fn settings(kind: LoaderKind) -> LoaderSettings {
 }
 
 /// The loader of each group. They share this memory.
-fn loaders(room: &MemoryBudget, groups: &[(&str, &LoaderKind)]) -> Vec<Arc<dyn Loader>> {
+fn loaders(budget: &MemoryBudget, groups: &[(&str, &LoaderKind)]) -> Vec<Arc<dyn Loader>> {
     let configured: Vec<_> = groups
         .iter()
         .map(|(group, kind)| (Arc::from(*group), CACHE_LIMITS, settings((*kind).clone())))
         .collect();
-    Loaders::new(room.clone(), LoadMetrics::default(), Secrets::new(PathBuf::new())).make(&configured)
+    Loaders::new(budget.clone(), LoadMetrics::default(), Secrets::new(PathBuf::new())).make(&configured)
 }
 
 pub(crate) fn key(key: &impl ToString) -> Key {
@@ -239,8 +239,8 @@ async fn a_loader_without_load_many_gets_single_loads_from_then_on() {
 #[tokio::test]
 async fn values_that_exceed_one_message_are_loaded_singly_and_later_in_smaller_calls() {
     let source = Source::default();
-    let room = MemoryBudget::new(64 << 20);
-    let loader = &loaders(&room, &[("users", &source.start().await)])[0];
+    let budget = MemoryBudget::new(64 << 20);
+    let loader = &loaders(&budget, &[("users", &source.start().await)])[0];
     let answers = load_many(loader, "users", vec![MIB; 10]).await.unwrap();
     assert!(
         answers
@@ -254,7 +254,7 @@ async fn values_that_exceed_one_message_are_loaded_singly_and_later_in_smaller_c
     // A single value that is too large is rejected before it is read.
     let error = load(loader, "users", key(&(9 * MIB))).await.unwrap_err();
     assert!(error.to_string().contains("its answer has 9437"), "{error}");
-    assert_eq!(room.taken(), 0);
+    assert_eq!(budget.taken(), 0);
 }
 
 /// Fails with HTTP/2 windows of the usual size: values that wait for memory then fill the connection, and the value
@@ -299,22 +299,22 @@ async fn a_stalled_loader_does_not_delay_other_groups() {
     let request_count: Arc<Mutex<usize>> = Arc::default();
     let source = Source::default();
     let (stalling, working) = (start_stalling_loader(Arc::clone(&request_count)).await, source.start().await);
-    let room = MemoryBudget::new(8 << 20);
-    let loaders = loaders(&room, &[("stalls", &stalling), ("users", &working)]);
+    let budget = MemoryBudget::new(8 << 20);
+    let loaders = loaders(&budget, &[("stalls", &stalling), ("users", &working)]);
     let stalled: Vec<_> = (0..20)
         .map(|number| {
             let loader = Arc::clone(&loaders[0]);
             tokio::spawn(async move { load(&loader, "stalls", key(&format!("k{number}"))).await })
         })
         .collect();
-    while *request_count.lock() < 20 || room.taken() < 4 << 20 {
+    while *request_count.lock() < 20 || budget.taken() < 4 << 20 {
         tokio::task::yield_now().await;
     }
     for number in 0..20 {
         let load = load(&loaders[1], "users", key(&(MIB - number)));
         timeout(Duration::from_secs(5), load).await.expect("the load is delayed").unwrap();
     }
-    assert_eq!(room.taken(), 4 << 20, "the stalled group may use half of the memory");
+    assert_eq!(budget.taken(), 4 << 20, "the stalled group may use half of the memory");
     for load in stalled {
         load.abort();
     }

@@ -154,7 +154,7 @@ async fn an_invalid_key_fails_alone_wherever_it_stands() {
 }
 
 #[tokio::test]
-async fn an_owner_sends_signs_of_life_while_it_loads_several_keys() {
+async fn an_owner_sends_keepalives_while_it_loads_several_keys() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
     let request = fetch_many(&["slow-1", "none", "fail", "fast"], 10_000);
@@ -193,7 +193,7 @@ async fn a_key_that_exceeds_the_deadline_ends_the_response_after_the_keys_before
 }
 
 #[tokio::test]
-async fn an_invalid_fetch_many_is_refused() {
+async fn an_invalid_fetch_many_is_rejected() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
     let node = &cluster.nodes[0];

@@ -25,7 +25,7 @@ fn only_member(node: &Node) -> Vec<Member> {
 
 /// Fails if the response and the log are as large as the errors that a caller sends.
 #[tokio::test]
-async fn a_snapshot_with_many_faults_gets_a_short_response() {
+async fn a_snapshot_with_many_errors_gets_a_short_response() {
     let node = start(config("a")).await;
     let mut wrong = snapshot(Version::new(1, 1), only_member(&node), Configuration::default());
     let invalid_member = groupcache_proto::cluster::Member { name: "B A D".into(), ..Default::default() };
@@ -58,7 +58,7 @@ async fn the_response_to_a_push_has_its_outcome_and_the_version_in_force() {
 }
 
 #[tokio::test]
-async fn a_push_or_call_for_another_node_or_process_is_refused() {
+async fn a_push_or_call_for_another_node_or_process_is_rejected() {
     let node = start(changed("a", |member| member.pod_uid = "uid-a".into())).await;
     let signed =
         convert::unsigned(&snapshot(Version::new(1, 1), only_member(&node), Configuration::default()));
@@ -85,7 +85,7 @@ async fn a_push_or_call_for_another_node_or_process_is_refused() {
 
 /// Fails if the node is ready before it has its first read lease, or stays not ready afterwards.
 #[tokio::test]
-async fn a_node_is_ready_once_it_is_a_member_and_has_grants() {
+async fn a_node_is_ready_once_it_is_a_member_and_holds_a_lease() {
     let node = start(config("a")).await;
     let reason = |name: &str| {
         let missing = node.readiness().missing().into_iter().find(|missing| missing.name == name);

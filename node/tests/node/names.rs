@@ -9,7 +9,7 @@ use crate::support::Source;
 
 /// Fails if a request has the name of the group but not its aliases.
 #[tokio::test]
-async fn a_node_refuses_calls_for_a_group_that_it_knows_by_other_names() {
+async fn a_node_rejects_calls_for_a_group_that_it_knows_by_other_names() {
     let source = Source::start().await;
     let (_cluster, a) = start_node(&source).await;
     let peers = peers(long_idle_timeout());
@@ -25,7 +25,7 @@ async fn a_node_refuses_calls_for_a_group_that_it_knows_by_other_names() {
 
 /// Fails if the response lacks the voter's age. A host that was paused would then keep serving old entries.
 #[tokio::test]
-async fn a_voter_sends_its_age_with_each_grant() {
+async fn a_voter_sends_its_age_with_each_lease() {
     let source = Source::start().await;
     let (_cluster, a) = start_node(&source).await;
     let peers = peers(long_idle_timeout());

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::loaders::settings;
-use crate::postgres_server::{Answer, NAME, PASSWORD, Postgres, SqlLoader, value};
+use crate::postgres_server::{LoadResult, NAME, PASSWORD, Postgres, SqlLoader, value};
 
 const INVALID_ARGUMENT: i32 = 3;
 const FAILED_PRECONDITION: i32 = 9;
@@ -26,14 +26,14 @@ const END_CONNECTIONS: &str =
 /// Catches: an answer with another row, an entry for another spelling of a key, which no Remove of the key deletes, and
 /// a key that makes the others fail.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_of_any_kind_has_its_own_row_no_row_or_a_refusal() {
+async fn a_key_of_any_kind_has_its_own_row_no_row_or_a_rejection() {
     let server = Postgres::start(
         "create table kinds (i int, u uuid, t text, y bytea, n numeric, d date, v int);
          insert into kinds values (1, '00000000-0000-0000-0000-000000000001', 'a''b\"\\{,}', '\\x00ff', 1.5,
          '2026-12-21', 7);",
     );
     let found = value("7");
-    let refused = |answer: &Answer| matches!(answer, Err((INVALID_ARGUMENT, reason)) if reason.contains("does not accept this key"));
+    let refused = |answer: &LoadResult| matches!(answer, Err((INVALID_ARGUMENT, reason)) if reason.contains("does not accept this key"));
     let long = "9".repeat(99);
     for (column, hit, absent, invalid) in [
         (
@@ -161,7 +161,7 @@ async fn a_changed_table_is_followed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_query_that_cannot_load_keys_is_refused_with_the_reason() {
+async fn a_query_that_cannot_load_keys_is_rejected_with_the_reason() {
     let server = Postgres::start(USERS);
     for (query, expected) in [
         ("select id, name from users where id = any($1)", "one column with the name key"),

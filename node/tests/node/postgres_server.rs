@@ -115,13 +115,13 @@ impl SqlLoader {
     }
 
     /// Loads one key.
-    pub(crate) async fn get(&self, key: impl AsRef<[u8]>) -> Answer {
+    pub(crate) async fn get(&self, key: impl AsRef<[u8]>) -> LoadResult {
         let key = Key::new(Bytes::copy_from_slice(key.as_ref()), 100).unwrap();
         answer(crate::loaders::load(&self.loader, "users", key).await)
     }
 
     /// Loads several keys in one call.
-    pub(crate) async fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Answer> {
+    pub(crate) async fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<LoadResult> {
         let keys = keys.iter().map(|key| Key::new(Bytes::copy_from_slice(key.as_ref()), 100).unwrap());
         let deadline = Instant::now() + Duration::from_secs(60);
         let request = LoadManyRequest { group: "users".into(), keys: keys.collect(), deadline };
@@ -129,7 +129,7 @@ impl SqlLoader {
     }
 
     /// Waits until a key has this answer.
-    pub(crate) async fn wait_for(&self, key: &str, expected: &Answer) {
+    pub(crate) async fn wait_for(&self, key: &str, expected: &LoadResult) {
         let waiting = async {
             while self.get(key).await != *expected {
                 sleep(Duration::from_millis(50)).await;
@@ -141,14 +141,14 @@ impl SqlLoader {
 }
 
 /// The value of a key, `None` if there is no such key, or the code and the message of a failure.
-pub(crate) type Answer = Result<Option<String>, (i32, String)>;
+pub(crate) type LoadResult = Result<Option<String>, (i32, String)>;
 
 /// The answer for a key that has this value.
-pub(crate) fn value(text: &str) -> Answer {
+pub(crate) fn value(text: &str) -> LoadResult {
     Ok(Some(text.to_owned()))
 }
 
-fn answer(loaded: Result<groupcache_group::loader::Loaded, LoadError>) -> Answer {
+fn answer(loaded: Result<groupcache_group::loader::Loaded, LoadError>) -> LoadResult {
     match loaded {
         Ok(loaded) => Ok(match loaded.outcome {
             Outcome::Value(bytes) => Some(bytes.escape_ascii().to_string()),

@@ -9,7 +9,7 @@ use crate::redis::Client;
 use crate::support::{Cluster, Source, users};
 
 /// Nodes with the group `sessions`, which every node holds.
-pub(crate) async fn start_without_loader(count: usize) -> Cluster {
+pub(crate) async fn start_key_value(count: usize) -> Cluster {
     start_with(count, r#"{"groups":[{"name":"sessions","mode":"Replicated","maxBytes":"16Mi"}]}"#).await
 }
 
@@ -90,8 +90,8 @@ const REPLIES: [(&str, &str); 54] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_that_depend_on_the_present_value_reply_as_redis_does() {
-    check_replies(start_without_loader(2).await).await;
+async fn commands_that_depend_on_the_current_value_reply_as_redis_does() {
+    check_replies(start_key_value(2).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,7 +121,7 @@ async fn check_replies(cluster: Cluster) {
 /// Catches: entries that have expired but still take memory, and count as keys.
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_keys_are_not_counted() {
-    for cluster in [start_without_loader(2).await, start_owned(3, 2).await] {
+    for cluster in [start_key_value(2).await, start_owned(3, 2).await] {
         let mut client = Client::connect(&cluster, 0).await;
         client.call("SET stays 1\r\nSET goes 1 PX 300", "+OK\r\n+OK\r\n").await;
         // Each replica has its own expiry time.
@@ -142,7 +142,7 @@ async fn expired_keys_are_not_counted() {
 /// Catches: the limit of a gRPC message at a port that has no such messages.
 #[tokio::test(flavor = "multi_thread")]
 async fn values_of_one_command_may_be_larger_than_those_of_a_get_many() {
-    let cluster = start_without_loader(1).await;
+    let cluster = start_key_value(1).await;
     let mut client = Client::connect(&cluster, 0).await;
     let values = ["a", "b"].map(|key| key.repeat(1_000_000));
     for value in &values {
@@ -156,8 +156,8 @@ async fn values_of_one_command_may_be_larger_than_those_of_a_get_many() {
 
 /// Catches: commands that are dropped because the reply to an earlier one could not be written.
 #[tokio::test]
-async fn all_commands_of_a_client_that_closes_at_once_are_run() {
-    let cluster = start_without_loader(2).await;
+async fn all_commands_of_a_client_that_closes_immediately_are_run() {
+    let cluster = start_key_value(2).await;
     Client::connect(&cluster, 0).await.send_lines(&["INCR n"; 30].join("\r\n")).await;
     let mut other = Client::connect(&cluster, 1).await;
     let all_ran = async {
@@ -174,8 +174,8 @@ async fn all_commands_of_a_client_that_closes_at_once_are_run() {
 
 /// Catches: an increment that is lost or applied twice, over one connection or several, on one node or several.
 #[tokio::test(flavor = "multi_thread")]
-async fn additions_through_all_nodes_add_up() {
-    add_up(start_without_loader(3).await).await;
+async fn increments_through_all_nodes_add_up() {
+    add_up(start_key_value(3).await).await;
     add_up(start_owned(3, 2).await).await;
 }
 
@@ -216,7 +216,7 @@ async fn sum(client: &mut Client) -> Option<usize> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_runs_in_order_or_not_at_all() {
-    let cluster = start_without_loader(1).await;
+    let cluster = start_key_value(1).await;
     let mut client = Client::connect(&cluster, 0).await;
     client
         .call(
@@ -237,7 +237,7 @@ async fn a_transaction_runs_in_order_or_not_at_all() {
 
 /// With a loader, a value that is changed atomically could be replaced by that of the source at any time.
 #[tokio::test]
-async fn a_group_with_a_loader_refuses_commands_that_depend_on_the_present_value() {
+async fn a_read_through_group_rejects_commands_that_depend_on_the_current_value() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
     let mut client = Client::connect(&cluster, 0).await;
@@ -251,7 +251,7 @@ async fn a_group_with_a_loader_refuses_commands_that_depend_on_the_present_value
 /// A web page can make a browser send such a request to any address.
 #[tokio::test]
 async fn nothing_that_follows_a_line_of_http_is_run() {
-    let cluster = start_without_loader(1).await;
+    let cluster = start_key_value(1).await;
     for line in ["POST / HTTP/1.1", "Host: node"] {
         let mut client = Client::connect(&cluster, 0).await;
         client.send_lines(&format!("{line}\r\nSET a 1")).await;
@@ -315,8 +315,8 @@ async fn a_selected_database_has_only_the_keys_of_its_group() {
 }
 
 #[tokio::test]
-async fn a_lock_is_released_by_its_owner_and_other_scripts_are_refused() {
-    let cluster = start_without_loader(1).await;
+async fn a_lock_is_released_by_its_owner_and_other_scripts_are_rejected() {
+    let cluster = start_key_value(1).await;
     let mut client = Client::connect(&cluster, 0).await;
     let unlock =
         "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end";

@@ -59,7 +59,7 @@ async fn commands_wait_for_memory_while_those_of_all_clients_fill_it() {
 /// Fails if only the bytes of their words count: short words take thirty times as much; or if one transaction may
 /// grow without a limit.
 #[tokio::test]
-async fn a_transaction_of_many_short_words_is_refused_for_its_memory() {
+async fn a_transaction_of_many_short_words_is_rejected_for_its_memory() {
     let source = Source::start().await;
     let cluster = start_nodes(1, &source, 192 << 20).await;
     let mut client = Client::connect(&cluster, 0).await;
@@ -78,7 +78,7 @@ async fn a_transaction_of_many_short_words_is_refused_for_its_memory() {
 
 /// Fails if a write is applied after its client has given up: it would undo what the client did next on another node.
 #[tokio::test]
-async fn a_change_is_dropped_if_its_client_gives_up_but_not_if_the_input_ends_with_it() {
+async fn a_write_is_dropped_if_its_client_gives_up_but_not_if_the_input_ends_with_it() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
     for (key, gives_up, value) in [("slow-1", true, "$6\r\nslow-1\r\n"), ("slow-2", false, "$1\r\nx\r\n")] {
@@ -104,7 +104,7 @@ async fn a_change_is_dropped_if_its_client_gives_up_but_not_if_the_input_ends_wi
 /// Callers that share a connection keep sending until one of them gives up, so the connection is not idle before it
 /// closes.
 #[tokio::test]
-async fn waiting_changes_of_a_busy_client_that_gives_up_are_dropped() {
+async fn waiting_writes_of_a_busy_client_that_gives_up_are_dropped() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
     let mut client = Client::connect(&cluster, 0).await;

@@ -3,7 +3,7 @@
 use futures::future::join_all;
 
 use crate::redis::Client;
-use crate::redis_commands::start_without_loader;
+use crate::redis_commands::start_key_value;
 use crate::support::{Cluster, Source, users};
 
 /// Sends MULTI, the commands and EXEC, and reads everything but the reply of EXEC.
@@ -16,8 +16,8 @@ async fn execute(client: &mut Client, commands: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_is_made_only_if_its_key_was_not_changed() {
-    let cluster = start_without_loader(2).await;
+async fn a_transaction_is_applied_only_if_its_key_was_not_changed() {
+    let cluster = start_key_value(2).await;
     let (mut client, mut other) = (Client::connect(&cluster, 0).await, Client::connect(&cluster, 1).await);
     client.call("WATCH k", "+OK\r\n").await;
     other.call("SET another 1", "+OK\r\n").await;
@@ -62,8 +62,8 @@ async fn a_transaction_is_made_only_if_its_key_was_not_changed() {
 
 /// Catches: a write between the check of the key and the commands.
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_check_and_set_through_all_nodes_lose_no_change() {
-    let cluster = start_without_loader(3).await;
+async fn clients_that_check_and_set_through_all_nodes_lose_no_write() {
+    let cluster = start_key_value(3).await;
     let add_ten = async |node| {
         let (mut client, mut added) = (Client::connect(&cluster, node).await, 0);
         while added < 10 {
@@ -81,8 +81,8 @@ async fn clients_that_check_and_set_through_all_nodes_lose_no_change() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_cannot_be_atomic_is_refused_and_changes_nothing() {
-    let cluster = start_without_loader(1).await;
+async fn a_transaction_that_cannot_be_atomic_is_rejected_and_changes_nothing() {
+    let cluster = start_key_value(1).await;
     let mut client = Client::connect(&cluster, 0).await;
     for (watch, commands, reason) in [
         ("WATCH a b", &["SET a 1"][..], "only one key can be watched"),

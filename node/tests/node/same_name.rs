@@ -43,7 +43,7 @@ async fn check_remove(source: &Source, key: &str, at: &Node, nodes: &[&Node]) {
 
 /// Fails if nodes believe an announcement while the member's previous process still runs, or never do.
 #[tokio::test]
-async fn a_replacement_gets_no_calls_until_the_former_process_has_ended() {
+async fn a_replacement_gets_no_calls_until_the_previous_process_has_ended() {
     let source = Source::start().await;
     let mut cluster = Cluster::start(3, users(source.address)).await;
     let second = start(config("b")).await;
@@ -71,7 +71,7 @@ async fn a_replacement_gets_no_calls_until_the_former_process_has_ended() {
 
 /// Fails if an unresponsive process is replaced while it may still hold a read lease: it may only be partitioned.
 #[tokio::test]
-async fn a_silent_process_is_replaced_after_one_staleness_bound() {
+async fn an_unresponsive_process_is_replaced_after_one_staleness_bound() {
     let source = Source::start().await;
     // The previous process accepts connections, but never answers.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();

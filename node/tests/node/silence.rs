@@ -21,7 +21,7 @@ use crate::support::{Source, apply, config, snapshot, users};
 
 /// Fails without a circuit breaker, or if it also stops heartbeats.
 #[tokio::test]
-async fn a_silent_node_delays_only_the_first_fetches() {
+async fn an_unresponsive_node_delays_only_the_first_fetches() {
     // The node accepts connections but never answers.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let a = Member::active("a", silent.local_addr().unwrap().to_string());
@@ -101,7 +101,7 @@ async fn any_answer_of_a_node_closes_the_circuit_breaker() {
 
 /// Fails if calls on a closed stream wait until they time out, or if no new stream is opened.
 #[tokio::test]
-async fn calls_on_a_broken_connection_fail_at_once_and_the_next_call_succeeds() {
+async fn calls_on_a_broken_connection_fail_immediately_and_the_next_call_succeeds() {
     let source = Source::start().await;
     let (_cluster, proxy, peers, a) = start_behind_proxy(&source).await;
     for round in 1..4 {
@@ -131,7 +131,7 @@ async fn calls_on_a_broken_connection_fail_at_once_and_the_next_call_succeeds() 
 /// Fails if a connection is used until the operating system closes it. That takes a quarter of an hour if the other end
 /// disappeared without closing it.
 #[tokio::test]
-async fn a_silent_connection_is_replaced() {
+async fn an_unresponsive_connection_is_replaced() {
     let source = Source::start().await;
     let (_cluster, proxy, peers, a) = start_behind_proxy(&source).await;
     let purge = || Call { deadline: Instant::now() + Duration::from_millis(100), ..purge_request("k") };
@@ -148,7 +148,7 @@ async fn a_silent_connection_is_replaced() {
 
 /// Fails if keepalives extend the deadline.
 #[tokio::test]
-async fn a_fetch_ends_at_its_deadline_despite_signs_of_life() {
+async fn a_fetch_ends_at_its_deadline_despite_keepalives() {
     let source = Source::start().await;
     let (_cluster, a) = start_node(&source).await;
     let peers = peers(long_idle_timeout());

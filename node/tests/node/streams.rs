@@ -235,7 +235,7 @@ async fn a_node_of_the_previous_release_is_called_over_http() {
 
 /// Fails if keepalives are not sent, or are ignored.
 #[tokio::test]
-async fn signs_of_life_keep_a_slow_fetch_from_timing_out() {
+async fn keepalives_keep_a_slow_fetch_from_timing_out() {
     let source = Source::start().await;
     let (_cluster, a) = start_node(&source).await;
     let peers = peers(IdleTimeout { first: Duration::from_millis(500), next: Duration::from_secs(10) });
@@ -271,7 +271,7 @@ async fn an_abandoned_fetch_is_cancelled_but_its_load_is_finished() {
 
 /// Fails if the process id in a request is not checked when the key is cached.
 #[tokio::test]
-async fn a_call_for_a_former_process_is_refused() {
+async fn a_call_for_a_previous_process_is_rejected() {
     let source = Source::start().await;
     let (cluster, a) = start_node(&source).await;
     assert_eq!(value(&cluster.nodes[0], "k").await, "k");

@@ -170,7 +170,7 @@ async fn every_api_except_health_and_reflection_requires_a_token() {
 }
 
 #[tokio::test]
-async fn a_token_allows_only_the_calls_of_its_rule_and_new_rules_apply_at_once() {
+async fn a_token_allows_only_the_calls_of_its_rule_and_new_rules_apply_immediately() {
     let source = Source::start().await;
     let (mut cluster, _folder) = start_with_tokens(&source).await;
     let allowed = |calls: &[(&'static str, Code)]| -> Vec<&str> {
@@ -235,7 +235,7 @@ async fn a_token_allows_only_the_calls_of_its_rule_and_new_rules_apply_at_once()
 }
 
 #[tokio::test]
-async fn before_the_first_snapshot_every_call_is_refused_as_unavailable() {
+async fn before_the_first_snapshot_every_call_is_rejected_as_unavailable() {
     let (node, _folder) = start_without_snapshot().await;
     for token in ["", READER] {
         for (call, code) in make_every_call(&node, token, "users").await {
@@ -246,7 +246,7 @@ async fn before_the_first_snapshot_every_call_is_refused_as_unavailable() {
 }
 
 #[tokio::test]
-async fn invalid_authorization_headers_are_refused() {
+async fn invalid_authorization_headers_are_rejected() {
     let source = Source::start().await;
     let (cluster, _folder) = start_with_tokens(&source).await;
     let (address, path) = (cluster.nodes[0].data, "/v1/groups/users/keys/k");
@@ -306,7 +306,7 @@ impl StreamClient {
 
 /// Fails if the token of a stream is checked only when the stream is opened.
 #[tokio::test]
-async fn each_message_of_a_stream_is_checked_against_the_present_tokens_and_rules() {
+async fn each_message_of_a_stream_is_checked_against_the_current_tokens_and_rules() {
     let source = Source::start().await;
     let (cluster, folder) = start_with_tokens(&source).await;
     let node = &cluster.nodes[0];

@@ -153,7 +153,7 @@ async fn a_client_that_does_not_read_loses_its_connection() {
 /// Fails if unread responses do not count towards the memory limit, or keep their memory although other callers need
 /// it.
 #[tokio::test]
-async fn unread_responses_stay_within_the_memory_limit_and_make_room_for_others() {
+async fn unread_responses_stay_within_the_memory_limit_and_yield_memory_to_others() {
     let source = Source::start().await;
     source.put("large", &"v".repeat(LARGE));
     // 1/8 of the memory is for data in flight, and 1/4 of that for responses: four of these values.
@@ -229,7 +229,7 @@ async fn unread_streams_stay_within_the_memory_limit_and_are_closed() {
 /// Many connections with many calls each, on a node with memory for 128 calls.
 const CONNECTIONS: usize = 10;
 const CALLS: usize = 100;
-const ROOM: usize = 128;
+const CALL_BUDGET: usize = 128;
 /// Calls that each connection may have besides.
 const FREE_CALLS: usize = 2;
 
@@ -276,7 +276,7 @@ async fn calls_that_wait_for_a_load_stay_within_the_memory_limit() {
     let cluster = start_with_memory(&source, 64 << 20).await;
     let node = &cluster.nodes[0];
     let (connections, mut results) = start_calls(node, "slow", 1).await;
-    for _ in CONNECTIONS * FREE_CALLS + ROOM..CONNECTIONS * CALLS {
+    for _ in CONNECTIONS * FREE_CALLS + CALL_BUDGET..CONNECTIONS * CALLS {
         let result = results.next().await.unwrap().unwrap();
         assert!(is_refused(&result), "{result:?}");
     }
@@ -300,7 +300,7 @@ async fn small_answers_that_are_not_read_stay_within_the_memory_limit() {
     let results: Vec<_> = results.map(Result::unwrap).collect().await;
     let refused = results.iter().filter(|result| is_refused(result)).count();
     // 17 answers fit into the window of each connection.
-    let most_begun = CONNECTIONS * (17 + FREE_CALLS) + ROOM;
+    let most_begun = CONNECTIONS * (17 + FREE_CALLS) + CALL_BUDGET;
     assert!(refused >= CONNECTIONS * CALLS - most_begun, "{refused}");
     assert_eq!(value(node, "small").await.len(), 3_900);
     wait_until_closed(node, connections).await;
@@ -373,7 +373,7 @@ async fn an_incomplete_request_ends_at_its_deadline() {
 
 /// Fails if applications may send messages as large as those of other nodes.
 #[tokio::test]
-async fn a_request_that_exceeds_the_largest_value_is_refused_unread() {
+async fn a_request_that_exceeds_the_largest_value_is_rejected_unread() {
     let source = Source::start().await;
     let cluster = start_with_memory(&source, 1 << 30).await;
     let mut client = client(&cluster.nodes[0]).await;

@@ -10,7 +10,7 @@ use groupcache_proto::cache::update_request::Action;
 use groupcache_proto::cache::{Condition, NoArguments, UpdateRequest};
 use tonic::Code;
 
-use crate::redis_commands::start_without_loader;
+use crate::redis_commands::start_key_value;
 use crate::support::{Cluster, Source, client, http, send_raw, users};
 
 const GROUP: &str = "sessions";
@@ -31,7 +31,7 @@ async fn read(client: &Client, key: &'static str) -> Option<(String, Option<u64>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_operation_of_the_client_changes_what_it_reads_next() {
-    let cluster = start_without_loader(2).await;
+    let cluster = start_key_value(2).await;
     let client = connect(&cluster, 0).await;
     assert_eq!(client.set_if_present(GROUP, "k", "0", None).await, Ok(false));
     assert_eq!(client.expire(GROUP, "k", Some(HOUR)).await, Ok(false));
@@ -60,8 +60,8 @@ async fn each_operation_of_the_client_changes_what_it_reads_next() {
 
 /// Catches: a comparison that is not atomic, and a near cache that repeats the value of a comparison that has failed.
 #[tokio::test(flavor = "multi_thread")]
-async fn callers_that_compare_and_set_through_all_nodes_lose_no_change() {
-    let cluster = start_without_loader(3).await;
+async fn callers_that_compare_and_set_through_all_nodes_lose_no_write() {
+    let cluster = start_key_value(3).await;
     let clients = join_all((0..3).map(|node| connect(&cluster, node))).await;
     clients[0].swap(GROUP, "list", "", None).await.unwrap();
     let append = async |client: &Client| {
@@ -95,8 +95,8 @@ async fn call(cluster: &Cluster, group: &str, request: &str, body: &str) -> (u16
 }
 
 #[tokio::test]
-async fn a_post_makes_the_operation_that_its_header_names() {
-    let cluster = start_without_loader(1).await;
+async fn a_post_applies_the_operation_that_its_header_names() {
+    let cluster = start_key_value(1).await;
     let take_if = |value: &str| {
         format!("POST groupcache-operation: take; if-match: \"{}\"", ETag::of(value.as_bytes()))
     };
@@ -127,8 +127,8 @@ async fn a_post_makes_the_operation_that_its_header_names() {
 }
 
 #[tokio::test]
-async fn grpc_shows_the_etag_of_http_and_refuses_what_would_have_no_effect() {
-    let cluster = start_without_loader(1).await;
+async fn grpc_shows_the_etag_of_http_and_rejects_what_would_have_no_effect() {
+    let cluster = start_key_value(1).await;
     let (mut grpc, nothing) = (client(&cluster.nodes[0]).await, NoArguments {});
     let with = |action| UpdateRequest { group: GROUP.into(), key: "k".into(), action, ..Default::default() };
     grpc.update(with(Some(Action::Set("a".into())))).await.unwrap();
@@ -152,7 +152,7 @@ async fn grpc_shows_the_etag_of_http_and_refuses_what_would_have_no_effect() {
 }
 
 #[tokio::test]
-async fn a_group_with_a_loader_refuses_operations_and_says_why() {
+async fn a_read_through_group_rejects_operations_and_says_why() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
     let refused = connect(&cluster, 0).await.add("users", "k", 1, None).await;

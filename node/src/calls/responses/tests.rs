@@ -49,7 +49,7 @@ fn a_text_is_truncated_between_characters() {
 
 /// Fails if a key that the loader rejects is an invalid request over gRPC but a loader failure over HTTP.
 #[test]
-fn a_key_that_the_loader_cannot_take_is_an_invalid_request_over_http_too() {
+fn a_key_that_the_loader_rejects_is_an_invalid_request_over_http_too() {
     for (code, status) in [(Code::InvalidArgument, 400), (Code::Unknown, 502), (Code::Unavailable, 502)] {
         let error = LoadError::Failed { code: code.into(), message: "why".into() };
         let codes = error_codes(&CallError::Get(GetError::Load(error)));

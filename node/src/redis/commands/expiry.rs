@@ -13,32 +13,38 @@ use crate::redis::keys::Keys;
 use crate::redis::reply::{Reply, excerpt};
 
 pub(super) const COMMANDS: &[Command] = &[
-    Command::write("expire", 3..=MANY, Keys::First, |call| later(expire(call.clone(), Time::Seconds))),
-    Command::write("pexpire", 3..=MANY, Keys::First, |call| later(expire(call.clone(), Time::Milliseconds))),
-    Command::write("expireat", 3..=MANY, Keys::First, |call| later(expire(call.clone(), Time::AtSecond))),
+    Command::write("expire", 3..=MANY, Keys::First, |call| {
+        later(expire(call.clone(), ExpiryFormat::Seconds))
+    }),
+    Command::write("pexpire", 3..=MANY, Keys::First, |call| {
+        later(expire(call.clone(), ExpiryFormat::Milliseconds))
+    }),
+    Command::write("expireat", 3..=MANY, Keys::First, |call| {
+        later(expire(call.clone(), ExpiryFormat::AtSecond))
+    }),
     Command::write("pexpireat", 3..=MANY, Keys::First, |call| {
-        later(expire(call.clone(), Time::AtMillisecond))
+        later(expire(call.clone(), ExpiryFormat::AtMillisecond))
     }),
     Command::write("persist", 2..=2, Keys::First, |call| later(persist(call.clone()))),
 ];
 
 /// The unit of an expiry argument, and whether it is relative or absolute.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Time {
+pub(super) enum ExpiryFormat {
     Seconds,
     Milliseconds,
     AtSecond,
     AtMillisecond,
 }
 
-impl Time {
+impl ExpiryFormat {
     /// The format that an option such as `EX` selects.
     pub(super) fn of_option(name: &[u8]) -> Option<Self> {
         let names = [
-            ("EX", Time::Seconds),
-            ("PX", Time::Milliseconds),
-            ("EXAT", Time::AtSecond),
-            ("PXAT", Time::AtMillisecond),
+            ("EX", ExpiryFormat::Seconds),
+            ("PX", ExpiryFormat::Milliseconds),
+            ("EXAT", ExpiryFormat::AtSecond),
+            ("PXAT", ExpiryFormat::AtMillisecond),
         ];
         names
             .into_iter()
@@ -50,13 +56,13 @@ impl Time {
         let number = parse_integer(number)?;
         let invalid = || Reply::error(format!("ERR invalid expire time in '{command}' command"));
         let milliseconds = match self {
-            Time::Seconds | Time::AtSecond => number.checked_mul(1000).ok_or_else(invalid)?,
-            Time::Milliseconds | Time::AtMillisecond => number,
+            ExpiryFormat::Seconds | ExpiryFormat::AtSecond => number.checked_mul(1000).ok_or_else(invalid)?,
+            ExpiryFormat::Milliseconds | ExpiryFormat::AtMillisecond => number,
         };
         let time = Duration::from_millis(u64::try_from(milliseconds).unwrap_or(0));
         Ok(match self {
-            Time::Seconds | Time::Milliseconds => time,
-            Time::AtSecond | Time::AtMillisecond => {
+            ExpiryFormat::Seconds | ExpiryFormat::Milliseconds => time,
+            ExpiryFormat::AtSecond | ExpiryFormat::AtMillisecond => {
                 let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
                 time.saturating_sub(now)
             }
@@ -78,7 +84,7 @@ pub(super) fn parse_integer(word: &Bytes) -> Result<i64, Reply> {
 }
 
 /// EXPIRE and its variants. Replies with 1 if the TTL was set.
-async fn expire(call: Call, time: Time) -> CallResult {
+async fn expire(call: Call, time: ExpiryFormat) -> CallResult {
     let [mut nx, mut xx, mut gt, mut lt] = [false; 4];
     for option in &call.words[3..] {
         match &option.to_ascii_uppercase()[..] {

@@ -7,7 +7,7 @@ use groupcache_group::operation::{Action, Condition, ETag};
 use groupcache_ring::hash::xxh64;
 
 use crate::redis::call::{Call, CallResult, later};
-use crate::redis::commands::expiry::Time;
+use crate::redis::commands::expiry::ExpiryFormat;
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
 use crate::redis::reply::Reply;
@@ -52,7 +52,7 @@ async fn evaluate(mut call: Call) -> CallResult {
     let value = &call.words[2];
     Ok(match script {
         Script::Add => {
-            let ttl = Time::Seconds.parse_ttl(&call.words[3], "setex")?;
+            let ttl = ExpiryFormat::Seconds.parse_ttl(&call.words[3], "setex")?;
             let add = Action::Store(value.clone(), Expiry::After(Some(ttl))).only_if([Condition::Missing]);
             if call.apply(add).await?.conditions_hold { Reply::OK } else { Reply::Nil }
         }

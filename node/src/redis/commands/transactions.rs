@@ -14,7 +14,7 @@ use groupcache_group::value::Entry;
 use groupcache_member::ports::deadlines;
 
 use crate::calls::CallError;
-use crate::calls::incoming::NoRoom;
+use crate::calls::incoming::BudgetExhausted;
 use crate::redis::call::{Call, CallResult, CommandResult, RunWithKeys, Running, later};
 use crate::redis::client::Client;
 use crate::redis::commands::{Action, Command, MANY};
@@ -76,14 +76,14 @@ fn execute(client: &mut Client, call: &Call) -> Running {
 }
 
 /// A command of a transaction after WATCH.
-struct Step {
+struct QueuedCommand {
     run: RunWithKeys,
     keys: Keys,
     words: Words,
 }
 
 /// Checks that all commands use the watched key, and no other.
-fn steps(call: &Call, watched: &Watched, commands: VecDeque<Words>) -> Result<Vec<Step>, Reply> {
+fn steps(call: &Call, watched: &Watched, commands: VecDeque<Words>) -> Result<Vec<QueuedCommand>, Reply> {
     let refused = |rule: &str| Reply::error(format!("EXECABORT Transaction discarded: after WATCH {rule}"));
     if commands.len() > MAX_COMMANDS {
         return Err(refused(&format!("it may have at most {MAX_COMMANDS} commands")));
@@ -96,7 +96,7 @@ fn steps(call: &Call, watched: &Watched, commands: VecDeque<Words>) -> Result<Ve
             Action::Read(run) | Action::Write(run)
                 if keys != Keys::Everything && keys.of(&words).all(is_watched) =>
             {
-                steps.push(Step { run, keys, words });
+                steps.push(QueuedCommand { run, keys, words });
             }
             _ => {
                 return Err(refused(&format!(
@@ -108,7 +108,7 @@ fn steps(call: &Call, watched: &Watched, commands: VecDeque<Words>) -> Result<Ve
     Ok(steps)
 }
 
-async fn execute_watched(call: Call, watched: Watched, steps: Vec<Step>) -> CallResult {
+async fn execute_watched(call: Call, watched: Watched, steps: Vec<QueuedCommand>) -> CallResult {
     let (calls, (group, key)) = (&call.connection.server.calls, &watched.key);
     let unknown = || CallError::UnknownGroup(group.to_string());
     let settings = calls.groups().get(&**group).ok_or_else(unknown)?.settings();
@@ -124,10 +124,10 @@ async fn execute_watched(call: Call, watched: Watched, steps: Vec<Step>) -> Call
 }
 
 /// Runs the commands, and gathers their replies. None of them waits, because a draft needs no other node.
-fn run_on_draft(call: &Call, steps: &[Step], draft: &Arc<Draft>) -> CallResult {
+fn run_on_draft(call: &Call, steps: &[QueuedCommand], draft: &Arc<Draft>) -> CallResult {
     let (mut replies, mut copies, mut bytes) = (Vec::new(), Vec::new(), 0);
-    let mut room = call.connection.unsent.buffer_reservation(usize::MAX);
-    for Step { run, words, .. } in steps {
+    let mut reservation = call.connection.unsent.buffer_reservation(usize::MAX);
+    for QueuedCommand { run, words, .. } in steps {
         let result =
             match run(&Call { words: Arc::clone(words), draft: Some(Arc::clone(draft)), ..call.clone() }) {
                 Either::Left(result) => Some(result),
@@ -137,11 +137,17 @@ fn run_on_draft(call: &Call, steps: &[Step], draft: &Arc<Draft>) -> CallResult {
             result.ok_or_else(|| Reply::error("EXECABORT Transaction discarded: a command has waited"))?;
         let result = result.unwrap_or_else(|failure| Reply::from(failure).into());
         bytes += result.bytes;
-        if !room.grow(bytes) {
-            return Err(NoRoom.into());
+        if !reservation.grow(bytes) {
+            return Err(BudgetExhausted.into());
         }
         replies.push(result.reply);
         copies.extend(result.copies);
     }
-    Ok(CommandResult { reply: Reply::Array(replies), bytes, buffers: vec![room], permit: None, copies })
+    Ok(CommandResult {
+        reply: Reply::Array(replies),
+        bytes,
+        buffers: vec![reservation],
+        permit: None,
+        copies,
+    })
 }

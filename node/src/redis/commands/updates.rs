@@ -7,7 +7,7 @@ use groupcache_group::value::Entry;
 
 use crate::redis::call::{Call, CallResult, CommandResult, later};
 use crate::redis::commands::Command;
-use crate::redis::commands::expiry::{Time, parse_integer};
+use crate::redis::commands::expiry::{ExpiryFormat, parse_integer};
 use crate::redis::keys::Keys;
 use crate::redis::reply::Reply;
 
@@ -70,7 +70,7 @@ async fn get_and_expire(call: Call) -> CallResult {
         [] => Action::Read,
         [persist] if persist.eq_ignore_ascii_case(b"PERSIST") => Action::Expire(None),
         [option, number] => {
-            let time = Time::of_option(option).ok_or_else(|| Reply::error("ERR syntax error"))?;
+            let time = ExpiryFormat::of_option(option).ok_or_else(|| Reply::error("ERR syntax error"))?;
             Action::Expire(Some(time.parse_ttl(number, "getex")?))
         }
         _ => return Err(Reply::error("ERR syntax error").into()),

@@ -13,9 +13,9 @@ use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::{SMALL_BYTES, SendPermit};
 
 use crate::calls::LargeHit;
-use crate::calls::incoming::NoRoom;
+use crate::calls::incoming::BudgetExhausted;
 use crate::redis::call::{Call, CallResult, CommandResult, Running, later};
-use crate::redis::commands::expiry::Time;
+use crate::redis::commands::expiry::ExpiryFormat;
 use crate::redis::commands::updates::set_if;
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
@@ -28,11 +28,13 @@ pub(super) const COMMANDS: &[Command] = &[
     Command::read("get", 2..=2, Keys::First, get),
     Command::read("mget", 2..=MANY, Keys::All, |call| later(get_many(call.clone()))),
     Command::write("set", 3..=MANY, Keys::First, |call| later(set(call.clone()))),
-    Command::write("setex", 4..=4, Keys::First, |call| later(set_for(call.clone(), "setex", Time::Seconds))),
+    Command::write("setex", 4..=4, Keys::First, |call| {
+        later(set_for(call.clone(), "setex", ExpiryFormat::Seconds))
+    }),
     Command::write("mset", 3..=MANY, Keys::EverySecond, |call| later(set_many(call.clone()))),
     Command::read("strlen", 2..=2, Keys::First, |call| later(length(call.clone()))),
     Command::write("psetex", 4..=4, Keys::First, |call| {
-        later(set_for(call.clone(), "psetex", Time::Milliseconds))
+        later(set_for(call.clone(), "psetex", ExpiryFormat::Milliseconds))
     }),
 ];
 
@@ -85,7 +87,7 @@ fn value_result(call: &Call, answer: Answer, permit: Option<SendPermit>) -> Call
     if bytes >= SMALL_BYTES {
         buffers.push(call.connection.unsent.buffer_reservation(bytes));
         if !buffers[0].grow(bytes) {
-            return Err(NoRoom.into());
+            return Err(BudgetExhausted.into());
         }
     }
     let copies = call.copies([(&call.words[1], &answer)]);
@@ -111,11 +113,11 @@ fn value(answer: Answer) -> Reply {
 async fn set(call: Call) -> CallResult {
     let (mut condition, mut keeps_ttl, mut returns_former) = (None, false, false);
     // Redis uses the last of several expiry options of one kind, and rejects mixed kinds.
-    let mut ttl: Option<(Time, &Bytes)> = None;
+    let mut ttl: Option<(ExpiryFormat, &Bytes)> = None;
     let mut options = &call.words[3..];
     while let Some((option, rest)) = options.split_first() {
         let is = |name: &str| option.eq_ignore_ascii_case(name.as_bytes());
-        options = match (Time::of_option(option), rest) {
+        options = match (ExpiryFormat::of_option(option), rest) {
             (Some(time), [number, rest @ ..]) if !keeps_ttl && ttl.is_none_or(|(kind, _)| kind == time) => {
                 ttl = Some((time, number));
                 rest
@@ -151,7 +153,7 @@ async fn set(call: Call) -> CallResult {
 }
 
 /// SETEX and PSETEX.
-async fn set_for(call: Call, name: &str, time: Time) -> CallResult {
+async fn set_for(call: Call, name: &str, time: ExpiryFormat) -> CallResult {
     let ttl = time.parse_ttl(&call.words[2], name)?;
     store(&call, &call.words[1], &call.words[3], Some(ttl)).await
 }

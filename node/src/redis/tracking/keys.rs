@@ -25,7 +25,7 @@ impl Readers {
 
 /// A key that is no longer tracked, and the clients that may have copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Forgotten {
+pub(super) struct UntrackedKey {
     pub(super) name: Bytes,
     pub(super) readers: Readers,
 }
@@ -64,7 +64,7 @@ impl TrackedKeys {
     }
 
     /// Records that a client reads a key. Evicts and returns any other key with the same hash.
-    pub(super) fn note(&mut self, name: &[u8], reader: Readers) -> Option<Forgotten> {
+    pub(super) fn note(&mut self, name: &[u8], reader: Readers) -> Option<UntrackedKey> {
         let hash = xxh64(name);
         if let Some(known) = self.keys.get_mut(&hash)
             && *known.name == *name
@@ -114,7 +114,7 @@ impl TrackedKeys {
     }
 
     /// Evicts the oldest key if the table exceeds its memory limit.
-    pub(super) fn pop_excess(&mut self) -> Option<Forgotten> {
+    pub(super) fn pop_excess(&mut self) -> Option<UntrackedKey> {
         if self.bytes <= self.max_bytes {
             return None;
         }
@@ -123,7 +123,7 @@ impl TrackedKeys {
     }
 
     /// Removes the next expired key.
-    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<Forgotten> {
+    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<UntrackedKey> {
         if self.next_expiry()? > now {
             return None;
         }
@@ -136,12 +136,12 @@ impl TrackedKeys {
         *self = TrackedKeys::new(self.max_bytes);
     }
 
-    fn take(&mut self, hash: u64) -> Option<Forgotten> {
+    fn take(&mut self, hash: u64) -> Option<UntrackedKey> {
         let key = self.keys.remove(&hash)?;
         self.by_age.remove(&key.age);
         self.by_expiry.remove(&(key.expires, hash));
         self.bytes -= KEY_BYTES + key.name.len();
-        Some(Forgotten { name: key.name.into(), readers: key.readers })
+        Some(UntrackedKey { name: key.name.into(), readers: key.readers })
     }
 }
 
@@ -152,20 +152,20 @@ mod tests {
     const FIRST: Readers = Readers(1);
     const SECOND: Readers = Readers(2);
 
-    fn forgotten(name: &'static str, readers: u64) -> Option<Forgotten> {
-        Some(Forgotten { name: name.into(), readers: Readers(readers) })
+    fn untracked(name: &'static str, readers: u64) -> Option<UntrackedKey> {
+        Some(UntrackedKey { name: name.into(), readers: Readers(readers) })
     }
 
     /// Catches: memory for each client that reads a key, and a limit that forgets the keys that were just read.
     #[tokio::test]
-    async fn the_oldest_keys_are_forgotten_when_there_are_too_many() {
+    async fn the_oldest_keys_are_evicted_when_there_are_too_many() {
         let mut keys = TrackedKeys::new(3 * (KEY_BYTES + 1));
         for name in ["a", "b", "c"] {
             assert_eq!((keys.note(name.as_bytes(), FIRST), keys.note(name.as_bytes(), SECOND)), (None, None));
         }
         assert_eq!(keys.pop_excess(), None);
         keys.note(b"d", SECOND);
-        assert_eq!((keys.pop_excess(), keys.pop_excess()), (forgotten("a", 3), None));
+        assert_eq!((keys.pop_excess(), keys.pop_excess()), (untracked("a", 3), None));
         assert_eq!((keys.remove(b"a"), keys.remove(b"d")), (Readers(0), SECOND));
         keys.clear();
         assert_eq!((keys.bytes, keys.remove(b"b")), (0, Readers(0)));
@@ -182,19 +182,19 @@ mod tests {
         let expiry = start + Duration::from_secs(2);
         assert_eq!(keys.next_expiry(), Some(expiry));
         assert_eq!(keys.pop_expired(expiry - Duration::from_millis(1)), None);
-        assert_eq!(keys.pop_expired(expiry), forgotten("a", 1));
+        assert_eq!(keys.pop_expired(expiry), untracked("a", 1));
         assert_eq!((keys.next_expiry(), keys.keys.len(), keys.by_age.len(), keys.bytes), (None, 0, 0, 0));
     }
 
     /// Catches: a key that loses its readers to another one, which then get no message.
     #[tokio::test]
-    async fn of_two_keys_with_the_same_hash_one_is_forgotten() {
+    async fn of_two_keys_with_the_same_hash_one_is_evicted() {
         let mut keys = TrackedKeys::new(1 << 10);
         keys.note(b"a", FIRST);
         // No two short names have the same hash, so the first one is renamed.
         keys.keys.get_mut(&xxh64(b"a")).unwrap().name = (*b"b").into();
         assert_eq!(keys.remove(b"a"), Readers(0));
-        assert_eq!(keys.note(b"a", SECOND), forgotten("b", 1));
+        assert_eq!(keys.note(b"a", SECOND), untracked("b", 1));
         assert_eq!(keys.remove(b"a"), SECOND);
     }
 }

@@ -9,14 +9,14 @@ use groupcache_group::value::Key;
 use tokio::sync::broadcast::Sender;
 
 use super::*;
-use crate::redis::database::ChosenGroup;
+use crate::redis::database::DatabaseGroups;
 
 const WINDOW: Duration = Duration::from_secs(1);
 
 /// A running tracker for the group `g`, and the sender of its purges.
 fn tracker(max_bytes: usize) -> (Sender<Arc<Purge>>, Arc<Tracker>) {
     let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()));
-    let database = Database::new(groups, ChosenGroup::default());
+    let database = Database::new(groups, DatabaseGroups::default());
     let (purges, tracker) = (Sender::new(4), Arc::new(Tracker::new(database, max_bytes)));
     let (receiver, running) = (purges.subscribe(), Arc::clone(&tracker));
     tokio::spawn(async move { running.run(receiver).await });
@@ -48,7 +48,7 @@ fn forget_all() -> Reply {
 
 /// Catches: a per-client limit without a global one, and keys evicted while a client still waits for their values.
 #[tokio::test]
-async fn with_too_many_keys_the_oldest_are_told_as_changed_and_the_last_stay_tracked() {
+async fn with_too_many_keys_the_oldest_are_invalidated_and_the_last_stay_tracked() {
     let (purges, tracker) = tracker(500);
     let (first, second) = (client(&tracker), client(&tracker));
     read(&first, &["g:a", "g:b"]);
@@ -62,7 +62,7 @@ async fn with_too_many_keys_the_oldest_are_told_as_changed_and_the_last_stay_tra
 
 /// Catches: unbounded pending invalidations for a client that does not read.
 #[tokio::test]
-async fn a_client_that_is_told_too_late_of_many_keys_forgets_all() {
+async fn a_client_that_falls_behind_on_many_keys_invalidates_all() {
     let (_purges, tracker) = tracker(0);
     let reader = client(&tracker);
     let keys: Vec<Bytes> = (0..10_000).map(|n| format!("g:{n}").into()).collect();
@@ -104,7 +104,7 @@ async fn clients_forget_all_keys_after_missed_purges_and_when_their_windows_are_
 
 /// Catches: an expiry that is noticed only when the one before it has passed.
 #[tokio::test(start_paused = true)]
-async fn keys_are_told_when_they_expire_the_first_one_first() {
+async fn keys_are_invalidated_when_they_expire_the_first_one_first() {
     let (_purges, tracker) = tracker(1 << 20);
     let (reader, follower) = (client(&tracker), Tracking::begin(&tracker, &["BCAST".into()]).unwrap());
     let started = Instant::now();

@@ -7,7 +7,7 @@ use groupcache_member::agreement::Agreement;
 use groupcache_member::configuration::check;
 
 use super::*;
-use crate::start::own_file;
+use crate::start::config_file;
 
 const FILE: &str = r#"{
     "groups": [{"name": "users", "aliases": ["people"], "loader": "source", "maxBytes": "64Mi", "ttl": "1m"}],
@@ -20,7 +20,7 @@ fn hash(members: &[&str], file: &str) -> u64 {
     let members = members.iter().map(|name| Member::active(*name, format!("{name}:1"))).collect();
     let snapshot =
         Snapshot::new(FIXED_CLUSTER_UID, VERSION, VERSION, Vec::new(), members).expect("a valid membership");
-    let file_content = own_file::parse(file).expect("a valid file");
+    let file_content = config_file::parse(file).expect("a valid file");
     let checked = check(&file_content.configuration, 1 << 30).expect("a valid configuration");
     let agreement = Agreement::default();
     agreement.set_membership(&View::new("a", Arc::new(snapshot)), &checked);
@@ -44,7 +44,7 @@ fn only_members_names_and_times_must_be_equal_at_all_nodes() {
 }
 
 #[test]
-fn an_invalid_list_is_refused_with_its_fault() {
+fn an_invalid_list_is_rejected_with_its_error() {
     let none = Configuration::default;
     let error = snapshot("a", "a=h:1,b", none()).unwrap_err();
     assert!(error.to_string().contains("\"b\" is not name=host:port"), "{error}");

@@ -12,31 +12,31 @@ use serde_json::{Map, Value};
 const COMMON_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
 /// All validation errors of an object that already has its defaults.
-pub(super) fn faults(schema: &Value, object: &Value) -> Vec<String> {
-    let mut faults = Vec::new();
+pub(super) fn errors(schema: &Value, object: &Value) -> Vec<String> {
+    let mut errors = Vec::new();
     let mut fields_to_check = object.clone();
     if let Some(fields) = fields_to_check.as_object_mut() {
         fields.retain(|name, _| !COMMON_FIELDS.contains(&name.as_str()));
     }
-    check(schema, &fields_to_check, "", &mut faults);
-    faults
+    check(schema, &fields_to_check, "", &mut errors);
+    errors
 }
 
-fn check(schema: &Value, value: &Value, path: &str, faults: &mut Vec<String>) {
+fn check(schema: &Value, value: &Value, path: &str, errors: &mut Vec<String>) {
     if let Some(expected) = wrong_type(schema, value) {
         let kind = kind(value);
-        faults.push(invalid(path, &format!("{kind:?}"), &format!("must be of type {expected}: {kind:?}")));
+        errors.push(invalid(path, &format!("{kind:?}"), &format!("must be of type {expected}: {kind:?}")));
         return;
     }
     if let Some(allowed) = schema["enum"].as_array().filter(|allowed| !allowed.contains(value)) {
         let allowed: Vec<String> = allowed.iter().map(Value::to_string).collect();
-        faults.push(format!("{path}: Unsupported value: {value}: supported values: {}", allowed.join(", ")));
+        errors.push(format!("{path}: Unsupported value: {value}: supported values: {}", allowed.join(", ")));
     }
     match value {
-        Value::Object(fields) => check_fields(schema, fields, path, faults),
-        Value::Array(items) => check_items(schema, items, path, faults),
-        Value::String(text) => check_text(schema, text, path, faults),
-        Value::Number(_) => check_number(schema, value, path, faults),
+        Value::Object(fields) => check_fields(schema, fields, path, errors),
+        Value::Array(items) => check_items(schema, items, path, errors),
+        Value::String(text) => check_text(schema, text, path, errors),
+        Value::Number(_) => check_number(schema, value, path, errors),
         Value::Null | Value::Bool(_) => {}
     }
 }
@@ -76,14 +76,14 @@ fn kind(value: &Value) -> &'static str {
     }
 }
 
-fn check_fields(schema: &Value, fields: &Map<String, Value>, path: &str, faults: &mut Vec<String>) {
+fn check_fields(schema: &Value, fields: &Map<String, Value>, path: &str, errors: &mut Vec<String>) {
     let at = |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
     for name in schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         if !fields.contains_key(name) {
-            faults.push(format!("{}: Required value", at(name)));
+            errors.push(format!("{}: Required value", at(name)));
         }
     }
-    at_most(schema, "maxProperties", fields.len(), path, faults);
+    at_most(schema, "maxProperties", fields.len(), path, errors);
     let known = schema["properties"].as_object();
     let others = schema.get("additionalProperties").filter(|others| others.is_object());
     // A schema without any properties, such as that of metadata, allows all fields.
@@ -91,17 +91,17 @@ fn check_fields(schema: &Value, fields: &Map<String, Value>, path: &str, faults:
         schema["x-kubernetes-preserve-unknown-fields"] == true || (known.is_none() && others.is_none());
     for (name, value) in fields {
         match known.and_then(|known| known.get(name)).or(others) {
-            Some(schema) => check(schema, value, &at(name), faults),
+            Some(schema) => check(schema, value, &at(name), errors),
             None if keeps_all => {}
-            None => faults.push(format!("unknown field \"{}\"", at(name))),
+            None => errors.push(format!("unknown field \"{}\"", at(name))),
         }
     }
 }
 
-fn check_items(schema: &Value, items: &[Value], path: &str, faults: &mut Vec<String>) {
-    at_most(schema, "maxItems", items.len(), path, faults);
+fn check_items(schema: &Value, items: &[Value], path: &str, errors: &mut Vec<String>) {
+    at_most(schema, "maxItems", items.len(), path, errors);
     if let Some(least) = schema["minItems"].as_u64().filter(|least| (items.len() as u64) < *least) {
-        faults.push(invalid(path, &items.len().to_string(), &format!("should have at least {least} items")));
+        errors.push(invalid(path, &items.len().to_string(), &format!("should have at least {least} items")));
     }
     let keys = schema["x-kubernetes-list-map-keys"].as_array();
     let mut seen = HashSet::new();
@@ -116,41 +116,41 @@ fn check_items(schema: &Value, items: &[Value], path: &str, faults: &mut Vec<Str
             _ => None,
         };
         if let Some(identity) = identity.filter(|identity| !seen.insert(identity.to_string())) {
-            faults.push(format!("{at}: Duplicate value: {identity}"));
+            errors.push(format!("{at}: Duplicate value: {identity}"));
         }
-        check(&schema["items"], item, &at, faults);
+        check(&schema["items"], item, &at, errors);
     }
 }
 
-fn at_most(schema: &Value, limit: &str, count: usize, path: &str, faults: &mut Vec<String>) {
+fn at_most(schema: &Value, limit: &str, count: usize, path: &str, errors: &mut Vec<String>) {
     if let Some(most) = schema[limit].as_u64().filter(|most| count as u64 > *most) {
         let items = if most == 1 { "item" } else { "items" };
-        faults.push(format!("{path}: Too many: {count}: must have at most {most} {items}"));
+        errors.push(format!("{path}: Too many: {count}: must have at most {most} {items}"));
     }
 }
 
-fn check_text(schema: &Value, text: &str, path: &str, faults: &mut Vec<String>) {
+fn check_text(schema: &Value, text: &str, path: &str, errors: &mut Vec<String>) {
     let length = text.chars().count() as u64;
     if let Some(most) = schema["maxLength"].as_u64().filter(|most| length > *most) {
         let bytes = if most == 1 { "byte" } else { "bytes" };
-        faults.push(format!("{path}: Too long: may not be more than {most} {bytes}"));
+        errors.push(format!("{path}: Too long: may not be more than {most} {bytes}"));
     }
     let quoted = Value::from(text).to_string();
     if let Some(least) = schema["minLength"].as_u64().filter(|least| length < *least) {
-        faults.push(invalid(path, &quoted, &format!("should be at least {least} chars long")));
+        errors.push(invalid(path, &quoted, &format!("should be at least {least} chars long")));
     }
     if let Some(pattern) = schema["pattern"].as_str()
         && !Regex::new(pattern).is_ok_and(|pattern| pattern.is_match(text))
     {
-        faults.push(invalid(path, &quoted, &format!("should match '{pattern}'")));
+        errors.push(invalid(path, &quoted, &format!("should match '{pattern}'")));
     }
 }
 
-fn check_number(schema: &Value, value: &Value, path: &str, faults: &mut Vec<String>) {
+fn check_number(schema: &Value, value: &Value, path: &str, errors: &mut Vec<String>) {
     let Some(number) = value.as_f64() else { return };
     let mut outside = |limit: &str, beyond: fn(&f64, &f64) -> bool, reason: &dyn Display| {
         if let Some(limit) = schema[limit].as_f64().filter(|limit| beyond(&number, limit)) {
-            faults.push(invalid(
+            errors.push(invalid(
                 path,
                 &value.to_string(),
                 &format!("should be {reason} than or equal to {limit}"),
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     /// The errors of an object with these JSON fields, one per line.
-    fn faults_of(fields: &str) -> String {
+    fn errors_of(fields: &str) -> String {
         let name = json!({"type": "string", "minLength": 1, "maxLength": 3, "pattern": "^[a-z]*$"});
         let named = json!({"type": "object", "required": ["name"], "properties": {"name": name}});
         let schema = json!({"type": "object", "properties": {
@@ -179,12 +179,12 @@ mod tests {
             "list": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"], "items": named},
             "sizes": {"type": "object", "maxProperties": 1, "additionalProperties": {"type": "integer"}},
         }});
-        faults(&schema, &serde_json::from_str(&format!("{{{fields}}}")).unwrap()).join("\n")
+        errors(&schema, &serde_json::from_str(&format!("{{{fields}}}")).unwrap()).join("\n")
     }
 
     #[test]
-    fn faults_of_fields_have_the_messages_of_an_api_server() {
-        for (fields, fault) in [
+    fn errors_of_fields_have_the_messages_of_an_api_server() {
+        for (fields, error) in [
             (r#""kind": "A", "metadata": {}, "size": "5", "count": 9"#, ""),
             (r#""count": 10"#, "count: Invalid value: 10: count in body should be less than or equal to 9"),
             (
@@ -203,13 +203,13 @@ mod tests {
             ),
             (r#""more": 1"#, r#"unknown field "more""#),
         ] {
-            assert_eq!(faults_of(fields), fault, "{fields}");
+            assert_eq!(errors_of(fields), error, "{fields}");
         }
     }
 
     #[test]
-    fn faults_in_lists_and_maps_are_reported_with_their_path() {
-        for (fields, fault) in [
+    fn errors_in_lists_and_maps_are_reported_with_their_path() {
+        for (fields, error) in [
             (r#""list": [{"name": "a"}, {"name": "b"}], "tags": ["a"], "sizes": {"a": 1}"#, ""),
             (r#""list": [{}]"#, "list[0].name: Required value"),
             (r#""list": [{"name": "abcd"}]"#, "list[0].name: Too long: may not be more than 3 bytes"),
@@ -225,7 +225,7 @@ mod tests {
             ),
             (r#""sizes": {"a": 1, "b": 2}"#, "sizes: Too many: 2: must have at most 1 item"),
         ] {
-            assert_eq!(faults_of(fields), fault, "{fields}");
+            assert_eq!(errors_of(fields), error, "{fields}");
         }
     }
 }

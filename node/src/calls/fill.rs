@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::access::rules::Verb;
 use crate::calls::responses::get_response as to_get_response;
-use crate::calls::{CallError, CallerCalls, with_naming_time};
+use crate::calls::{CallError, CallerCalls, with_grace};
 
 impl CallerCalls<'_> {
     /// Gets one key or, on a miss, gives the caller the key's fill lock. Other callers of the key wait for the fill.
@@ -39,10 +39,10 @@ impl CallerCalls<'_> {
                 let permit = unsent.reserve(answer.entry.value_bytes(), deadline).await?;
                 Ok((to_get_response(&answer, self.calls.now()), permit))
             }
-            GetOrLock::Turn(turn) => {
+            GetOrLock::Turn(lock) => {
                 let token = wire::FillToken {
-                    token: turn.token,
-                    lapses_in_ms: millis(turn.lapses),
+                    token: lock.token,
+                    lapses_in_ms: millis(lock.lapses),
                     can_extend: true,
                 };
                 let outcome = Some(get_response::Outcome::FillToken(token));
@@ -72,7 +72,7 @@ impl CallerCalls<'_> {
             let filling = Filling { key, token, outcome, ttl: ttl_ms.map(Duration::from_millis) };
             group.fill(filling, deadline).await
         };
-        match timeout_at(with_naming_time(deadline), filled).await {
+        match timeout_at(with_grace(deadline), filled).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(FillError::Set(error))) => Err(error.into()),
             Ok(Err(error)) => Err(CallError::Fill(error)),

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_reported_with_their_place() {
+    fn errors_are_reported_with_their_place() {
         for (text, expected) in [
             (r#"{"groups": [], "loaders": [], "typo": 1}"#, "the file has the unknown field \"typo\""),
             (

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::calls::{CallError, Calls};
 use crate::http::problem::{new_response, no_such_key};
-use crate::http::request::{ChangeOptions, PutOptions, SOURCE_VERSION_HEADER, change_options, put_options};
+use crate::http::request::{PutOptions, SOURCE_VERSION_HEADER, WriteOptions, put_options, write_options};
 use crate::http::value;
 
 /// The header with the operation of a POST.
@@ -25,7 +25,7 @@ const OPERATION_HEADER: &str = "groupcache-operation";
 
 /// The kind of write that a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum WriteKind {
     Put,
     Delete,
     Swap,
@@ -45,15 +45,15 @@ pub(super) async fn serve(
     let (head, mut body) = request.into_parts();
     let caller_calls = calls.of(head.extensions.get().copied());
     // Kept until the response is sent: storing takes that long, and needs the value.
-    let mut room = calls.incoming().room();
-    let (kind, PutOptions { ttl, change }, value) = if head.method == Method::DELETE {
+    let mut reservation = calls.incoming().reservation();
+    let (kind, PutOptions { ttl, write }, value) = if head.method == Method::DELETE {
         let (kind, options) = parse(&head)?;
         (kind, options, Bytes::new())
     } else {
         // Checked before the body is read, so that a client that sent `Expect: 100-continue` need not send it in vain.
         match parse(&head).and_then(|parsed| Ok((parsed, caller_calls.max_value_bytes(group, &key)?))) {
             Ok(((kind, options), limit)) => {
-                (kind, options, value::read(&head, body, limit, &mut room, deadline).await?)
+                (kind, options, value::read(&head, body, limit, &mut reservation, deadline).await?)
             }
             Err(error) => {
                 value::drain(&head, &mut body, deadline).await;
@@ -61,44 +61,44 @@ pub(super) async fn serve(
             }
         }
     };
-    let ChangeOptions { source_version, conditions } = change;
+    let WriteOptions { source_version, conditions } = write;
     let action = match kind {
-        Kind::Put if conditions.is_empty() => {
+        WriteKind::Put if conditions.is_empty() => {
             return caller_calls
                 .set(group, key, value, ttl, source_version, deadline)
                 .await
                 .map(|()| no_content());
         }
-        Kind::Delete if conditions.is_empty() => {
+        WriteKind::Delete if conditions.is_empty() => {
             return caller_calls
                 .remove(group, vec![key], source_version, deadline)
                 .await
                 .map(|()| no_content());
         }
-        Kind::Put | Kind::Swap => Action::Store(value, Expiry::After(ttl)),
-        Kind::Add => Action::Add { amount: amount(&value)?, ttl },
+        WriteKind::Put | WriteKind::Swap => Action::Store(value, Expiry::After(ttl)),
+        WriteKind::Add => Action::Add { amount: amount(&value)?, ttl },
         _ if !value.is_empty() => return Err(CallError::Invalid("expire and take have no body".to_owned())),
-        Kind::Expire => Action::Expire(ttl),
-        Kind::Delete | Kind::Take => Action::Remove,
+        WriteKind::Expire => Action::Expire(ttl),
+        WriteKind::Delete | WriteKind::Take => Action::Remove,
     };
     let effect = caller_calls.apply(group, key, &action.only_if(conditions), deadline).await?;
     respond(kind, effect, &head, deadline).await
 }
 
 /// Parses the headers.
-fn parse(head: &Parts) -> Result<(Kind, PutOptions), CallError> {
+fn parse(head: &Parts) -> Result<(WriteKind, PutOptions), CallError> {
     let kind = match head.headers.get(OPERATION_HEADER).map(HeaderValue::as_bytes) {
-        None if head.method == Method::PUT => return Ok((Kind::Put, put_options(&head.headers)?)),
+        None if head.method == Method::PUT => return Ok((WriteKind::Put, put_options(&head.headers)?)),
         None if head.method == Method::DELETE => {
-            return Ok((Kind::Delete, PutOptions { ttl: None, change: change_options(&head.headers)? }));
+            return Ok((WriteKind::Delete, PutOptions { ttl: None, write: write_options(&head.headers)? }));
         }
         _ if head.method != Method::POST => {
             return Err(CallError::Invalid(format!("the header {OPERATION_HEADER} needs the method POST")));
         }
-        Some(b"swap") => Kind::Swap,
-        Some(b"add") => Kind::Add,
-        Some(b"expire") => Kind::Expire,
-        Some(b"take") => Kind::Take,
+        Some(b"swap") => WriteKind::Swap,
+        Some(b"add") => WriteKind::Add,
+        Some(b"expire") => WriteKind::Expire,
+        Some(b"take") => WriteKind::Take,
         _ => {
             return Err(CallError::Invalid(format!(
                 "a POST needs the header {OPERATION_HEADER} with swap, add, expire or take; PUT stores a value"
@@ -106,7 +106,7 @@ fn parse(head: &Parts) -> Result<(Kind, PutOptions), CallError> {
         }
     };
     let options = put_options(&head.headers)?;
-    if options.change.source_version.is_some() {
+    if options.write.source_version.is_some() {
         return Err(CallError::Invalid(format!("use either {SOURCE_VERSION_HEADER} or {OPERATION_HEADER}")));
     }
     Ok((kind, options))
@@ -117,14 +117,19 @@ fn amount(body: &[u8]) -> Result<i64, CallError> {
     parse_number(body.trim_ascii()).ok_or_else(invalid)
 }
 
-async fn respond(kind: Kind, effect: Effect, head: &Parts, deadline: Instant) -> Result<Response, CallError> {
+async fn respond(
+    kind: WriteKind,
+    effect: Effect,
+    head: &Parts,
+    deadline: Instant,
+) -> Result<Response, CallError> {
     if !effect.conditions_hold {
         return Err(CallError::Condition);
     }
     let (body, content_type) = match (kind, effect.former, effect.sum) {
         (.., Some(sum)) => (sum.to_string().into(), "text/plain"),
-        (Kind::Swap | Kind::Take, Some(former), _) => (former, "application/octet-stream"),
-        (Kind::Expire | Kind::Take, None, _) => return Ok(no_such_key()),
+        (WriteKind::Swap | WriteKind::Take, Some(former), _) => (former, "application/octet-stream"),
+        (WriteKind::Expire | WriteKind::Take, None, _) => return Ok(no_such_key()),
         _ => return Ok(no_content()),
     };
     let permit = Connection::of(&head.extensions).unsent.reserve(body.len(), deadline).await?;

@@ -9,9 +9,9 @@ use crate::go_peers::metrics::GoMetrics;
 /// Interval for logging the same error again.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// A kind of problem. Its name is the value of the metric label `fault`.
+/// A kind of problem. Its name is the value of the metric label `problem`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Fault {
+pub(crate) enum GoPeerProblem {
     /// A Go process lists this node with another URL than that of the settings.
     OtherUrl,
     /// A Go process asks for a key that another member owns.
@@ -32,45 +32,45 @@ pub(crate) enum Fault {
     NotTurnedOn,
 }
 
-impl Fault {
+impl GoPeerProblem {
     const fn as_str(self) -> &'static str {
         match self {
-            Fault::OtherUrl => "other_url",
-            Fault::NotTheOwner => "not_the_owner",
-            Fault::Unreachable => "unreachable",
-            Fault::NoGroupcache => "no_groupcache",
-            Fault::UnknownGroup => "unknown_group",
-            Fault::Expired => "expired",
-            Fault::Clock => "clock",
-            Fault::TooLarge => "too_large",
-            Fault::NotTurnedOn => "not_turned_on",
+            GoPeerProblem::OtherUrl => "other_url",
+            GoPeerProblem::NotTheOwner => "not_the_owner",
+            GoPeerProblem::Unreachable => "unreachable",
+            GoPeerProblem::NoGroupcache => "no_groupcache",
+            GoPeerProblem::UnknownGroup => "unknown_group",
+            GoPeerProblem::Expired => "expired",
+            GoPeerProblem::Clock => "clock",
+            GoPeerProblem::TooLarge => "too_large",
+            GoPeerProblem::NotTurnedOn => "not_turned_on",
         }
     }
 }
 
 /// Counts and logs the errors.
 #[derive(Debug)]
-pub(crate) struct Faults {
+pub(crate) struct ProblemReporter {
     metrics: GoMetrics,
     log_limiter: LogLimiter,
 }
 
-impl Default for Faults {
+impl Default for ProblemReporter {
     fn default() -> Self {
-        Faults::new(GoMetrics::default())
+        ProblemReporter::new(GoMetrics::default())
     }
 }
 
-impl Faults {
+impl ProblemReporter {
     pub(crate) fn new(metrics: GoMetrics) -> Self {
-        Faults { metrics, log_limiter: LogLimiter::new(LOG_INTERVAL) }
+        ProblemReporter { metrics, log_limiter: LogLimiter::new(LOG_INTERVAL) }
     }
 
     /// Counts a problem, and logs it at most once a minute per kind and `process`.
-    pub(crate) fn report(&self, fault: Fault, process: &str, message: impl FnOnce() -> String) {
-        self.metrics.faults.with([fault.as_str()]).inc();
-        if self.log_limiter.is_due((fault, process)) {
-            tracing::warn!(fault = fault.as_str(), "{}", message());
+    pub(crate) fn report(&self, problem: GoPeerProblem, process: &str, message: impl FnOnce() -> String) {
+        self.metrics.problems.with([problem.as_str()]).inc();
+        if self.log_limiter.is_due((problem, process)) {
+            tracing::warn!(fault = problem.as_str(), "{}", message());
         }
     }
 }

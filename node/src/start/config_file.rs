@@ -15,7 +15,7 @@ use crate::start::file_text;
 
 /// The contents of a node's configuration file.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Own {
+pub struct ConfigFile {
     /// The groups, the loaders and the access rules.
     pub configuration: Configuration,
     /// `resources.limits.memory`, if set.
@@ -39,7 +39,7 @@ pub struct PortFlags {
     pub redis: bool,
 }
 
-impl Own {
+impl ConfigFile {
     /// Compares the file with the flags. Access rules without tokens would leave a port open that should be closed;
     /// tokens without rules would reject every call.
     ///
@@ -69,7 +69,7 @@ impl Own {
 ///
 /// # Errors
 /// If it cannot be read or [parsed](parse).
-pub fn read(path: &Path) -> anyhow::Result<Own> {
+pub fn read(path: &Path) -> anyhow::Result<ConfigFile> {
     file_text::read(path).and_then(|text| parse(&text)).with_context(|| format!("reading {}", path.display()))
 }
 
@@ -77,24 +77,24 @@ pub fn read(path: &Path) -> anyhow::Result<Own> {
 ///
 /// # Errors
 /// If the text is none of these, or is invalid. Further checks run when the snapshot is adopted.
-pub fn parse(text: &str) -> anyhow::Result<Own> {
+pub fn parse(text: &str) -> anyhow::Result<ConfigFile> {
     let documents = cluster_object::documents(text)?;
     if let [one] = documents.as_slice()
         && short::is_short(one)
     {
-        return Ok(Own {
+        return Ok(ConfigFile {
             configuration: without_open_access(to_wire(&short::parse(one)?)),
-            ..Own::default()
+            ..ConfigFile::default()
         });
     }
     let cluster = cluster_object::read(documents, None)?;
     let settings: Settings = serde_json::from_value(cluster.checked["spec"].clone())?;
     let configuration =
-        configuration(&settings).map_err(|faults| cluster_object::invalid(&cluster.object, &faults))?;
+        configuration(&settings).map_err(|errors| cluster_object::invalid(&cluster.object, &errors))?;
     let limit = settings.resources.as_ref().and_then(|resources| resources.limits.get("memory"));
     // Only an explicit value: the CRD's default is for pods, and lower than that of a node without Kubernetes.
     let cache_percent = &cluster.object["spec"]["memory"]["cachePercent"];
-    Ok(Own {
+    Ok(ConfigFile {
         configuration: without_open_access(configuration),
         memory_limit: limit.and_then(Quantity::whole),
         cache_percent: cache_percent.as_u64().and_then(|percent| percent.try_into().ok()),
@@ -122,14 +122,14 @@ loaders: []
         let own = parse(spec).unwrap();
         assert!(own.configuration.settings.contains(r#""copies":2"#), "{}", own.configuration.settings);
         assert!(own.configuration.groups.is_empty(), "nodes of the first release must not get the group");
-        for (from, to, fault) in [
+        for (from, to, error) in [
             ("copies: 2", "copies: 3", "copies"),
             ("copies: 2", "loaderName: people", "must have no loaderName"),
             ("loader: None", "mode: Replicated", "copies must be set only with"),
             ("copies: 2", "negativeTtlSeconds: 5", "they only affect loads"),
         ] {
             let error = format!("{:#}", parse(&spec.replace(from, to)).unwrap_err());
-            assert!(error.contains(fault), "{to}: {error}");
+            assert!(error.contains(error), "{to}: {error}");
         }
     }
 
@@ -184,7 +184,7 @@ loaders: [{ name: people, http: { url: 'http://people/{key}' } }]
 
     /// Catches: a port that is open although the file has rules for it, or a setting that is ignored silently.
     #[test]
-    fn settings_that_need_a_flag_are_refused_without_it() {
+    fn settings_that_need_a_flag_are_rejected_without_it() {
         let spec = "
 resources: { limits: { memory: 256Mi } }
 memory: { cachePercent: 50 }
