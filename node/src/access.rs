@@ -59,16 +59,16 @@ impl fmt::Debug for Caller {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Denied {
     /// This node has no configuration yet; another one may have it.
-    #[error("this node does not know yet who may call it")]
+    #[error("this node has not received its access rules yet")]
     NotReady,
     /// The call has no token.
-    #[error("this port asks for a token: send it as Authorization: Bearer TOKEN")]
+    #[error("this port requires a token: send it as Authorization: Bearer TOKEN")]
     Missing,
     /// The token is malformed.
     #[error("invalid Authorization header: send exactly one, of the form Bearer TOKEN")]
     Malformed,
     /// The token is unknown.
-    #[error("the token is not known here: the configuration does not name it, or it was replaced")]
+    #[error("unknown token: the configuration does not name it, or it was replaced")]
     Unknown,
     /// The token does not allow this request.
     #[error("the token {token:?} does not allow {verb} in the group {group:?}")]
@@ -135,9 +135,8 @@ impl Access {
     pub async fn watch(self, folder: PathBuf) {
         let Some(token_check) = self.token_check else { return };
         let reload = |folder: &Path| {
-            let found = Tokens::read(folder).map_err(|error| {
-                format!("the tokens cannot be read; the present ones stay valid: {error}")
-            })?;
+            let found = Tokens::read(folder)
+                .map_err(|error| format!("cannot read the tokens; keeping the current ones: {error}"))?;
             if !found.is_same(&token_check.tokens.load()) {
                 token_check.tokens.store(Arc::new(found));
                 tracing::info!(folder = %folder.display(), "reloaded the tokens");
@@ -262,7 +261,7 @@ impl TokenCheck {
             None | Some(AccessPolicy::Open) => {}
             Some(AccessPolicy::Unspecified) => {
                 tracing::warn!(
-                    "every call is refused: --token-dir requires tokens, but the configuration has no access rules"
+                    "rejecting all calls: --token-dir requires tokens, but the configuration has no access rules"
                 );
             }
             Some(AccessPolicy::Rules(rules)) => {

@@ -265,7 +265,7 @@ fn check_version(group: &Group, source_version: Option<u64>) -> Result<(), CallE
         return Ok(());
     }
     let name = &group.settings().name;
-    Err(CallError::Invalid(format!("the group {name} has no loader: leave out the source version")))
+    Err(CallError::Invalid(format!("the group {name} is a key-value group: omit the source version")))
 }
 
 /// Extra time past the deadline for a Remove to report which nodes have not acknowledged.

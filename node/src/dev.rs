@@ -92,7 +92,7 @@ fn loader_address(text: &str) -> Result<(String, String), String> {
         Some((name, address)) if !name.is_empty() && address.contains(':') => {
             Ok((name.to_owned(), address.to_owned()))
         }
-        _ => Err("write NAME=HOST:PORT, for example users=127.0.0.1:9000".to_owned()),
+        _ => Err("expected NAME=HOST:PORT, for example users=127.0.0.1:9000".to_owned()),
     }
 }
 
@@ -223,6 +223,6 @@ async fn run_command(line: &str, ring: &mut Ring, output: &mut Output) -> anyhow
                 Err(error) => output.message(&error.to_string()),
             }
         }
-        _ => output.message("type `kill 1` to crash the second node; Ctrl-C stops everything"),
+        _ => output.message("enter `kill 1` to crash the second node; Ctrl-C stops everything"),
     }
 }

@@ -59,7 +59,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_in_flight_bytes",
             &[],
-            "Bytes reserved for answers of loaders that are being read",
+            "Bytes reserved for loader responses that are being read",
         ),
         |node| one(node.program.load_budget.taken()),
     ),
@@ -67,7 +67,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_outgoing_bytes",
             &[],
-            "Bytes of large answers to clients that are not sent yet",
+            "Bytes of large responses to clients that have not been sent yet",
         ),
         |node| one(node.parts.outgoing.taken()),
     ),
@@ -75,7 +75,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_held_bytes",
             &[],
-            "Bytes of large values that wait for their answer to be sent",
+            "Bytes of large values waiting for their response to be sent",
         ),
         |node| one(node.parts.outgoing.held()),
     ),
@@ -83,7 +83,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_calls_bytes",
             &[],
-            "Bytes reserved for calls of applications in progress, without the first two of each connection",
+            "Bytes reserved for in-progress application calls, excluding the first two of each connection",
         ),
         |node| one(node.parts.outgoing.running()),
     ),
@@ -91,7 +91,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_incoming_bytes",
             &[],
-            "Bytes of large requests of clients that are not answered yet",
+            "Bytes of large client requests that have not been answered yet",
         ),
         |node| one(node.program.incoming.taken()),
     ),
@@ -99,7 +99,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_gossip_datagrams_total",
             &[("outcome", Traffic::OUTCOMES)],
-            "Datagrams of the gossip: sent, received, or dropped as foreign, as sealed with another key, or as damaged",
+            "Gossip datagrams: sent, received, or dropped as foreign, sealed with another key, or corrupt",
         ),
         |node| {
             let none = Traffic::default();
@@ -111,7 +111,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_gossip_processes",
             &[],
-            "Living processes that the gossip knows of, this one included; 0 without --join",
+            "Live processes known through gossip, including this one; 0 without --join",
         ),
         |node| one(node.parts.gossip.as_ref().map_or(0, |gossip| gossip.processes() as u64)),
     ),
@@ -119,7 +119,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_missing_processes",
             &[],
-            "With --join: processes that do not respond, while the ring needs some of them to begin or to change; else 0",
+            "With --join: unresponsive processes, while the ring needs some of them to form or to change; else 0",
         ),
         |node| one(node.parts.control.missing_processes() as u64),
     ),
@@ -133,7 +133,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_certificate_expiry_timestamp_seconds",
             &[],
-            "When the cluster port's certificate runs out, in seconds since 1970; absent where the port is open",
+            "When the cluster port's certificate expires, in Unix seconds; absent if the port does not use TLS",
         ),
         |node| timestamp(node.parts.certificates.as_ref().map(|reloader| reloader.current().valid.end)),
     ),
@@ -141,7 +141,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_data_certificate_expiry_timestamp_seconds",
             &[],
-            "When the data port's certificate runs out, in seconds since 1970; absent where it speaks no TLS",
+            "When the data port's certificate expires, in Unix seconds; absent if the port does not use TLS",
         ),
         |node| timestamp(node.program.data_certificate.as_ref().map(|reloader| reloader.current().valid.end)),
     ),

@@ -73,9 +73,9 @@ impl GoPeers {
                 tracing::warn!(library = %settings.library, "Go processes are peers of this node: {broken}");
             }
             (Some(settings), None) => {
-                tracing::info!(library = %settings.library, "Go processes may ask this node as a peer");
+                tracing::info!(library = %settings.library, "Go processes may use this node as a peer");
             }
-            (None, _) => tracing::info!("Go processes are not peers of this node any more"),
+            (None, _) => tracing::info!("Go processes are no longer peers of this node"),
         }
     }
 

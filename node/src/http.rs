@@ -1,4 +1,4 @@
-//! The HTTP API, for people and curl.
+//! The HTTP API.
 //!
 //! `GET|HEAD|PUT|DELETE|POST /v1/groups/{group}/keys/{key}`, and `DELETE /v1/groups/{group}/keys` for all of a group.
 
@@ -101,8 +101,7 @@ pub(crate) async fn refuse(request: Request<Body>, error: &CallError) -> Respons
 
 fn method_not_allowed(method: &Method, allowed: &'static str) -> Response {
     let detail = format!("{method} is not allowed here; use one of {allowed}");
-    let mut response =
-        problem(StatusCode::METHOD_NOT_ALLOWED, "method", "This method is not served", &detail);
+    let mut response = problem(StatusCode::METHOD_NOT_ALLOWED, "method", "Method not allowed", &detail);
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
     response
 }

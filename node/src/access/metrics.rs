@@ -6,7 +6,7 @@ groupcache_process::metrics! {
         refused: Counter(
             "groupcache_access_refused_total",
             &[("reason", &["missing", "malformed", "unknown", "not_allowed", "not_ready"])],
-            "Calls to the data port that were refused because of their token: missing, malformed, unknown, not_allowed, or not_ready while this node has no rules yet",
+            "Calls to the data port that were rejected because of their token: missing, malformed, unknown, not_allowed, or not_ready while this node has no rules yet",
         ),
     }
 }

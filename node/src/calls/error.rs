@@ -47,7 +47,7 @@ pub enum CallError {
     #[error(transparent)]
     Outdated(SetError),
     /// The current value does not meet the conditions of a write.
-    #[error("the present value does not fit the condition; nothing was changed")]
+    #[error("the current value does not meet the condition; nothing was changed")]
     Condition,
     /// The current value cannot be incremented.
     #[error(transparent)]
@@ -72,11 +72,14 @@ pub enum CallError {
 }
 
 fn partial_message(failures: &[NodeFailure]) -> String {
-    format!("not every node acknowledged; call again until it succeeds. {}", reasons(failures))
+    format!("not every node acknowledged; retry until it succeeds. {}", reasons(failures))
 }
 
 fn outcome_unknown_message(failures: &[NodeFailure]) -> String {
-    format!("the update may have been made; get the key before you call again. {}", reasons(failures))
+    format!(
+        "outcome unknown: the update may have been applied; read the key before retrying. {}",
+        reasons(failures)
+    )
 }
 
 fn reasons(failures: &[NodeFailure]) -> String {

@@ -57,7 +57,7 @@ impl CallerCalls<'_> {
     fn read_through_group(&self, name: &str) -> Result<Arc<Group>, CallError> {
         let group = self.group(name)?;
         if group.is_key_value() {
-            let text = "has no loader, and a Go process cannot change it: Set and Remove its keys through the API of the nodes";
+            let text = "is a key-value group, which Go processes cannot write to: Set and Remove its keys through the API of the nodes";
             return Err(CallError::Invalid(format!("group {name:?} {text}")));
         }
         Ok(group)

@@ -39,7 +39,7 @@ pub struct Incoming {
 
 /// The memory budget for a request or its response is exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("this node has no room for a call of this size now; try again later, or at another node")]
+#[error("memory budget exhausted for a call of this size; retry later or on another node")]
 pub struct BudgetExhausted;
 
 /// Why the node stopped waiting for the rest of a request. The message is appended to a description of the request.
@@ -47,7 +47,7 @@ pub struct BudgetExhausted;
 pub(crate) enum ReceiveError {
     #[error("did not arrive completely within {} s", MAX_DEADLINE.as_secs())]
     Timeout,
-    #[error("arrived too slowly while this node had no room for other requests")]
+    #[error("arrived too slowly while the memory budget for requests was exhausted")]
     Slow,
 }
 

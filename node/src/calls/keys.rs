@@ -32,7 +32,7 @@ impl CallerCalls<'_> {
         prefix: &Bytes,
         name: impl Fn(&str, &[u8]) -> Option<Bytes> + Clone + Send + 'static,
     ) -> Result<ListedKeys, CallError> {
-        let none = "only groups without a loader can list their keys, and there is none";
+        let none = "only key-value groups can list their keys, and there is none";
         let (mut listed, mut allowed) = (ListedKeys::new(), Err(CallError::Invalid(none.to_owned())));
         for group in self.calls.groups.all().into_iter().filter(|group| group.is_key_value()) {
             let group_name = Arc::clone(&group.settings().name);

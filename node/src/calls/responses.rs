@@ -63,15 +63,17 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
         }
         CallError::Partial(_) => (Code::Unavailable, 503, Reason::Partial, "Not every node acknowledged"),
         CallError::OutcomeUnknown(_) => {
-            (Code::Unknown, 500, Reason::Partial, "The update may have been made")
+            (Code::Unknown, 500, Reason::Partial, "The update may have been applied")
         }
         CallError::ValueTooLarge { .. } => {
             (Code::InvalidArgument, 413, Reason::ValueTooLarge, "The value is too large")
         }
         CallError::Fill(FillError::Lapsed) => {
-            (Code::FailedPrecondition, 409, Reason::TokenLapsed, "The fill token is not valid any more")
+            (Code::FailedPrecondition, 409, Reason::TokenLapsed, "The fill token has expired")
         }
-        CallError::Fill(_) => (Code::InvalidArgument, 400, Reason::TokenForeign, "No fill token of this key"),
+        CallError::Fill(_) => {
+            (Code::InvalidArgument, 400, Reason::TokenForeign, "Not a fill token for this key")
+        }
         CallError::NeverStored(_) => (Code::Unimplemented, 501, Reason::CannotSet, "This key cannot be Set"),
         CallError::Outdated(_) => {
             (Code::FailedPrecondition, 409, Reason::Outdated, "A newer version is known")
@@ -79,28 +81,30 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
         CallError::Condition => {
             (Code::FailedPrecondition, 412, Reason::Condition, "The condition does not hold")
         }
-        CallError::Add(_) => (Code::FailedPrecondition, 409, Reason::NotANumber, "Nothing can be added"),
-        CallError::BudgetExhausted(_) => {
-            (Code::ResourceExhausted, 503, Reason::NoRoom, "No room for this request now")
+        CallError::Add(_) => {
+            (Code::FailedPrecondition, 409, Reason::NotANumber, "The value cannot be incremented")
         }
-        CallError::Encoded(_) => (Code::InvalidArgument, 415, Reason::Encoded, "An encoded value"),
+        CallError::BudgetExhausted(_) => {
+            (Code::ResourceExhausted, 503, Reason::NoRoom, "Memory budget exhausted")
+        }
+        CallError::Encoded(_) => {
+            (Code::InvalidArgument, 415, Reason::Encoded, "Unsupported content encoding")
+        }
         CallError::TooLarge => {
-            (Code::ResourceExhausted, 413, Reason::TooLarge, "The answer would be too large")
+            (Code::ResourceExhausted, 413, Reason::TooLarge, "The response would be too large")
         }
         CallError::Get(GetError::NotReady) => {
             (Code::Unavailable, 503, Reason::NotReady, "This node has no membership yet")
         }
         CallError::Get(GetError::DeadlineExceeded) => {
-            (Code::DeadlineExceeded, 504, Reason::Deadline, "The deadline passed")
+            (Code::DeadlineExceeded, 504, Reason::Deadline, "Deadline exceeded")
         }
         CallError::Get(GetError::Load(LoadError::Overloaded { .. })) => {
             (Code::ResourceExhausted, 503, Reason::Overloaded, "Too many loads")
         }
         CallError::Get(GetError::Load(LoadError::Failed { code, .. })) => match Code::from(*code) {
             // The key is at fault, not the loader.
-            code @ Code::InvalidArgument => {
-                (code, 400, Reason::LoaderFailed, "The loader cannot take this key")
-            }
+            code @ Code::InvalidArgument => (code, 400, Reason::LoaderFailed, "The loader rejected the key"),
             code => (code, 502, Reason::LoaderFailed, "The loader failed"),
         },
     };

@@ -33,7 +33,7 @@ impl Acceptor for Encrypted {
                 match accept(&reloader, opening.await?.io).await {
                     Ok(io) => Ok(Accepted { io: Box::new(io), caller: None }),
                     Err(error) => {
-                        tracing::debug!(%error, "a connection to the data port was refused");
+                        tracing::debug!(%error, "rejected a connection to the data port");
                         Err(error)
                     }
                 }

@@ -92,7 +92,7 @@ impl Output {
 
     pub(super) fn refused(&self, file: &str, error: &anyhow::Error) -> anyhow::Result<()> {
         let error = format!("{error:#}");
-        let text = format!("{file} is not applied, and the former content stays in force: {error}");
+        let text = format!("{file} was not applied; the previous configuration stays in effect: {error}");
         self.line(&text, &json!({"event": "refused", "error": error}))
     }
 
@@ -153,7 +153,7 @@ impl Output {
                curl http://{admin}/metrics\n  \
                groupcachectl --address {} status    # or top, hot, explain\n\n\
              Open http://{admin}/ to see the ring, the rates and the hot keys.\n\
-             Type `kill {}` here, not in a shell, to end a node as a crash would. Ctrl-C ends everything.",
+             Type `kill {}` here (not in a shell) to simulate a node crash. Ctrl-C stops everything.",
             first.data,
             nodes.iter().map(|node| node.data.to_string()).collect::<Vec<_>>().join(","),
             nodes.len() - 1,

@@ -249,7 +249,7 @@ impl Ring {
         for node in self.nodes.values() {
             if let Some(Outcome::Refused(errors)) = node.offer(ledger.version(), &signed) {
                 result =
-                    Err(anyhow::anyhow!("{} refuses the configuration: {}", node.name, errors.join("; ")));
+                    Err(anyhow::anyhow!("{} rejected the configuration: {}", node.name, errors.join("; ")));
             }
         }
         result

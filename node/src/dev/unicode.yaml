@@ -14,8 +14,8 @@ spec:
   replicas: 3
   resources:
     limits: { memory: 128Mi }
-  # After this time new nodes may serve copies, and a change of the ring is complete. The default is 5, for nodes that
-  # are connected by a network.
+  # After this time new nodes hold a read lease, and a membership change is complete. The default is 5, for nodes
+  # that are connected by a network.
   invalidation:
     stalenessBoundSeconds: 2
   groups:

@@ -24,7 +24,7 @@ impl GoPeerServer {
             return Ok(());
         }
         self.go.problems.report(GoPeerProblem::NotTurnedOn, "galaxycache", || {
-            "a galaxycache process was refused: set goPeers.library to Galaxycache".to_owned()
+            "rejected a galaxycache process: set goPeers.library to Galaxycache".to_owned()
         });
         Err(Status::unimplemented("this node does not serve galaxycache: set goPeers.library to Galaxycache"))
     }

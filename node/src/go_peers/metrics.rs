@@ -11,7 +11,7 @@ groupcache_process::metrics! {
         calls: Counter(
             "groupcache_go_calls_total",
             &[("call", &["get", "set", "remove"]), ("code", &["ok", "unreachable", "refused", "deadline"])],
-            "Calls to Go processes by how they ended: ok, unreachable, refused or deadline",
+            "Calls to Go processes by result: ok, unreachable, refused or deadline",
         ),
         problems: Counter(
             "groupcache_go_faults_total",

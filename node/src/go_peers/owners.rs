@@ -64,7 +64,7 @@ impl NodesAndGoProcesses {
         asking.ended(&outcome);
         if let Err(PeerError::Unreachable(reason)) = &outcome {
             self.go.problems.report(GoPeerProblem::Unreachable, url, || {
-                format!("the Go process {url} does not answer: {reason}. Nodes load its keys meanwhile; if it was removed for good, delete it from goPeers.processes")
+                format!("the Go process {url} does not answer: {reason}. Nodes load its keys meanwhile; if it was removed permanently, delete it from goPeers.processes")
             });
         }
         self.count("get", outcome)

@@ -96,7 +96,7 @@ impl GoPeerServer {
         if !self.go.library().is_some_and(|library| library != Library::Galaxycache) {
             let text = "this node does not serve Go peers: set goPeers.library to the library of the caller";
             self.go.problems.report(GoPeerProblem::NotTurnedOn, BASE, || {
-                format!("a Go process was refused at {BASE}: set goPeers.library to its library")
+                format!("rejected a Go process at {BASE}: set goPeers.library to its library")
             });
             return Err((StatusCode::NOT_IMPLEMENTED, text.to_owned()));
         }
@@ -172,7 +172,7 @@ impl GoPeerServer {
         stored.inspect_err(|error| {
             if too_large(error) {
                 self.go.problems.report(GoPeerProblem::TooLarge, group, || {
-                    format!("a Go process Set a value that is refused: {error}")
+                    format!("a Go process Set a value that was rejected: {error}")
                 });
             }
         })

@@ -222,7 +222,7 @@ impl Batch {
                 }
             }
             None => {
-                let reason = "the call asks for nothing, or for something this release does not know";
+                let reason = "the call is empty, or of a kind this release does not support";
                 message.add(id, 0, Answer::Failure(failure(&CallError::Invalid(reason.to_owned()))));
             }
         }

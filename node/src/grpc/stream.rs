@@ -23,7 +23,7 @@ const MAX_CONCURRENT_CALLS: usize = 256;
 
 /// The status of a stream whose connection is being closed: because of its age, or because the node stops.
 const ENDING: &str =
-    "this connection ends: open another stream, and send there what was not answered here; it was not begun";
+    "this connection is closing: open another stream and resend unanswered calls; they were not started";
 
 /// The caller of a stream. Its permissions are checked again for each call.
 #[derive(Clone, Debug)]
@@ -129,7 +129,7 @@ async fn answer(
             stored.map(|()| Answer::Set(wire::SetResponse {}))
         }
         None => {
-            Err(CallError::Invalid("the call is missing, or of a kind this release does not know".into()))
+            Err(CallError::Invalid("the call is missing, or of a kind this release does not support".into()))
         }
     };
     (answer.unwrap_or_else(|error| Answer::Failure(failure(&error))), send_permit)

@@ -34,7 +34,7 @@ pub(super) async fn answer(
 fn operation(request: &wire::UpdateRequest) -> Result<Operation, CallError> {
     let invalid = |message: &str| CallError::Invalid(message.to_owned());
     let condition = match wire::Condition::try_from(request.condition) {
-        Err(_) => return Err(invalid("this node does not know the condition")),
+        Err(_) => return Err(invalid("unknown condition")),
         Ok(wire::Condition::Etag) => {
             let tag = request.etag.parse().map_err(|error| invalid(&format!("invalid etag: {error}")))?;
             Some(Condition::OneOf(vec![tag]))

@@ -117,14 +117,14 @@ fn percent_decoded(part: &str) -> Result<Cow<'_, [u8]>, CallError> {
 /// The timeout that the caller requests, if any.
 pub(crate) fn requested_timeout(headers: &HeaderMap) -> Result<Option<Duration>, CallError> {
     const TIMEOUT: HeaderName = HeaderName::from_static(TIMEOUT_HEADER);
-    let millis = number(headers, &TIMEOUT, "whole milliseconds, such as 250")?;
+    let millis = number(headers, &TIMEOUT, "an integer number of milliseconds, such as 250")?;
     Ok(millis.map(Duration::from_millis))
 }
 
 /// Parses the headers of a PUT or DELETE.
 pub(super) fn write_options(headers: &HeaderMap) -> Result<WriteOptions, CallError> {
     let name = HeaderName::from_static(SOURCE_VERSION_HEADER);
-    let source_version = number(headers, &name, "a whole number of at most 64 bits")?;
+    let source_version = number(headers, &name, "an unsigned 64-bit integer")?;
     let conditions = conditions::of(headers)?;
     if !conditions.is_empty() && source_version.is_some() {
         // Conditions require a key-value group, and source versions a read-through group.
@@ -141,9 +141,13 @@ pub(super) fn put_options(headers: &HeaderMap) -> Result<PutOptions, CallError> 
         return Err(CallError::Encoded(String::from_utf8_lossy(encoding.as_bytes()).into_owned()));
     }
     if headers.contains_key(CONTENT_RANGE) {
-        return Err(invalid("the header content-range is not supported: values are stored whole"));
+        return Err(invalid("the header content-range is not supported: values cannot be written in parts"));
     }
-    let ttl = number(headers, &HeaderName::from_static(TTL_HEADER), "whole milliseconds, such as 60000")?;
+    let ttl = number(
+        headers,
+        &HeaderName::from_static(TTL_HEADER),
+        "an integer number of milliseconds, such as 60000",
+    )?;
     Ok(PutOptions { ttl: ttl.map(Duration::from_millis), write: write_options(headers)? })
 }
 

@@ -113,7 +113,7 @@ fn parse(head: &Parts) -> Result<(WriteKind, PutOptions), CallError> {
 }
 
 fn amount(body: &[u8]) -> Result<i64, CallError> {
-    let invalid = || CallError::Invalid("the body of add must be a whole number, such as 1 or -5".to_owned());
+    let invalid = || CallError::Invalid("the body of add must be an integer, such as 1 or -5".to_owned());
     parse_number(body.trim_ascii()).ok_or_else(invalid)
 }
 

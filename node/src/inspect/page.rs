@@ -111,7 +111,7 @@ impl Page {
             Ok(_) => Some(self.inspector.readable_groups(headers))
                 .filter(|groups| !groups.is_empty())
                 .ok_or_else(|| (true, "This token may read no group.".to_owned())),
-            Err(denied) => Err((true, format!("Refused: {denied}."))),
+            Err(denied) => Err((true, format!("Rejected: {denied}."))),
         }
     }
 }

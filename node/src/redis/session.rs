@@ -134,7 +134,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
     /// Starts a command, unless it must wait.
     async fn start(&mut self, words: Words) -> io::Result<()> {
         if is_http(&words) {
-            let reason = "ERR this port has the protocol of Redis; HTTP is served at the data port";
+            let reason = "ERR this port speaks the Redis protocol; HTTP is served on the data port";
             self.end = Some(reason.to_owned());
             return Ok(());
         }
@@ -163,7 +163,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Action::Transaction(run) => return self.start_transaction(run, words).await,
         };
         let call = self.call(words);
-        // Maximum number of commands are answered immediately while no other one runs, and need no hashes.
+        // Most commands are answered immediately while no other one runs, and need no hashes.
         let keys =
             (queue.uses_keys() || command.keys == Keys::Everything).then(|| call.key_hashes(command.keys));
         if !fits || keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_write)) {

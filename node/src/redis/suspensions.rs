@@ -98,7 +98,7 @@ impl DisconnectCheck {
     pub(super) fn note(&mut self, input_has_ended: bool) -> io::Result<()> {
         self.last_check = Some(Instant::now());
         if input_has_ended {
-            let reason = "the client left while this process was suspended";
+            let reason = "the client disconnected while this process was suspended";
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason));
         }
         Ok(())

@@ -64,7 +64,7 @@ impl<I: AsyncRead> Work<I> {
         if is_writing && input.has_given_up {
             return Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
-                "the client left before its change was made",
+                "the client disconnected before its write was applied",
             ));
         }
         let must_check = poll_fn(|_| match is_writing && disconnect_check.needs_check() {

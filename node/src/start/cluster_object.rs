@@ -69,7 +69,7 @@ fn find_cluster(documents: &[Value]) -> anyhow::Result<Value> {
         ([], _) => bail!("it has no object of the kind CacheCluster"),
         (many, _) => {
             let names: Vec<String> = many.iter().map(|one| one["metadata"]["name"].to_string()).collect();
-            bail!("it has {} CacheClusters ({}); leave one of them", many.len(), names.join(", "))
+            bail!("it has {} CacheClusters ({}); keep only one", many.len(), names.join(", "))
         }
     }
 }

@@ -122,14 +122,14 @@ loaders: []
         let own = parse(spec).unwrap();
         assert!(own.configuration.settings.contains(r#""copies":2"#), "{}", own.configuration.settings);
         assert!(own.configuration.groups.is_empty(), "nodes of the first release must not get the group");
-        for (from, to, error) in [
+        for (from, to, expected) in [
             ("copies: 2", "copies: 3", "copies"),
             ("copies: 2", "loaderName: people", "must have no loaderName"),
             ("loader: None", "mode: Replicated", "copies must be set only with"),
             ("copies: 2", "negativeTtlSeconds: 5", "they only affect loads"),
         ] {
             let error = format!("{:#}", parse(&spec.replace(from, to)).unwrap_err());
-            assert!(error.contains(error), "{to}: {error}");
+            assert!(error.contains(expected), "{to}: {error}");
         }
     }
 

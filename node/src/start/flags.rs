@@ -35,8 +35,8 @@ use crate::traces::flags::TraceArgs;
 ///   {"groups":  [{"name": "users", "loader": "users", "maxBytes": "64Mi", "ttl": "5m"}],
 ///    "loaders": [{"name": "users", "http": {"url": "http://localhost:9000/users/{key}"}, "timeout": "1s"}]}
 ///
-/// With --token-dir it also has the permissions of the tokens. Each name is that of a file in the directory; without groups a
-/// rule applies to all of them:
+/// With --token-dir the file also lists the permissions of the tokens. Each name is that of a file in the
+/// directory; a rule without groups applies to all groups:
 ///
 ///    "access": {"tokens": [{"name": "shop", "groups": ["users"], "verbs": ["Get", "Remove"]}]}
 ///
@@ -212,7 +212,7 @@ impl Args {
         let fixed = match &self.members {
             Some(members) => Some(
                 members::snapshot(&name, members, file_config.configuration.clone())
-                    .context("making the fixed membership")?,
+                    .context("building the fixed membership")?,
             ),
             None => None,
         };

@@ -126,7 +126,7 @@ impl SpanExporter for Collector {
         {
             let collector = &self.address;
             let error = self.network_error.lock().take().unwrap_or_else(|| error.to_string());
-            tracing::warn!(collector, spans, %error, "the collector took no spans; they are dropped, and calls go on");
+            tracing::warn!(collector, spans, %error, "failed to export spans; dropping them, calls are not affected");
         }
         result
     }

@@ -29,7 +29,7 @@ impl Export {
             Ok(Some(collector)) => collector,
             Ok(None) => return Export(None),
             Err(error) => {
-                tracing::error!("no traces are sent: {error:#}");
+                tracing::error!("tracing is disabled: {error:#}");
                 return Export(None);
             }
         };

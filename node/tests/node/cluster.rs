@@ -40,7 +40,7 @@ async fn a_thousand_gets_of_an_uncached_key_cause_one_load() {
             return;
         }
     }
-    panic!("the nodes lost their grants in every round");
+    panic!("the nodes lost their read leases in every round");
 }
 
 #[tokio::test]

@@ -226,7 +226,7 @@ async fn a_key_value_group_is_not_shared_with_go_processes() {
     for answer in
         [http_put(node, path, "", &theirs.encode_to_vec()).await, http(node, "DELETE", path, "").await]
     {
-        assert!(answer.starts_with("HTTP/1.1 400 ") && answer.contains("has no loader"), "{answer}");
+        assert!(answer.starts_with("HTTP/1.1 400 ") && answer.contains("is a key-value group"), "{answer}");
     }
     assert_eq!(
         text(client.get(GetRequest { group, ..get("1".to_owned()) }).await.unwrap().get_ref()),

@@ -29,7 +29,7 @@ async fn push(cluster: &Cluster, sequence: u64, state_of_last: State) {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(Duration::from_secs(30), wait_for_leases).await.expect("the node gets no grant");
+        timeout(Duration::from_secs(30), wait_for_leases).await.expect("the node gets no read lease");
     }
 }
 

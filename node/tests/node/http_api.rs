@@ -47,7 +47,7 @@ async fn each_invalid_request_gets_its_problem_type() {
         let header = format!("groupcache-timeout-ms: {invalid}\r\n");
         let answer = http(address, "GET", "/v1/groups/users/keys/k", &header).await;
         assert!(answer.starts_with("HTTP/1.1 400 ") && answer.contains("/bad-request"), "{answer}");
-        assert!(answer.contains("whole milliseconds"), "{answer}");
+        assert!(answer.contains("integer number of milliseconds"), "{answer}");
         for header in ["groupcache-ttl-ms", "groupcache-source-version"] {
             let answer =
                 http_put(address, "/v1/groups/users/keys/k", &format!("{header}: {invalid}\r\n"), b"v").await;

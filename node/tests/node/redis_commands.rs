@@ -245,7 +245,7 @@ async fn a_read_through_group_rejects_commands_that_depend_on_the_current_value(
         client.call(command, "-ERR the group users has a loader").await;
         client.read_line().await;
     }
-    client.call("KEYS *", "-ERR only groups without a loader can list their keys").await;
+    client.call("KEYS *", "-ERR only key-value groups can list their keys").await;
 }
 
 /// A web page can make a browser send such a request to any address.
@@ -255,7 +255,7 @@ async fn nothing_that_follows_a_line_of_http_is_run() {
     for line in ["POST / HTTP/1.1", "Host: node"] {
         let mut client = Client::connect(&cluster, 0).await;
         client.send_lines(&format!("{line}\r\nSET a 1")).await;
-        assert!(client.read_to_end().await.starts_with("-ERR this port has the protocol of Redis"));
+        assert!(client.read_to_end().await.starts_with("-ERR this port speaks the Redis protocol"));
     }
     Client::connect(&cluster, 0).await.call("EXISTS a", ":0\r\n").await;
 }

@@ -119,6 +119,6 @@ async fn the_member_of_a_fixed_list_is_the_process_at_its_address() {
 
     b.kill().await;
     let b = start_fixed(all[1], snapshot).await;
-    timeout(bound / 2, wait_until_serving(&b)).await.expect("the successor does not get grants at once");
+    timeout(bound / 2, wait_until_serving(&b)).await.expect("the successor does not get a lease immediately");
     check_remove(&source, "key", &a, &[&a, &b, &second]).await;
 }

@@ -109,7 +109,7 @@ async fn a_post_applies_the_operation_that_its_header_names() {
         ("POST groupcache-operation: swap; if-none-match: *", "b", 412, "condition"),
         ("POST groupcache-operation: swap", "44", 200, "a"),
         ("POST groupcache-operation: add", "-2\n", 200, "42"),
-        ("POST groupcache-operation: add", "two", 400, "a whole number"),
+        ("POST groupcache-operation: add", "two", 400, "must be an integer"),
         ("POST groupcache-operation: expire", "60", 400, "have no body"),
         ("POST groupcache-operation: double", "", 400, "swap, add, expire or take"),
         ("POST", "a", 400, "needs the header groupcache-operation"),
@@ -139,7 +139,7 @@ async fn grpc_shows_the_etag_of_http_and_rejects_what_would_have_no_effect() {
     let remove = with(Some(Action::Remove(nothing)));
     for (request, message) in [
         (with(None), "needs an action"),
-        (UpdateRequest { condition: 9, ..remove.clone() }, "does not know the condition"),
+        (UpdateRequest { condition: 9, ..remove.clone() }, "unknown condition"),
         (UpdateRequest { condition: Condition::Etag.into(), ..remove.clone() }, "16 hexadecimal digits"),
         (UpdateRequest { etag: ETag::of(b"b").to_string(), ..remove.clone() }, "needs the condition"),
         (UpdateRequest { ttl_ms: Some(5), ..remove.clone() }, "ttl_ms needs"),

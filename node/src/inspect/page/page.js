@@ -56,7 +56,7 @@ function chart(title, counter) {
 
 function problems() {
   const found = now.not_ready.map((reason) => `Not ready: ${reason}`);
-  if (!now.serves_copies) found.push("This node has no grants, so it keeps nothing and loads for every Get.");
+  if (!now.serves_copies) found.push("This node has no read lease, so it caches nothing and loads on every Get.");
   for (const { name, loader, late_feeds: feeds, failed_remove: remove } of now.groups.slice(0, SHOWN_GROUPS)) {
     const reason = (text) => text ?? "`groupcachectl status` has the reason";
     if (loader?.fails) found.push(`The loader of group ${name} fails: ${reason(loader.failure)}`);
@@ -131,7 +131,7 @@ async function read() {
 byId("order").addEventListener("change", showKeys);
 byId("login").addEventListener("submit", (event) => {
   event.preventDefault();
-  // A header cannot carry every character, and the node names the fault better than the browser.
+  // A header cannot carry every character, and the node describes the error better than the browser.
   token = byId("token").value.trim().replace(/[^!-~]/g, "?");
   read();
 });

@@ -131,7 +131,7 @@ fn to_spec(document: &Value, fields: &[Field], place: &str) -> anyhow::Result<Va
 
 /// Converts a value into the form of a spec; `None`: the default.
 fn convert(value: &Value, form: Form, name: &str) -> anyhow::Result<Option<Value>> {
-    let text = || value.as_str().context("it must be a text with a unit");
+    let text = || value.as_str().context("it must be a string with a unit");
     Ok(match form {
         Form::Same => Some(value.clone()),
         Form::Number => Some(value.clone()).filter(|value| *value != 0),
@@ -244,7 +244,7 @@ mod tests {
             ),
             (
                 r#"{"groups": [{"name": "users", "maxBytes": 5}], "loaders": []}"#,
-                "it must be a text with a unit",
+                "it must be a string with a unit",
             ),
         ] {
             let error = format!("{:#}", parse(text).unwrap_err());
