@@ -1,47 +1,47 @@
-//! The answer of a node for a key.
+//! The results of a Get.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_proto::cache;
-/// Where a node found an answer.
+/// Where the node found the result, such as its main cache or the loader.
 pub use groupcache_proto::cache::Source;
 use groupcache_ring::etag::ETag;
 use tonic::Code;
 
 use crate::error::{Failure, GetError};
 
-/// The answer for one key.
+/// The result of looking up one key, including metadata for a key that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The value, possibly empty; `None` if the key does not exist.
+    /// The value, which may be empty, or `None` if the key does not exist.
     pub bytes: Option<Bytes>,
-    /// Where the node found it.
+    /// Where the node found the result.
     pub source: Source,
-    /// The time since its load started.
+    /// The time since the load of this result started.
     pub age: Duration,
-    /// The time for which it may still be used; `None` if it does not expire.
+    /// The remaining TTL, or `None` if the result does not expire.
     pub ttl: Option<Duration>,
-    /// The source's version of the value, if the loader sends one.
+    /// The version of the value in the data source, if the loader reports one.
     pub source_version: Option<u64>,
 }
 
-/// A value with its source, age and expiry.
+/// A cached value and its metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
-    /// The value, possibly empty.
+    /// The value, which may be empty.
     pub bytes: Bytes,
-    /// Where the node found it.
+    /// Where the node found the value.
     pub source: Source,
-    /// The time since its load started.
+    /// The time since the load of this value started.
     pub age: Duration,
-    /// The time for which it may still be used; `None` if it does not expire.
+    /// The remaining TTL, or `None` if the value does not expire.
     pub ttl: Option<Duration>,
 }
 
 impl Value {
-    /// The tag by which [`Client::compare_and_set`](crate::client::Client::compare_and_set) names this value. HTTP
-    /// shows the same.
+    /// Returns the value's ETag, for use with [`Client::compare_and_set`](crate::client::Client::compare_and_set). The
+    /// HTTP API returns the same ETag.
     #[must_use]
     pub fn etag(&self) -> ETag {
         ETag::of(&self.bytes)
@@ -56,9 +56,9 @@ impl Answer {
             Some(Outcome::Value(value)) => Some(copy_if_small(value)),
             Some(Outcome::NotFound(_)) => None,
             Some(Outcome::FillToken(_)) => {
-                return Err(invalid_answer("it has a fill token, which was not requested"));
+                return Err(invalid_answer("unexpected fill token"));
             }
-            None => return Err(invalid_answer("the answer is empty")),
+            None => return Err(invalid_answer("no outcome")),
         };
         Ok(Answer {
             bytes,
@@ -75,25 +75,25 @@ impl Answer {
     }
 }
 
-/// Values below this size are copied out of the message that contained them. Otherwise an application that keeps one
-/// small value would keep the memory of the whole message.
+/// Values smaller than this are copied out of the response message. Otherwise, holding on to one small value would keep
+/// the entire message in memory.
 const COPY_BELOW_BYTES: usize = 4 << 10;
 
 fn copy_if_small(value: Bytes) -> Bytes {
     if value.len() < COPY_BELOW_BYTES { Bytes::copy_from_slice(&value) } else { value }
 }
 
-/// Reads the result for one of several keys.
+/// Converts the result for one key of a GetMany.
 pub(crate) fn key_result(wire: cache::KeyResult) -> Result<Answer, GetError> {
     use cache::key_result::Result as Wire;
     match wire.result {
         Some(Wire::Response(response)) => Answer::from_wire(response),
         Some(Wire::Failure(failure)) => Err(Failure::from(failure).into()),
-        None => Err(invalid_answer("the answer for a key is empty")),
+        None => Err(invalid_answer("no result for a key")),
     }
 }
 
-/// The error for an invalid answer of a node.
+/// Creates the error for a malformed response.
 pub(crate) fn invalid_answer(reason: &str) -> GetError {
-    GetError::Failed { code: Code::Internal, message: format!("the node's answer is invalid: {reason}") }
+    GetError::Failed { code: Code::Internal, message: format!("invalid response from node: {reason}") }
 }

@@ -1,10 +1,11 @@
-//! Sends the Gets of all callers to one node over one stream, many in each message.
+//! Multiplexes concurrent Gets to one node over a single stream, many per message.
 //!
-//! A new stream replaces the present one when the token changes, and when the node announces that it will close the
-//! connection. Answers to calls on the previous stream still arrive on that one. A node that does not serve such a
-//! stream gets a separate call for each Get.
+//! The stream is replaced when the token changes or the node announces that it will close the connection. Calls already
+//! sent on the old stream still receive their responses there. If a node does not support the stream, each Get falls
+//! back to a unary call.
 //!
-//! A new stream also follows one whose places are all taken by Gets that wait for loads: no other Get waits for them.
+//! A new stream is also opened when all slots of the current one are held by Gets waiting for loads, which avoids
+//! head-of-line blocking.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,18 +28,19 @@ use crate::token::Token;
 
 mod calls;
 
-/// The largest answer, in bytes: eight values of the largest size that a group can allow.
+/// The maximum response size in bytes: eight times the largest value that a group can allow.
 pub(crate) const MAX_ANSWER_BYTES: usize = 64 << 20;
 
-/// The time after which a node that refused a stream is asked for one again: it may not have been ready, or not have
-/// known the token.
+/// The delay before retrying a stream that the node rejected. The node may not have been ready, or may not have known
+/// the token yet.
 const REFUSED_PAUSE: Duration = Duration::from_secs(1);
 
-/// The same for a node of a release without such streams. It may be replaced by a newer one at the same address.
+/// The retry delay for a node whose release does not support the stream. A newer node may replace it at the same
+/// address.
 const UNIMPLEMENTED_PAUSE: Duration = Duration::from_secs(60);
 
-/// How long a call waits for a place on the stream before the next stream is opened. Cached keys are answered in less
-/// time, so the calls that have the places are waiting for loads.
+/// How long a call waits for a slot before another stream is opened. Cache hits complete faster than this, so the calls
+/// holding the slots must be waiting for loads.
 const PATIENCE: Duration = Duration::from_millis(20);
 
 /// Batches the calls to one node.
@@ -47,14 +49,14 @@ pub(crate) struct Batcher {
     calls: Mutex<Calls>,
     /// Wakes the writer of the stream when there is something to send.
     wake: Notify,
-    /// Signals that there are calls to send, and no place for them on the stream.
+    /// Signals that calls are queued but the stream has no free slot.
     full: Notify,
-    /// The owners of keys, as the node last reported them. `None`: it has not answered yet.
+    /// The key owners that the node last reported, or `None` until its first response.
     owners: watch::Sender<Option<Arc<wire::Owners>>>,
 }
 
 impl Batcher {
-    /// Sends a call and waits for its answer until the deadline.
+    /// Sends a call and waits for its response until the deadline.
     pub(crate) async fn call(
         &self,
         group: &str,
@@ -76,16 +78,16 @@ impl Batcher {
         };
         guard.is_answered = true;
         answer.unwrap_or_else(|_| {
-            Err(CallError::Failed(Failure::ConnectionLost("the stream has ended".to_owned())))
+            Err(CallError::Failed(Failure::ConnectionLost("stream closed".to_owned())))
         })
     }
 
-    /// Follows the owners that the node reports.
+    /// Subscribes to the owners that the node reports.
     pub(crate) fn watch_owners(&self) -> watch::Receiver<Option<Arc<wire::Owners>>> {
         self.owners.subscribe()
     }
 
-    /// Wakes the writer if there is something to send, once for all calls of a message.
+    /// Wakes the writer if there is something to send, at most once per message.
     fn wake_writer(&self, calls: &mut Calls) {
         if !calls.is_writer_awake && calls.can_send() {
             self.force_wake_writer(calls);
@@ -94,8 +96,8 @@ impl Batcher {
         }
     }
 
-    /// Waits until a call has waited for a place on the stream for too long. `overdue` is the last call that has done
-    /// so: with many of them, the next stream is full at once, and another one follows without delay.
+    /// Returns once a call has waited too long for a slot. `overdue` is the ID of the last such call. If there are
+    /// many, the next stream fills up immediately and another is opened without delay.
     async fn wait_until_blocked(&self, overdue: &mut u64) {
         loop {
             self.full.notified().await;
@@ -126,7 +128,7 @@ impl Batcher {
         }
     }
 
-    /// Fails the calls that were sent on a stream; with `None` those that were not sent yet.
+    /// Fails the calls sent on `stream`, or the unsent calls if it is `None`.
     fn fail_calls(&self, stream: Option<u64>, reason: &str) {
         let mut calls = self.calls.lock();
         if stream.is_none() {
@@ -142,7 +144,7 @@ impl Batcher {
         }
     }
 
-    /// Has the callers make separate calls, for the calls without an answer and for later ones.
+    /// Falls back to unary calls, for both pending and future calls.
     fn use_separate_calls(&self) {
         let mut calls = self.calls.lock();
         calls.is_open = false;
@@ -160,7 +162,7 @@ impl Batcher {
     }
 }
 
-/// Withdraws a call if its caller stops waiting before the answer arrives.
+/// Cancels a call if its caller stops waiting before the response arrives.
 struct WithdrawOnDrop<'a> {
     batcher: &'a Batcher,
     id: u64,
@@ -181,7 +183,7 @@ impl Drop for WithdrawOnDrop<'_> {
 enum StreamEnd {
     /// Open another stream on the same connection.
     Reopen,
-    /// Give the connection up, for this reason.
+    /// Close the connection, for the given reason.
     Reconnect(String),
 }
 
@@ -206,12 +208,11 @@ impl BatchStream {
     }
 }
 
-/// Makes the batcher accept no more calls when it is dropped. Calls that were accepted before are still sent and
-/// answered if the node has accepted a stream.
+/// Stops the batcher from accepting calls when dropped. Calls accepted earlier still complete, provided that the node
+/// has accepted a stream.
 struct RetireOnDrop {
     batcher: Arc<Batcher>,
-    /// The number of the stream that the node has not accepted yet. It ends with this guard, and the calls that wait
-    /// for it fail.
+    /// The stream that the node has not accepted yet. Dropping the guard ends it and fails the calls waiting for it.
     opening: Option<u64>,
 }
 
@@ -222,7 +223,7 @@ impl Drop for RetireOnDrop {
         self.batcher.force_wake_writer(&mut calls);
         drop(calls);
         if let Some(opening) = self.opening {
-            self.batcher.fail_calls(Some(opening), "the connection was given up");
+            self.batcher.fail_calls(Some(opening), "connection dropped by the client");
         }
     }
 }
@@ -238,7 +239,7 @@ pub(crate) async fn run(batcher: Arc<Batcher>, channel: Channel, token: Option<T
         let number = {
             let mut calls = batcher.calls.lock();
             let number = calls.begin_stream();
-            // Wakes the writer of the previous stream, which then ends, and has the new writer look for calls at once.
+            // Wake the previous stream's writer so that it exits, and make the new writer check for calls immediately.
             batcher.wake.notify_waiters();
             batcher.force_wake_writer(&mut calls);
             number
@@ -253,7 +254,7 @@ pub(crate) async fn run(batcher: Arc<Batcher>, channel: Channel, token: Option<T
         match client.batch(request).await {
             Ok(answers) => {
                 retire.opening = None;
-                // In a separate task, because answers still arrive after the next stream has been opened.
+                // Read in a separate task, because responses keep arriving after the next stream has been opened.
                 tokio::spawn(read_answers(stream, answers.into_inner()));
                 let end = tokio::select! {
                     end = ended => end,
@@ -271,7 +272,7 @@ pub(crate) async fn run(batcher: Arc<Batcher>, channel: Channel, token: Option<T
                 return reason;
             }
             Err(status) => {
-                // The separate calls return the reason to the application, in the node's own words.
+                // The unary calls will return the node's own error to the application.
                 batcher.use_separate_calls();
                 let is_old_release = status.code() == Code::Unimplemented;
                 sleep(if is_old_release { UNIMPLEMENTED_PAUSE } else { REFUSED_PAUSE }).await;
@@ -280,14 +281,15 @@ pub(crate) async fn run(batcher: Arc<Batcher>, channel: Channel, token: Option<T
     }
 }
 
-/// The messages of a stream. Calls that arrive while the connection cannot write are sent together in the next message.
+/// Produces the request messages of a stream. Calls that arrive while the connection is not writable are batched into
+/// the next message.
 fn requests(stream: Arc<BatchStream>) -> impl Stream<Item = wire::BatchRequest> + Send + 'static {
     futures::stream::unfold(stream, async |stream| {
         let batcher = &stream.batcher;
         loop {
             batcher.wake.notified().await;
-            // Callers whose answers arrived in one message send their next calls at the same time. Yielding lets all of
-            // them run first, so that these calls share a message, too.
+            // Callers whose responses arrived in one message issue their next calls together. Yield so that all of them
+            // run first and those calls also share a message.
             tokio::task::yield_now().await;
             if stream.has_new_token() {
                 stream.end(StreamEnd::Reopen);
@@ -313,7 +315,7 @@ fn requests(stream: Arc<BatchStream>) -> impl Stream<Item = wire::BatchRequest> 
     })
 }
 
-/// Delivers the answers of a stream until it ends.
+/// Delivers the responses of a stream until it ends.
 async fn read_answers(stream: Arc<BatchStream>, mut answers: Streaming<wire::BatchResponse>) {
     let reason = loop {
         match answers.message().await {
@@ -327,7 +329,7 @@ async fn read_answers(stream: Arc<BatchStream>, mut answers: Streaming<wire::Bat
                 }
                 stream.batcher.deliver(response.answers);
             }
-            Ok(None) => break "the node has ended the stream".to_owned(),
+            Ok(None) => break "stream closed by the node".to_owned(),
             Err(status) => break end_reason(&status),
         }
     };
@@ -337,7 +339,7 @@ async fn read_answers(stream: Arc<BatchStream>, mut answers: Streaming<wire::Bat
 
 fn end_reason(status: &Status) -> String {
     let source = std::error::Error::source(status);
-    source.map_or_else(|| format!("the stream was cut off: {}", status.message()), root_cause)
+    source.map_or_else(|| format!("stream interrupted: {}", status.message()), root_cause)
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
-//! The commands of `groupcachectl`. They are a library, so that the plugin of kubectl has them, too.
+//! The commands of `groupcachectl`, as a library that the kubectl plugin also uses.
+//!
+//! This module is internal to the project and has no stable API.
 
-// `println!` panics when the program that reads the output has ended, as in `groupcachectl ... | head`.
+// `println!` panics on a broken pipe, as in `groupcachectl ... | head`.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod args;
@@ -26,7 +28,7 @@ use crate::cli::output::Outcome;
 /// Runs one command.
 ///
 /// # Errors
-/// If the command could not run, or failed without a report of its own.
+/// Fails if the command could not run, or failed without printing its own report.
 pub async fn run(shared: &SharedArgs, command: &Command) -> anyhow::Result<Outcome> {
     match command {
         Command::Get { group, key } => call::get(shared, group, key).await,
@@ -52,7 +54,7 @@ pub async fn run(shared: &SharedArgs, command: &Command) -> anyhow::Result<Outco
     }
 }
 
-/// The exit code for the result of a command. An error is printed, after the name of the `program`.
+/// Converts the result of a command to an exit code. An error is printed, prefixed with `program`.
 #[must_use]
 pub fn exit_code(program: &str, shared: &SharedArgs, result: anyhow::Result<Outcome>) -> ExitCode {
     match result {
@@ -63,14 +65,14 @@ pub fn exit_code(program: &str, shared: &SharedArgs, result: anyhow::Result<Outc
         Err(error) if is_reader_gone(&error) => ExitCode::from(output::READER_GONE),
         Err(error) => {
             let hint = shared.hint(&format!("{error:#}")).unwrap_or_default();
-            // Without a reader there is only the exit code.
+            // If stderr is closed, only the exit code remains.
             let _ = writeln!(stderr(), "{program}: {error:#}{hint}");
             ExitCode::FAILURE
         }
     }
 }
 
-/// True if the program that reads the output has ended. Errors of connections to nodes are of another type.
+/// True if the output pipe was closed. Network errors have a different type and do not match.
 fn is_reader_gone(error: &anyhow::Error) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::BrokenPipe)
 }

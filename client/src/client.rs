@@ -1,4 +1,4 @@
-//! The calls of an application, each with a deadline and at most one retry at another node.
+//! The [`Client`] and its operations.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,11 +31,17 @@ pub use filling::{Expiring, FillError};
 pub use groupcache_ring::etag::ETag;
 pub use updating::UpdateError;
 
-/// A server that notices the deadline before the client does sends CANCELLED. This close to the client's own deadline,
-/// CANCELLED counts as the deadline.
+/// A server that detects the deadline before the client does responds with CANCELLED. Within this margin of the
+/// client's own deadline, CANCELLED is treated as a timeout.
 const DEADLINE_SLACK: Duration = Duration::from_millis(20);
 
-/// A client of one cluster. Cheap to clone; clones share the connections.
+/// A client for one cluster.
+///
+/// Create one client and share it: cloning is cheap, and clones use the same connections and near cache. The
+/// connections are closed when the last clone is dropped.
+///
+/// Every call has a deadline and is retried at most once, on another node. See [`Builder`] for the settings and the
+/// [crate documentation](crate) for an example.
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -55,46 +61,51 @@ struct Inner {
     retries: AtomicU64,
 }
 
-/// Options for storing a value.
+/// Options for [`Client::set`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SetOptions {
-    /// How long the value may be used, if that is shorter than the group's ttl; `None`: the group's ttl.
+    /// The TTL of the value, capped at the group's TTL. `None` uses the group's TTL.
     pub ttl: Option<Duration>,
-    /// The source's version of the value.
+    /// The version of the value in the data source. The Set fails if the cache knows of a newer version.
     pub source_version: Option<u64>,
 }
 
-/// The name of [`SetOptions`] in earlier releases.
+/// The former name of [`SetOptions`].
+#[deprecated(note = "renamed to `SetOptions`")]
 pub type Storing = SetOptions;
 
-/// Counters of attempts. They include failed attempts of calls that succeeded after a retry.
+/// Request counters, returned by [`Client::attempts`]. A call that is retried counts as two attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attempts {
-    /// Calls sent to a node.
+    /// The number of attempts sent to a node.
     pub sent: u64,
-    /// Attempts that failed, for any reason.
+    /// The number of attempts that failed, even if the retry then succeeded.
     pub failed: u64,
-    /// Attempts that followed a failed attempt of the same call.
+    /// The number of attempts that were retries.
     pub retries: u64,
 }
 
-// These methods are here, where a client is created, so that the settings do not depend on the client.
+// These methods are defined here so that the `config` module does not depend on the client.
 impl Builder {
-    /// Resolves `addresses` (`dns:///host:port`, `https://host:port` or `host:port`, separated by commas) and waits for
-    /// the first connection.
+    /// Connects to a cluster, returning as soon as one node is connected.
+    ///
+    /// `addresses` is a comma-separated list of `dns:///host:port`, `https://host:port` or `host:port`. The client
+    /// connects to every IP address that they resolve to.
     ///
     /// # Errors
-    /// If an address is malformed, or if no node is connected when the deadline passes.
+    /// Fails if an address or the TLS settings are invalid, or if no node can be reached within the
+    /// [deadline](Builder::deadline).
     pub async fn connect(self, addresses: &str) -> Result<Client, ConnectError> {
         let targets: Vec<Target> =
             addresses.split(',').map(|address| address.trim().parse()).collect::<Result<_, _>>()?;
         self.for_targets(&targets)?.connect_resolved(Dns::new(targets)).await
     }
 
-    /// The same with the addresses of a `resolver`.
+    /// Like [`connect`](Builder::connect), but discovers the nodes with a custom `resolver`.
     ///
     /// # Errors
-    /// If no node is connected when the deadline passes, or if TLS is turned on and the nodes have no name.
+    /// Fails if no node can be reached within the [deadline](Builder::deadline), or if TLS is enabled without a [server
+    /// name](crate::tls::Tls::server_name).
     pub async fn connect_resolved(mut self, resolver: impl Resolve) -> Result<Client, ConnectError> {
         self.tls = self.tls.map(|tls| tls.with_default_name([])).transpose()?;
         let nodes = Nodes::start(&self, Arc::new(resolver));
@@ -108,15 +119,15 @@ impl Builder {
 }
 
 impl Client {
-    /// Connects with the default settings; see [`Builder::connect`].
+    /// Connects to a cluster with the default settings. See [`Builder::connect`] for the address format.
     ///
     /// # Errors
-    /// As [`Builder::connect`].
+    /// Same as [`Builder::connect`].
     pub async fn connect(addresses: &str) -> Result<Client, ConnectError> {
         Client::builder().connect(addresses).await
     }
 
-    /// The settings, for changes before connecting.
+    /// Returns a [`Builder`] with the default settings.
     #[must_use]
     pub fn builder() -> Builder {
         Builder::default()
@@ -138,18 +149,23 @@ impl Client {
         Client { inner: Arc::new(inner) }
     }
 
-    /// Removes one key from every node. After success no Get returns an older value.
+    /// Invalidates a key on every node.
+    ///
+    /// Once this returns `Ok`, no node serves the old value. Update the data source first, or a concurrent Get may load
+    /// the old value again.
     ///
     /// # Errors
-    /// See [`RemoveError`].
+    /// Returns [`RemoveError::Partial`] if some nodes may still serve the old value, and [`RemoveError::Call`] for
+    /// other failures. It is safe to retry.
     pub async fn remove(&self, group: &str, key: impl Into<Bytes>) -> Result<(), RemoveError> {
         self.remove_versioned(group, key, None).await
     }
 
-    /// The same with the source's version: values that are loaded with a lower version are not kept.
+    /// Like [`remove`](Client::remove), but also passes the key's new version in the data source. Values that are then
+    /// loaded with a lower version, for example from a lagging database replica, are not cached.
     ///
     /// # Errors
-    /// See [`RemoveError`].
+    /// Same as [`Client::remove`].
     pub async fn remove_versioned(
         &self,
         group: &str,
@@ -164,10 +180,10 @@ impl Client {
         Ok(())
     }
 
-    /// Removes up to 1024 keys of one group from every node.
+    /// Invalidates up to 1,024 keys of one group on every node.
     ///
     /// # Errors
-    /// See [`RemoveError`].
+    /// Same as [`Client::remove`].
     pub async fn remove_many(&self, group: &str, keys: Vec<Bytes>) -> Result<(), RemoveError> {
         let _change = self.inner.near.as_ref().map(|near| near.start_change(&keys));
         let request = cache::RemoveManyRequest { group: group.to_owned(), keys };
@@ -176,8 +192,9 @@ impl Client {
         Ok(())
     }
 
-    /// Stores a value in the cache, and replaces it at every node. Change the source first: the cache does not write to
-    /// it.
+    /// Stores a value and invalidates the old one on every node.
+    ///
+    /// The cache does not write through to the data source, so update the source first.
     ///
     /// # Errors
     /// See [`RemoveError`].
@@ -186,9 +203,9 @@ impl Client {
         group: &str,
         key: impl Into<Bytes>,
         value: impl Into<Bytes>,
-        storing: SetOptions,
+        options: SetOptions,
     ) -> Result<(), RemoveError> {
-        let SetOptions { ttl, source_version } = storing;
+        let SetOptions { ttl, source_version } = options;
         let ttl_ms = ttl.map(millis);
         let (key, value) = (key.into(), value.into());
         let _change = self.inner.near.as_ref().map(|near| near.start_change(std::slice::from_ref(&key)));
@@ -198,10 +215,10 @@ impl Client {
         Ok(())
     }
 
-    /// Removes every key of a group from every node.
+    /// Invalidates every key of a group on every node.
     ///
     /// # Errors
-    /// See [`RemoveError`].
+    /// Same as [`Client::remove`].
     pub async fn flush(&self, group: &str) -> Result<(), RemoveError> {
         let _change = self.inner.near.as_ref().map(NearCache::start_flush);
         let request = cache::FlushRequest { group: group.to_owned() };
@@ -210,7 +227,7 @@ impl Client {
         Ok(())
     }
 
-    /// The counters of attempts so far.
+    /// Returns the request counters of this client and its clones.
     #[must_use]
     pub fn attempts(&self) -> Attempts {
         Attempts {
@@ -220,18 +237,18 @@ impl Client {
         }
     }
 
-    /// Waits until every address behind the name is connected; returns false if `timeout` ends first.
+    /// Waits until every resolved address is connected. Returns `false` if `timeout` elapses first.
     pub async fn wait_for_all(&self, timeout: Duration) -> bool {
         self.inner.nodes.wait_for_all(Instant::now() + timeout).await
     }
 
-    /// The addresses of the nodes that are connected now.
+    /// Returns the addresses of the currently connected nodes.
     #[must_use]
     pub fn addresses(&self) -> Vec<std::net::SocketAddr> {
         self.inner.nodes.addresses()
     }
 
-    /// Sends the request to the next node. If that node is unavailable, sends it once more to another one.
+    /// Sends the request to the next node in round-robin order, and retries once on another if it is unavailable.
     async fn call<Q, A, F, R>(&self, time_limit: Duration, request: Q, send: F) -> Result<A, Failure>
     where
         Q: Clone,
@@ -244,7 +261,8 @@ impl Client {
         self.try_nodes(time_limit, None, Failure::is_unavailable, attempt).await
     }
 
-    /// Asks the owner of the `key`, or the next node in turn. After a failure that `is_repeatable`, asks another one.
+    /// Calls the owner of `key`, or the next node in round-robin order. Retries on another node if the failure
+    /// `is_repeatable`.
     async fn try_nodes<A, F, R>(
         &self,
         time_limit: Duration,
@@ -296,7 +314,7 @@ fn millis(time: Duration) -> u64 {
 }
 
 impl Inner {
-    /// Makes a separate call to a node, outside the batches.
+    /// Makes a unary call, bypassing the batcher.
     async fn send<Q, A, R>(
         &self,
         channel: Channel,
@@ -329,8 +347,8 @@ impl Inner {
     }
 }
 
-/// Distinguishes the answers of a node from broken connections: only a status that was created here, after the
-/// connection broke, has a source.
+/// Distinguishes errors returned by a node from broken connections: only a status created locally, after a transport
+/// error, has a source.
 fn failure_from(status: Status, deadline: Instant) -> Failure {
     if status.code() == Code::Cancelled && Instant::now() + DEADLINE_SLACK >= deadline {
         return Failure::Deadline;
@@ -339,7 +357,7 @@ fn failure_from(status: Status, deadline: Instant) -> Failure {
         Some(source) => Failure::ConnectionLost(root_cause(source)),
         // Neither the client nor a node cancels calls, so the connection ended during the call.
         None if status.code() == Code::Cancelled && !is_loader_failure(&status) => {
-            Failure::ConnectionLost(format!("the call was cut off: {}", status.message()))
+            Failure::ConnectionLost(format!("call interrupted: {}", status.message()))
         }
         None => Failure::Status(status),
     }

@@ -1,4 +1,4 @@
-//! The settings of the client and their defaults.
+//! Client settings and their defaults.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,10 +7,13 @@ use crate::near::Bounds;
 use crate::tls::Tls;
 use crate::token::Token;
 
-/// Attempts per call: the first, and one retry at another node after UNAVAILABLE.
+/// The maximum number of attempts per call: the first, plus one retry on another node after `UNAVAILABLE`.
 pub const MAX_ATTEMPTS: u32 = 2;
 
-/// The settings of a client. Each method names its default.
+/// Configures and connects a [`Client`](crate::client::Client).
+///
+/// Create a builder with [`Client::builder`](crate::client::Client::builder), change the settings you need, and call
+/// [`connect`](Builder::connect).
 #[derive(Clone)]
 pub struct Builder {
     pub(crate) deadline: Duration,
@@ -38,8 +41,7 @@ impl Default for Builder {
             change_deadline: Duration::from_secs(10),
             connect_timeout: Duration::from_secs(1),
             resolve_every: Duration::from_secs(5),
-            // Together these are the time for which calls still go to a machine that has vanished: it does not close
-            // its connections.
+            // The sum of these two is how long calls keep going to a host that died without closing its connections.
             keepalive_every: Duration::from_secs(2),
             keepalive_timeout: Duration::from_secs(2),
             connections_per_node: 1,
@@ -51,74 +53,85 @@ impl Default for Builder {
 }
 
 impl Builder {
-    /// Time limit of a Get or GetMany, retry included. Default: 5 s.
+    /// Sets the timeout for reads (Get and GetMany), including the retry. Default: 5 s.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
     }
 
-    /// Time limit of a Set, Remove or Flush, retry included. Default: 10 s. If a node cannot be reached, these calls
-    /// take up to the cluster's staleness bound (5 s unless set) and twice its purge timeout (1 s) longer. It also
-    /// limits how long [`Client::get_or_fill`](crate::client::Client::get_or_fill) waits for the value of another
-    /// caller.
+    /// Sets the timeout for writes (Set, Remove, Flush and atomic operations), including the retry. Default: 10 s.
+    ///
+    /// Allow for unreachable nodes, which delay a write by up to the cluster's staleness bound (5 s by default) plus
+    /// twice its purge timeout (1 s by default). This timeout also limits how long
+    /// [`Client::get_or_fill`](crate::client::Client::get_or_fill) waits for another caller's value.
     #[must_use]
     pub fn change_deadline(mut self, deadline: Duration) -> Self {
         self.change_deadline = deadline;
         self
     }
 
-    /// Time limit for connecting to one node, and for a call to wait while no node is connected. Default: 1 s.
+    /// Sets the timeout for connecting to a node. It also limits how long a call waits while no node is connected.
+    /// Default: 1 s.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
     }
 
-    /// How often addresses are resolved, in addition to after each failed connection. Default: 5 s.
+    /// Sets how often addresses are re-resolved. They are also re-resolved after a connection failure. Default: 5 s.
     #[must_use]
     pub fn resolve_every(mut self, period: Duration) -> Self {
         self.resolve_every = period;
         self
     }
 
-    /// A connection without data for `every` is tested with a ping, and closed if no answer comes within `timeout`.
-    /// Default: 2 s each.
+    /// Configures HTTP/2 keepalive. A connection that has been idle for `every` is pinged, and is closed unless the
+    /// node responds within `timeout`. Default: 2 s each.
     #[must_use]
     pub fn keepalive(mut self, every: Duration, timeout: Duration) -> Self {
         (self.keepalive_every, self.keepalive_timeout) = (every, timeout);
         self
     }
 
-    /// Connections to each node, 1 to 64. On one connection a node accepts 8,192 Gets and about 100 other calls at a
-    /// time; more calls wait in the client. Default: 1.
+    /// Sets the number of connections to each node, clamped to 1 to 64. Default: 1.
+    ///
+    /// Each connection carries up to 8,192 concurrent Gets and about 100 other calls. Further calls are queued in the
+    /// client.
     #[must_use]
     pub fn connections_per_node(mut self, connections: usize) -> Self {
         self.connections_per_node = connections.clamp(1, 64);
         self
     }
 
-    /// TLS for every connection, whatever the addresses say. Default: TLS for addresses with `https://`, with the
-    /// authorities that the system trusts.
+    /// Enables TLS for all connections, regardless of the address scheme.
+    ///
+    /// By default, TLS is enabled if an address starts with `https://`, and the system's root certificates are trusted.
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
         self
     }
 
-    /// The token for each call, if the nodes require one. Default: none.
+    /// Sets the bearer token to send with every call. Default: none.
     #[must_use]
     pub fn token(mut self, token: Token) -> Self {
         self.token = Some(token);
         self
     }
 
-    /// Also keeps answers in this process. They take up to `max_bytes`, and each is kept for at most `max_age`, its
-    /// ttl, and one minute. Default: off.
+    /// Enables the near cache, which caches results in this process. Default: disabled.
     ///
-    /// **Remove does not cover these copies.** A Remove, Set or Flush through this client deletes them at once, also if
-    /// it calls the group by another name. If another process makes the call, this client does not notice and returns
-    /// the old value for up to `max_age`. The cluster's staleness bound (5 s unless set) is a good choice.
+    /// The near cache holds up to `max_bytes`. An entry expires after `max_age`, its TTL or one minute, whichever is
+    /// shortest.
+    ///
+    /// # Consistency
+    ///
+    /// **Invalidations from other clients do not reach the near cache**, so this client can return a stale value for up
+    /// to `max_age`. The cluster's staleness bound (5 s by default) is a good value for `max_age`.
+    ///
+    /// A Remove, Set or Flush through this client invalidates its near cache immediately, including entries cached
+    /// under an alias of the group.
     #[must_use]
     pub fn near_cache(mut self, max_bytes: u64, max_age: Duration) -> Self {
         self.near = Some(Bounds { max_bytes, max_age });

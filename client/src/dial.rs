@@ -1,4 +1,4 @@
-//! Connects to one node with the client's settings.
+//! Opens a gRPC channel to a single node.
 
 use std::net::SocketAddr;
 
@@ -15,11 +15,11 @@ use crate::target::Target;
 use crate::tls::Tls;
 
 impl Builder {
-    /// Adapts the settings to nodes with these addresses: turns on TLS if one of them asks for it, with the name that
-    /// the certificates must have.
+    /// Adapts the TLS settings to `targets`. Enables TLS if any target requires it, and derives the server name from
+    /// the targets' host unless one is already set.
     ///
     /// # Errors
-    /// If the TLS settings are invalid.
+    /// Returns [`ConnectError::Tls`] if the TLS settings are invalid.
     pub fn for_targets(mut self, targets: &[Target]) -> Result<Self, ConnectError> {
         let tls = match self.tls.take() {
             None if targets.iter().any(|target| target.tls) => Some(Tls::system()?),
@@ -30,7 +30,7 @@ impl Builder {
         Ok(self)
     }
 
-    /// Makes a request with the token, if there is one.
+    /// Wraps `message` in a request that carries the configured token, if any.
     #[must_use]
     pub fn authorized<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
@@ -41,10 +41,10 @@ impl Builder {
     }
 }
 
-/// Connects to the node at an address.
+/// Connects to the node at `address`, using the timeouts and TLS settings of `config`.
 ///
 /// # Errors
-/// If the node cannot be reached, or its certificate is not trusted.
+/// Fails if the node is unreachable or its certificate is not trusted.
 pub async fn dial(config: &Builder, address: SocketAddr) -> Result<Channel, Error> {
     let endpoint = endpoint(config, address)?;
     match &config.tls {
@@ -53,10 +53,10 @@ pub async fn dial(config: &Builder, address: SocketAddr) -> Result<Channel, Erro
     }
 }
 
-/// A connection to the node at an address that is made when it is first used.
+/// Creates a channel that connects on first use.
 ///
 /// # Errors
-/// If the address is no valid URI.
+/// Fails if the address is not a valid URI.
 pub(crate) fn dial_later(config: &Builder, address: SocketAddr) -> Result<Channel, Error> {
     let endpoint = endpoint(config, address)?;
     Ok(match &config.tls {

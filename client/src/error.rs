@@ -1,4 +1,4 @@
-//! The errors of calls, with one variant per reaction of the caller.
+//! Error types. Each variant calls for a different reaction from the caller.
 
 use groupcache_proto::cache::{self, PartialDetail};
 use groupcache_proto::reason::{DOMAIN, Reason};
@@ -10,7 +10,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 use crate::target::AddressError;
 use crate::tls::TlsError;
 
-/// Why a client could not connect.
+/// An error connecting to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ConnectError {
     /// An address is malformed.
@@ -19,73 +19,74 @@ pub enum ConnectError {
     /// The TLS settings are invalid.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// No node could be reached in time; with the last error.
+    /// No node could be reached before the deadline. Contains the last connection error.
     #[error("no cache node could be reached: {0}")]
     NoNode(String),
 }
 
-/// Why a Get returned neither a value nor "no such key".
+/// An error reading a key. A key that does not exist is not an error.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum GetError {
-    /// No node answered, also not after the retry. Try again later.
-    #[error("no cache node answered: {0}")]
+    /// No node was available, even after the retry. Try again later.
+    #[error("cache unavailable: {0}")]
     Unavailable(String),
-    /// The deadline passed.
-    #[error("the deadline passed before the key was answered")]
+    /// The call timed out.
+    #[error("deadline exceeded")]
     DeadlineExceeded,
-    /// Too many loads are running. Try again later.
+    /// Too many loads are in progress. Back off and try again.
     #[error("the cache is overloaded: {0}")]
     Overloaded(String),
-    /// The cluster has no such group: correct the configuration or the name.
+    /// The cluster has no group with this name. Check the name and the cluster's configuration.
     #[error("{0}")]
     UnknownGroup(String),
-    /// The key or the group's name is too long, or the values of several keys are too large for one answer: correct the
-    /// call.
+    /// The key or group name is too long, or the requested values do not fit in one response. Retrying will not help.
     #[error("{0}")]
     InvalidArgument(String),
-    /// The nodes do not know the client's token, or it does not allow the call: correct the configuration.
+    /// The token is missing or unknown, or does not permit this call.
     #[error("{0}")]
     NotAllowed(String),
-    /// The loader failed, a newer version than that of a Set is known, or another error that only the message explains.
+    /// Any other error, such as a loader failure or a Set with an outdated source version. See the message for details.
     #[error("{message} ({code:?})")]
     Failed {
         /// The gRPC status code.
         code: Code,
-        /// The message of the node or the loader.
+        /// The error message from the node or the loader.
         message: String,
     },
 }
 
-/// Why a Remove, Set or Flush failed. Nodes that have removed the value do not get it back; repeat the call until it
-/// succeeds, unless the message says that it never will.
+/// An error from a Remove, Set or Flush.
+///
+/// A failed invalidation is not rolled back: some nodes may have dropped the old value while others still serve it.
+/// Retry until the call succeeds, unless the message says that the failure is permanent.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RemoveError {
-    /// Some nodes did not acknowledge, and may still serve the old value.
+    /// The listed nodes did not acknowledge the invalidation and may still serve the old value.
     #[error("not every node has removed the old value: {}", .0.iter().map(|node| format!("{}: {}", node.node, node.reason)).collect::<Vec<_>>().join("; "))]
     Partial(Vec<NodeFailure>),
-    /// It failed for the same reasons as a Get.
+    /// The call failed for a reason that also applies to a Get.
     #[error(transparent)]
     Call(GetError),
 }
 
-/// A node that did not acknowledge.
+/// A node that did not acknowledge an invalidation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFailure {
     /// The node's name.
     pub node: String,
-    /// The reason.
+    /// Why the node did not acknowledge.
     pub reason: String,
 }
 
 /// Why an attempt failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// A node answered with an error.
+    /// The node returned an error.
     Status(Status),
-    /// The connection broke, or could not be made.
+    /// The connection was lost or could not be established.
     ConnectionLost(String),
-    /// The same for the other calls on that connection. They do not count for the retry throttle, which would otherwise
-    /// count one broken connection many times.
+    /// The connection was lost, and another call has already reported it. The retry throttle ignores this variant so
+    /// that one broken connection counts only once.
     LostWithOthers(String),
     /// The deadline passed.
     Deadline,
@@ -143,7 +144,7 @@ impl GetError {
         }
     }
 
-    /// The variant as a word, for counters and JSON.
+    /// Returns a snake_case name for the variant, such as `"overloaded"`, for use in metric labels and JSON.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -169,8 +170,8 @@ impl From<Failure> for RemoveError {
     }
 }
 
-/// True if the failure came from the loader. Such a failure is not retried, whatever its code: other nodes would ask
-/// the same loader.
+/// True if the failure came from the loader. Loader failures are never retried, because other nodes would call the same
+/// loader.
 pub(crate) fn is_loader_failure(status: &Status) -> bool {
     reason(status) == Some(Reason::LoaderFailed)
 }
@@ -190,7 +191,7 @@ fn failed_nodes(details: &[u8]) -> Option<Vec<NodeFailure>> {
     Some(failures.map(|failure| NodeFailure { node: failure.node, reason: failure.reason }).collect())
 }
 
-/// The last error of the chain: "Connection refused" is more useful than "transport error".
+/// Returns the innermost error: "Connection refused" is more useful than "transport error".
 pub(crate) fn root_cause(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {

@@ -1,6 +1,21 @@
-//! A client that spreads calls over the nodes of a cluster and retries once at another node.
+//! An asynchronous Rust client for a groupcache cluster.
 //!
-//! Give it the headless Service of a cluster. It resolves every address behind the name and keeps a connection to each:
+//! [`Client`](client::Client) keeps a connection to every node and provides:
+//!
+//! * **Owner-aware routing.** A Get goes directly to the node that owns the key. If the owner is not directly
+//!   reachable, for example behind a load balancer, any node forwards the request.
+//! * **Automatic batching.** Concurrent Gets to the same node share one gRPC stream.
+//! * **Deadlines and retries.** Every call has a deadline and is retried at most once, on another node.
+//! * **Strongly consistent invalidation.** Once [`remove`](client::Client::remove), [`set`](client::Client::set) or
+//!   [`flush`](client::Client::flush) returns `Ok`, no node serves the old value.
+//! * **Cache-aside and atomic operations** for key-value groups (groups without a loader), such as
+//!   [`get_or_fill`](client::Client::get_or_fill) and [`compare_and_set`](client::Client::compare_and_set).
+//! * An optional in-process [near cache](config::Builder::near_cache).
+//!
+//! # Example
+//!
+//! Connect to the cluster's headless Service. The client resolves the name periodically, so it follows nodes as they
+//! join and leave. It must run inside a Tokio runtime.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -15,24 +30,20 @@
 //! # }
 //! ```
 //!
-//! Start reading at [`client::Client::get`].
+//! # Modules
 //!
-//! * [`client`]: the calls and the retry; [`client::Client::get_or_fill`] and atomic operations such as
-//!   [`client::Client::add`] are for groups without a loader.
-//! * [`answer`]: the answer of a node. `near`: the cache in this process, which [`config::Builder::near_cache`] turns
-//!   on.
-//! * [`config`]: the settings and their defaults. `service-config.json` in this crate has the same settings for gRPC in
-//!   other languages.
-//! * [`dial`]: one connection to one node.
-//! * [`error`]: the errors, with one variant per reaction of the caller.
-//! * [`tls`] and [`token`]: the trusted authorities, and the token that the client sends.
-//! * [`target`] and [`resolve`]: from names to addresses. `nodes` keeps the connections, `throttle` limits the retries.
-//! * `owners` finds the connections to the owner of a key. `batcher` sends Gets there, many in each message.
-//! * `cli`, with the feature of that name: the commands of `groupcachectl`.
+//! * [`client`]: the client and its operations. Start with [`client::Client::get`].
+//! * [`answer`] and [`error`]: results and errors.
+//! * [`config`]: timeouts and other settings. `service-config.json` in this crate has the same defaults for gRPC
+//!   clients in other languages.
+//! * [`tls`] and [`token`]: TLS and bearer token authentication.
+//! * [`target`] and [`resolve`]: address parsing and service discovery.
+//! * [`dial`]: a plain gRPC channel to a single node.
 //!
-//! Nodes report the owners of the keys when the client connects and after each change, so a Get needs no second node.
-//! If the owner has no address of its own, such as behind a load balancer, the client asks any node, which asks the
-//! owner.
+//! # Feature flags
+//!
+//! `cli` (enabled by default) builds `groupcachectl`. Applications should disable it. The `cli` module is internal and
+//! has no stable API; see `docs/reference/rust-api.md` in the repository.
 
 pub mod answer;
 mod batcher;

@@ -1,10 +1,10 @@
-//! The near cache: answers that this process keeps for a short time.
+//! The near cache: a short-lived, in-process cache of results.
 //!
-//! Nodes do not notify clients of removed keys, so an old answer may be returned until it expires. Only changes that
-//! are made through this client delete it at once.
+//! Nodes do not send invalidations to clients, so a stale entry can be served until it expires. Only writes through
+//! this client invalidate it immediately.
 //!
-//! Only the nodes know which names are aliases of one group. So a change deletes the key's answers under every name,
-//! also in groups that it does not concern: their next Get asks a node.
+//! The client does not know which group names are aliases of each other, so a write invalidates the key in every group.
+//! In unrelated groups this costs one extra miss.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -18,18 +18,18 @@ use tokio::time::Instant;
 
 use crate::answer::{Answer, Source};
 
-/// The longest staleness bound that a cluster can have. After that time no node serves a removed value, so no near
-/// cache should.
+/// The largest staleness bound that a cluster can have. No node serves a removed value for longer, so the near cache
+/// should not either.
 const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// The approximate size of an entry without its key and value, in bytes.
 const ENTRY_OVERHEAD: usize = 500;
 
-/// The number of partitions in which changes are counted. A change in a partition prevents the client from keeping
-/// answers that were requested there during the change.
+/// The number of partitions with their own write counter. A result is not cached if its partition was written to while
+/// the request was in flight.
 const PARTITIONS: usize = 256;
 
-/// The most new entries that moka keeps beside the limit before it counts them.
+/// The maximum number of new entries that moka buffers before it counts them toward the capacity.
 const MAX_UNCOUNTED: u64 = 384;
 
 /// The limits of the near cache.
@@ -39,16 +39,16 @@ pub(crate) struct Bounds {
     pub(crate) max_age: Duration,
 }
 
-/// The answers, by group and key.
+/// Cached results, by group and key.
 pub(crate) struct NearCache {
     entries: Cache<Vec<u8>, Entry>,
     max_age: Duration,
-    /// Values of this size are counted at once: with several hundred of them the cache would exceed its limit.
+    /// Values of at least this size are counted immediately, because a few hundred of them would exceed the capacity.
     large_bytes: u64,
-    /// The names under which groups have had entries.
+    /// Every group name that has had an entry.
     groups: RwLock<BTreeSet<String>>,
     hasher: RandomState,
-    /// The number of changes through this client, for each partition.
+    /// The number of writes through this client, per partition.
     change_counts: Box<[AtomicU64]>,
 }
 
@@ -59,14 +59,14 @@ struct Entry {
     expires_at: Instant,
 }
 
-/// A key that was not in the near cache, with the number of changes in its partition at that time.
+/// A cache miss, with the write count of the key's partition at the time of the lookup.
 pub(crate) struct Miss {
     name: Vec<u8>,
     partition: usize,
     change_count: u64,
 }
 
-/// Deletes the answers for changed keys when it is dropped, at the end of the change, whether that succeeded or not.
+/// Invalidates the written keys when dropped, whether or not the write succeeded.
 pub(crate) struct ForgetOnDrop<'a> {
     near: &'a NearCache,
     /// `None`: all keys.
@@ -99,13 +99,13 @@ impl NearCache {
         }
     }
 
-    /// The answer for a key, with its present age.
+    /// Returns the cached result for a key, with its age and TTL updated.
     ///
     /// # Errors
-    /// The miss, which [`NearCache::store`] needs once a node has answered.
+    /// Returns a [`Miss`], to be passed to [`NearCache::store`] with the node's response.
     pub(crate) fn look_up(&self, group: &str, key: &[u8]) -> Result<Answer, Miss> {
         let name = entry_name(group, key);
-        // Read before the lookup, so that a change that ends during it is noticed.
+        // Read the counter before the lookup, to detect a write that completes during it.
         let partition = self.partition(key);
         let change_count = self.change_counts[partition].load(Ordering::Acquire);
         let now = Instant::now();
@@ -120,9 +120,9 @@ impl NearCache {
         }
     }
 
-    /// Stores an answer, unless this client has changed keys in the same partition since the miss.
+    /// Caches a result, unless this client has written to the same partition since the miss.
     pub(crate) fn store(&self, group: &str, miss: &Miss, answer: &Answer) {
-        // "No such key" without a ttl is not stored, nor is a stale answer.
+        // Stale results are not cached, nor is "not found" without a TTL.
         let default_ttl = if answer.bytes.is_some() { self.max_age } else { Duration::ZERO };
         let ttl = answer.ttl.unwrap_or(default_ttl).min(self.max_age);
         let is_unchanged = || self.change_counts[miss.partition].load(Ordering::Acquire) == miss.change_count;
@@ -133,7 +133,7 @@ impl NearCache {
             self.groups.write().insert(group.to_owned());
         }
         let stored_at = Instant::now();
-        // Copied, because the value may be a small part of a message, which would stay in memory with it.
+        // Copy the value, because it may be a small slice that would keep a large message in memory.
         let bytes = answer.bytes.as_deref().map(Bytes::copy_from_slice);
         let is_large = bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 >= self.large_bytes);
         let answer = Answer { bytes, ..answer.clone() };
@@ -141,18 +141,18 @@ impl NearCache {
         if is_large {
             self.entries.run_pending_tasks();
         }
-        // A change that ended between the check above and the insertion did not delete this answer.
+        // A write that completed between the check above and the insertion did not invalidate this entry.
         if !is_unchanged() {
             self.entries.invalidate(&miss.name);
         }
     }
 
-    /// Starts a change of these keys. Drop the result when the change has ended.
+    /// Starts a write to these keys. Drop the guard when the write completes.
     pub(crate) fn start_change(&self, keys: &[Bytes]) -> ForgetOnDrop<'_> {
         ForgetOnDrop { near: self, keys: Some(keys.to_vec()) }
     }
 
-    /// Starts a change of all keys. Drop the result when the change has ended.
+    /// Starts a Flush. Drop the guard when it completes.
     pub(crate) fn start_flush(&self) -> ForgetOnDrop<'_> {
         ForgetOnDrop { near: self, keys: None }
     }
@@ -184,7 +184,7 @@ impl Drop for ForgetOnDrop<'_> {
     }
 }
 
-/// Group and key as one unambiguous name.
+/// Encodes a group and key as one unambiguous cache key.
 fn entry_name(group: &str, key: &[u8]) -> Vec<u8> {
     [&group.len().to_le_bytes()[..], group.as_bytes(), key].concat()
 }
@@ -244,8 +244,8 @@ mod tests {
         assert!(near.look_up("g", b"b").is_err());
     }
 
-    /// Fails if a change by one name of a group leaves the old answer under an alias, or lets a Get by the alias that
-    /// was sent before the change store it.
+    /// Fails if a write under one group name leaves the old value cached under an alias, or lets an in-flight Get under
+    /// the alias cache it.
     #[test]
     fn a_change_by_one_name_of_a_group_deletes_the_answers_under_all_names() {
         let near = near();

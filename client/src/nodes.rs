@@ -1,4 +1,4 @@
-//! Keeps a connection to each address and hands them out in turn.
+//! The connection pool: keeps a connection to each address and selects one per call.
 //!
 //! ```text
 //! resolver ──addresses──> watch_addresses ──one task per connection──> keep_connected ──> open list ──pick──> calls
@@ -6,10 +6,10 @@
 //!     └── every few seconds ───┴──────────── failed <───────────────────────┴──────── report_broken <─────────┘
 //! ```
 //!
-//! The list has only open connections, so a call never waits for a dead address. When an address is no longer resolved,
-//! its task ends and its connection leaves the list. Calls that are running on it can finish.
+//! The list contains only open connections, so a call never waits for a dead address. When an address no longer
+//! resolves, its task ends and its connection is removed from the list. In-flight calls on it can still complete.
 //!
-//! The owners that the nodes report are kept beside the list, so that a Get goes to the owner of its key.
+//! The pool also tracks the owners that the nodes report, to route each Get to the owner of its key.
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
@@ -33,13 +33,13 @@ use crate::owners::Owners;
 use crate::popular::PopularKeys;
 use crate::resolve::Resolve;
 
-/// The pause before a lost or failed connection is made again. It doubles with each failure, up to [`LONGEST_PAUSE`].
+/// The initial reconnect backoff. It doubles after each failure, up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 
-/// The longest pause: a node that has recovered is used again within this time.
+/// The maximum reconnect backoff, which bounds how long a recovered node stays unused.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// The shortest time between two resolutions, also after failures.
+/// The minimum interval between address resolutions, even after failures.
 const MIN_RESOLVE_PAUSE: Duration = Duration::from_millis(250);
 
 /// An open connection to a node.
@@ -50,15 +50,15 @@ pub(crate) struct Connection {
     /// The number of this connection among those to the node.
     number: usize,
     pub(crate) channel: Channel,
-    /// Another one, for Gets that wait while another caller computes the value. A connection carries a limited number
-    /// of calls, and these must not keep others from it. It is opened when it is first used.
+    /// A second, lazily opened channel for Gets that wait on a fill lock. A connection carries a limited number of
+    /// concurrent calls, and these long waits must not starve the others.
     pub(crate) waiting: Channel,
     /// Sends the Gets.
     pub(crate) batcher: Arc<Batcher>,
     broken: Notify,
 }
 
-/// The open connections, sorted by address, and the owners to which they lead.
+/// The open connections, sorted by address, and their mapping to key owners.
 #[derive(Debug, Default)]
 struct Connections {
     open: Vec<Arc<Connection>>,
@@ -85,7 +85,7 @@ pub(crate) struct Nodes {
 #[derive(Debug)]
 struct Shared {
     connections: watch::Sender<Connections>,
-    /// The number of connections that there are when all nodes are connected.
+    /// The number of connections when all nodes are connected.
     expected: AtomicUsize,
     /// Signals a failure, after which the addresses are resolved again: they may have changed.
     failed: Notify,
@@ -99,7 +99,7 @@ impl Nodes {
             connections: watch::Sender::default(),
             expected: AtomicUsize::new(usize::MAX),
             failed: Notify::new(),
-            last_error: Mutex::new("its addresses are not resolved yet".to_owned()),
+            last_error: Mutex::new("addresses not resolved yet".to_owned()),
         });
         let watching = tokio::spawn(watch_addresses(shared.clone(), resolver, config.clone()));
         Nodes {
@@ -111,8 +111,8 @@ impl Nodes {
         }
     }
 
-    /// A connection to the owner of the `key`. If the owner is not connected, the key is popular or this is a retry,
-    /// the next connection in turn, if possible to another node than `except`. `None` if no node is connected.
+    /// Picks a connection to the owner of `key`. Falls back to round-robin, avoiding `except` if possible, when the
+    /// owner is not connected, the key is hot or this is a retry. Returns `None` if no node is connected.
     fn pick(&self, key: Option<&[u8]>, except: Option<SocketAddr>) -> Option<Arc<Connection>> {
         let Connections { open, owners } = &*self.shared.connections.borrow();
         let start = self.next.fetch_add(1, Ordering::Relaxed);
@@ -127,7 +127,7 @@ impl Nodes {
         Some(in_turn.find(|node| Some(node.address) != except).unwrap_or(first).clone())
     }
 
-    /// The same, but waits for a connection until the deadline, or for the connect timeout if that is shorter.
+    /// Like `pick`, but waits for a connection until the deadline or the connect timeout, whichever comes first.
     pub(crate) async fn pick_or_wait(
         &self,
         deadline: Instant,
@@ -148,7 +148,7 @@ impl Nodes {
         timeout_at(deadline, connections.wait_for(any)).await.is_ok()
     }
 
-    /// Splits keys by their owner, and returns their places in `keys`. Keys whose owner is not connected stay together.
+    /// Groups the indexes of `keys` by owner. Keys whose owner is not connected form one group.
     pub(crate) fn split_by_owner(&self, keys: &[Bytes]) -> Vec<Vec<usize>> {
         let owners = &self.shared.connections.borrow().owners;
         let mut parts: Vec<(&[usize], Vec<usize>)> = Vec::new();
@@ -193,7 +193,7 @@ impl Nodes {
 
 impl Shared {
     fn report_failure(&self, last_error: String) {
-        tracing::debug!(last_error, "a cache node is out of reach");
+        tracing::debug!(last_error, "cache node unreachable");
         *self.last_error.lock() = last_error;
         self.failed.notify_one();
     }
@@ -233,13 +233,13 @@ async fn watch_addresses(shared: Arc<Shared>, resolver: Arc<dyn Resolve>, config
     loop {
         match resolver.resolve().await {
             Ok(addresses) if addresses.is_empty() => {
-                *shared.last_error.lock() = "its name has no address".to_owned();
+                *shared.last_error.lock() = "name resolved to no addresses".to_owned();
             }
             Ok(addresses) => {
                 tasks.retain(|(address, _), _| addresses.contains(address));
                 let distinct: HashSet<_> = addresses.iter().collect();
                 if tasks.is_empty() {
-                    *shared.last_error.lock() = format!("no answer yet from {distinct:?}");
+                    *shared.last_error.lock() = format!("no response yet from {distinct:?}");
                 }
                 shared.expected.store(distinct.len() * config.connections_per_node, Ordering::Relaxed);
                 for address in addresses {
@@ -254,12 +254,12 @@ async fn watch_addresses(shared: Arc<Shared>, resolver: Arc<dyn Resolve>, config
             Err(error) => *shared.last_error.lock() = error.to_string(),
         }
         sleep(MIN_RESOLVE_PAUSE.min(config.resolve_every)).await;
-        // Resolves again after the period, or after a failure, also after one during the pause above.
+        // Resolve again after the interval or after a failure, including one during the sleep above.
         let _ = timeout(config.resolve_every, shared.failed.notified()).await;
     }
 }
 
-/// Connects and adds the connection to the list. Starts again when a call finds it broken.
+/// Connects, adds the connection to the list, and reconnects whenever it breaks.
 async fn keep_connected(shared: Arc<Shared>, address: SocketAddr, number: usize, config: Builder) {
     let mut pause = FIRST_PAUSE;
     loop {
@@ -289,8 +289,8 @@ async fn keep_connected(shared: Arc<Shared>, address: SocketAddr, number: usize,
 async fn use_connection(shared: &Arc<Shared>, node: Arc<Connection>, config: &Builder) -> Option<String> {
     let mut owners = node.batcher.watch_owners();
     let mut batching = pin!(batcher::run(node.batcher.clone(), node.channel.clone(), config.token.clone()));
-    // Waits for the owners, so that already the first Get goes to the owner of its key. A silent node is added to the
-    // list, too: if it is broken, the next call notices.
+    // Wait for the owners so that even the first Get is routed correctly. An unresponsive node is still added to the
+    // list: if it is down, the next call will detect that.
     tokio::select! {
         reason = &mut batching => return Some(reason),
         _ = owners.changed() => {}

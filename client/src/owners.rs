@@ -1,4 +1,4 @@
-//! Finds the connections to the owner of a key, from the owners that the nodes report.
+//! Maps a key to the connections to its owner, using the membership that the nodes report.
 
 use std::sync::Arc;
 
@@ -9,12 +9,12 @@ use groupcache_ring::{Member, Ring};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Owners {
     ring: Ring,
-    /// For each member of the ring, the places of its connections.
+    /// For each ring member, the indexes of its connections.
     connections: Vec<Vec<usize>>,
 }
 
 impl Owners {
-    /// The owners from the nodes' reports, one for each connection in order.
+    /// Builds the mapping from one report per connection, in connection order.
     pub(crate) fn new(reports: &[Option<Arc<wire::Owners>>]) -> Self {
         let newest = reports.iter().flatten().max_by_key(|report| (report.epoch, report.sequence));
         let Some(newest) = newest else {
@@ -27,7 +27,7 @@ impl Owners {
         Owners { ring: Ring::new(&members), connections: newest.owners.iter().map(places).collect() }
     }
 
-    /// The places of the connections to the key's owner; none if the owner is not connected, or not known.
+    /// Returns the indexes of the connections to the key's owner, which are empty if it is unknown or not connected.
     pub(crate) fn of(&self, key: &[u8]) -> &[usize] {
         self.ring.owner(key).map_or(&[], |owner| &self.connections[owner])
     }

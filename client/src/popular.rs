@@ -1,14 +1,13 @@
-//! Detects keys that take a large share of a client's Gets. These Gets go to all nodes, which keep copies, because the
-//! owner alone would be overloaded.
+//! Detects hot keys. Their Gets are spread over all nodes, which keep hot copies, to avoid overloading the owner.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ahash::RandomState;
 
-/// The number of Gets that are remembered.
+/// The size of the sliding window, in Gets.
 const RECENT_GETS: usize = 64;
 
-/// A key is popular if more than this many recent Gets asked for it.
+/// A key is hot if it appears more than this many times in the window.
 const POPULAR_GETS: usize = RECENT_GETS / 8;
 
 /// The hashes of the keys of recent Gets.
@@ -23,7 +22,7 @@ impl PopularKeys {
         PopularKeys { recent: [const { AtomicU64::new(0) }; RECENT_GETS], hasher: RandomState::new() }
     }
 
-    /// Records the Get with this number. Returns true if its key is popular.
+    /// Records the Get with this sequence number, and returns true if its key is hot.
     pub(crate) fn record(&self, number: usize, key: &[u8]) -> bool {
         let hash = self.hasher.hash_one(key);
         self.recent[number % RECENT_GETS].store(hash, Ordering::Relaxed);

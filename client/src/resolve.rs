@@ -1,4 +1,4 @@
-//! Resolves names to all of their addresses, repeatedly, because pods come and go.
+//! Service discovery: resolves names to node addresses.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,31 +9,35 @@ use thiserror::Error;
 
 use crate::target::Target;
 
-/// The time limit for one name: longer than a resolver needs to try a second server.
+/// The timeout for one lookup. It is long enough for the resolver to try a second DNS server.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Provides the addresses of the nodes.
+/// A source of node addresses.
+///
+/// Implement this trait for service discovery other than DNS, and pass it to
+/// [`Builder::connect_resolved`](crate::config::Builder::connect_resolved). The client calls it periodically and after
+/// connection failures.
 pub trait Resolve: Send + Sync + 'static {
-    /// The present addresses of all nodes, in any order. After an error or an empty result the client keeps the
-    /// previous ones.
+    /// Returns the current addresses of all nodes, in any order. On an error or an empty result, the client keeps using
+    /// the previous addresses.
     fn resolve(&self) -> BoxFuture<'_, Result<Vec<SocketAddr>, ResolveError>>;
 }
 
-/// Why the addresses could not be resolved.
+/// An error resolving node addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0}")]
 pub struct ResolveError(pub String);
 
-/// Resolves all addresses of some names with the system's resolver.
+/// The default [`Resolve`] implementation, which looks up every address of each target with the system resolver.
 #[derive(Debug)]
 pub struct Dns {
     targets: Vec<Target>,
-    /// The last result of each target. It is used when a name fails to resolve.
+    /// The last successful result per target, used when a lookup fails.
     last: Mutex<Vec<Vec<SocketAddr>>>,
 }
 
 impl Dns {
-    /// A resolver for these targets.
+    /// Creates a resolver for `targets`.
     #[must_use]
     pub fn new(targets: Vec<Target>) -> Self {
         let last = Mutex::new(vec![Vec::new(); targets.len()]);

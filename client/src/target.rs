@@ -9,20 +9,20 @@ use thiserror::Error;
 /// The default port: the data port of a cache node.
 pub const DATA_PORT: u16 = 8080;
 
-/// A host, as a name or an IP address, and a port.
+/// A parsed cluster address. Create one with [`str::parse`]; the port defaults to [`DATA_PORT`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// A name to resolve, or an IP address without brackets.
+    /// A DNS name, or an IP address without brackets.
     pub host: String,
     /// The port.
     pub port: u16,
-    /// True for addresses with `https://`.
+    /// Whether the address uses the `https://` scheme.
     pub tls: bool,
 }
 
-/// Why a text is not an address.
+/// An error parsing a [`Target`].
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{text:?} is not an address: {reason}; write dns:///host:port, https://host:port or host:port")]
+#[error("{text:?} is not an address: {reason}; expected dns:///host:port, https://host:port or host:port")]
 pub struct AddressError {
     text: String,
     reason: &'static str,
@@ -45,18 +45,18 @@ impl FromStr for Target {
             },
         };
         if host.is_empty() {
-            return Err(wrong("it has no host"));
+            return Err(wrong("missing host"));
         }
         if host.contains('/') {
-            return Err(wrong("it has a path or an unknown scheme"));
+            return Err(wrong("unexpected path or unknown scheme"));
         }
         // Resolvers read 8080 as the address 0.0.31.144, and 127.1 as 127.0.0.1.
         let is_numeric = host.rsplit('.').next().is_some_and(|label| label.parse::<u64>().is_ok());
         if is_numeric && host.parse::<IpAddr>().is_err() {
-            return Err(wrong("its host is a number, but neither a name nor an IP address"));
+            return Err(wrong("numeric host is not a valid IP address"));
         }
         let port = match port {
-            Some(port) => port.parse().map_err(|_| wrong("its port is not a number from 1 to 65535"))?,
+            Some(port) => port.parse().map_err(|_| wrong("port must be a number from 1 to 65535"))?,
             None => DATA_PORT,
         };
         Ok(Target { host: host.to_owned(), port, tls: text.starts_with("https://") })

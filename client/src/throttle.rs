@@ -1,15 +1,16 @@
-//! Limits retries, so that a failing cluster does not get twice as many calls.
+//! Throttles retries so that they do not double the load on a failing cluster.
 //!
-//! It follows gRPC's `retryThrottling`, so that clients in all languages behave alike. A failed attempt takes a token,
-//! a successful one gives `token_ratio` back, and there are no retries while half of the tokens or fewer are left.
+//! This implements gRPC's `retryThrottling`, so that clients in all languages behave alike. A failed attempt takes one
+//! token and a successful one returns `token_ratio`. Retries are allowed only while more than half of the tokens
+//! remain.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// The number of tokens. If every attempt fails, retries stop when half of the tokens are taken.
 pub(crate) const MAX_TOKENS: i64 = 100;
 
-/// The tokens that a success gives back. With 1, retries continue while at most half of the attempts fail, such as with
-/// one failed node of two.
+/// The tokens returned per success. With 1, retries continue as long as at most half of the attempts fail, as when one
+/// of two nodes is down.
 pub(crate) const TOKEN_RATIO: i64 = 1;
 
 #[derive(Debug)]
@@ -36,8 +37,7 @@ impl RetryThrottle {
 
     /// Takes a token; returns true if the call may be retried.
     pub(crate) fn record_failure(&self) -> bool {
-        // Several callers together may take the count below zero. It is raised to zero again, so that successes soon
-        // have an effect.
+        // Concurrent callers can drive the count below zero. Clamp it so that successes take effect quickly.
         let left = self.0.fetch_sub(1, Ordering::Relaxed) - 1;
         if left < 0 {
             self.0.fetch_max(0, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! The authorities that the client trusts, and the name that the nodes' certificates must have.
+//! TLS settings: the trusted certificate authorities (CAs) and the expected server name.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -28,65 +28,68 @@ pub struct Tls {
     name: Option<ServerName<'static>>,
 }
 
-/// Why the TLS settings are invalid.
+/// An error in the TLS settings.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TlsError {
-    /// There is no usable certificate of an authority.
-    #[error("no authority to trust: {0}")]
+    /// No usable CA certificate was found.
+    #[error("no trusted CA certificate: {0}")]
     Authorities(String),
-    /// No certificate can have this name.
-    #[error("{0:?} is not a name that a certificate can have")]
+    /// The server name is not a valid DNS name or IP address.
+    #[error("{0:?} is not a valid TLS server name")]
     Name(String),
-    /// The addresses have several hosts, or none.
-    #[error("set the name in the nodes' certificates: it does not follow from {0}")]
+    /// The server name cannot be inferred because the addresses do not have exactly one host. Set it with
+    /// [`Tls::server_name`].
+    #[error("set the TLS server name: it cannot be inferred from {0}")]
     WhichName(String),
 }
 
 impl Tls {
-    /// Trusts the authorities of the system.
+    /// Trusts the system's root certificates.
     ///
     /// # Errors
-    /// If the system has none.
+    /// Returns [`TlsError::Authorities`] if the system trust store is empty.
     pub fn system() -> Result<Self, TlsError> {
         let found = rustls_native_certs::load_native_certs();
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(found.certs);
-        let reason = found.errors.first().map_or("the system has none".to_owned(), ToString::to_string);
+        let reason = found.errors.first().map_or("the system trust store is empty".to_owned(), ToString::to_string);
         Self::trusting(roots, reason)
     }
 
-    /// Trusts only the authorities in a PEM text.
+    /// Trusts only the CA certificates in `pem`.
     ///
     /// # Errors
-    /// If there are none.
+    /// Returns [`TlsError::Authorities`] if `pem` is malformed or contains no certificate.
     pub fn authorities(pem: &[u8]) -> Result<Self, TlsError> {
         let mut roots = RootCertStore::empty();
         for found in CertificateDer::pem_slice_iter(pem) {
             let certificate = found.map_err(|error| TlsError::Authorities(error.to_string()))?;
             roots.add(certificate).map_err(|error| TlsError::Authorities(error.to_string()))?;
         }
-        Self::trusting(roots, "there is no PEM certificate in it".to_owned())
+        Self::trusting(roots, "no PEM certificate found".to_owned())
     }
 
-    /// Trusts only the first certificate in a PEM text, whatever its authority, names and dates are. Use it for a
-    /// certificate that was just read from where the nodes read it.
+    /// Pins the first certificate in `pem`: nodes must present exactly this certificate.
+    ///
+    /// Its issuer, names and validity period are not checked, so use this only with a certificate that you have just
+    /// read from the same source as the nodes.
     ///
     /// # Errors
-    /// If there is none.
+    /// Returns [`TlsError::Authorities`] if `pem` contains no certificate.
     pub fn pinned(pem: &[u8]) -> Result<Self, TlsError> {
         let certificate =
             CertificateDer::from_pem_slice(pem).map_err(|error| TlsError::Authorities(error.to_string()))?;
         let verifier =
             Arc::new(Pinned(certificate, provider::default_provider().signature_verification_algorithms));
-        // A connection needs a name, although none is checked.
+        // rustls requires a server name even though it is not verified.
         Self::verifying(|builder| builder.dangerous().with_custom_certificate_verifier(verifier))?
             .server_name("localhost")
     }
 
-    /// Sets the name that the nodes' certificates must have. Default: the host of the address.
+    /// Sets the name to verify the nodes' certificates against. Default: the host of the address.
     ///
     /// # Errors
-    /// If no certificate can have this name.
+    /// Returns [`TlsError::Name`] if `name` is not a valid DNS name or IP address.
     pub fn server_name(mut self, name: &str) -> Result<Self, TlsError> {
         let wrong = |_| TlsError::Name(name.to_owned());
         self.name = Some(ServerName::try_from(name.to_owned()).map_err(wrong)?);
@@ -113,7 +116,7 @@ impl Tls {
         Ok(Tls { config: Arc::new(config), name: None })
     }
 
-    /// Sets the name to that of the only host, unless a name is set.
+    /// Defaults the server name to the host, if there is exactly one.
     pub(crate) fn with_default_name<'a>(
         self,
         hosts: impl IntoIterator<Item = &'a str>,
@@ -129,11 +132,11 @@ impl Tls {
         }
     }
 
-    /// Connects. The caller limits the time.
+    /// Connects and performs the handshake. The caller applies the timeout.
     pub(crate) async fn connect(&self, address: SocketAddr) -> std::io::Result<TlsStream<TcpStream>> {
         let tcp = TcpStream::connect(address).await?;
         tcp.set_nodelay(true)?;
-        let name = self.name.clone().ok_or_else(|| std::io::Error::other("the nodes have no name"))?;
+        let name = self.name.clone().ok_or_else(|| std::io::Error::other("no TLS server name is set"))?;
         TlsConnector::from(Arc::clone(&self.config)).connect(name, tcp).await
     }
 }

@@ -1,4 +1,4 @@
-//! The token for calls, from a text or from a file that is read repeatedly.
+//! Bearer tokens, either fixed or reloaded from a file.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tonic::Request;
 use tonic::metadata::{Ascii, MetadataValue};
 
-/// The time between two reads of the file, short enough to use a replaced token as soon as nodes accept it.
+/// How often the file is reloaded. It is short enough to pick up a rotated token as soon as the nodes accept it.
 const REREAD_EVERY: Duration = Duration::from_secs(5);
 
 /// A bearer token. Cheap to clone.
@@ -21,42 +21,44 @@ pub struct Token {
     last: Arc<Mutex<(Instant, MetadataValue<Ascii>)>>,
 }
 
-/// Why a token cannot be used.
+/// An error creating a [`Token`].
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum TokenError {
     /// The file cannot be read.
-    #[error("the token's file {file} cannot be read: {why}", file = file.display())]
+    #[error("cannot read token file {file}: {why}", file = file.display())]
     File {
-        /// The path.
+        /// The path of the file.
         file: PathBuf,
-        /// The error.
+        /// The I/O error message.
         why: String,
     },
-    /// The text is not a valid token. The message does not repeat it.
-    #[error("this is not a token: it is empty, or has spaces or characters that a header cannot carry")]
+    /// The token is empty, or contains spaces or characters other than printable ASCII. The error does not include the
+    /// token.
+    #[error("invalid token: must be non-empty printable ASCII without spaces")]
     Malformed,
 }
 
 impl Token {
-    /// A fixed token.
+    /// Creates a fixed token. Trailing whitespace is ignored.
     ///
     /// # Errors
-    /// If the text is not a valid token.
+    /// Returns [`TokenError::Malformed`] if `text` is not a valid token.
     pub fn new(text: &str) -> Result<Self, TokenError> {
         Ok(Token { file: None, last: Arc::new(Mutex::new((Instant::now(), header(text)?))) })
     }
 
-    /// The token in this file, read again when the file changes.
+    /// Reads the token from a file, and reloads it every 5 seconds while in use so that it can be rotated.
     ///
     /// # Errors
-    /// If the file cannot be read now, or has no valid token. Later errors leave the previous token in use.
+    /// Fails if the file is unreadable or does not contain a valid token. If a later reload fails, the previous token
+    /// stays in use.
     pub fn file(path: impl Into<PathBuf>) -> Result<Self, TokenError> {
         let path = path.into();
         let first = (Instant::now(), read(&path)?);
         Ok(Token { file: Some(path), last: Arc::new(Mutex::new(first)) })
     }
 
-    /// Adds the token to a request.
+    /// Sets the `authorization` header of `request` to this token.
     pub fn put_on<T>(&self, request: &mut Request<T>) {
         request.metadata_mut().insert("authorization", self.header());
     }
@@ -70,7 +72,7 @@ impl Token {
             last.0 = Instant::now();
             match read(path) {
                 Ok(read) => last.1 = read,
-                Err(error) => tracing::warn!(%error, "the previous token stays in use"),
+                Err(error) => tracing::warn!(%error, "failed to reload the token; keeping the previous one"),
             }
         }
         last.1.clone()
@@ -79,7 +81,7 @@ impl Token {
 
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The token itself is left out.
+        // Never print the token itself.
         f.debug_struct("Token").field("file", &self.file).finish_non_exhaustive()
     }
 }
@@ -96,7 +98,7 @@ fn header(text: &str) -> Result<MetadataValue<Ascii>, TokenError> {
     }
     let mut header: MetadataValue<Ascii> =
         format!("Bearer {text}").parse().map_err(|_| TokenError::Malformed)?;
-    // Marked as sensitive, so that logs of headers leave it out.
+    // Keep the token out of logged headers.
     header.set_sensitive(true);
     Ok(header)
 }

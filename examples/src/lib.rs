@@ -1,6 +1,6 @@
-//! Loaders and applications to copy. Each folder is a small complete program.
+//! Example loaders and applications. Each is small, complete and meant to be copied.
 //!
-//! * [`unicode`]: a gRPC loader with an SQL table, and switches for demos and tests.
+//! * [`unicode`]: a gRPC loader backed by an SQL table, with fault injection for demos and tests.
 //! * `python-loader/`: an HTTP loader that uses only Python's standard library.
 
 pub mod unicode;

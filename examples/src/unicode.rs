@@ -1,12 +1,12 @@
-//! A loader with an SQL table: the names of Unicode characters, such as the value `CRAB` for the key `U+1F980`.
+//! A loader that serves Unicode character names from an SQL table, such as `CRAB` for the key `U+1F980`.
 //!
-//! * [`key`]: which keys can exist.
-//! * [`table`]: the SQLite table. Load and LoadMany read it, the admin port changes it.
-//! * [`service`]: `groupcache.loader.v1` over the table.
-//! * [`counts`]: the number of loads per key, to measure a cache in front of this loader.
-//! * [`faults`]: the switch that makes the loader slow or failing, for tests.
-//! * [`admin`]: the HTTP port to inspect the loader, change names and turn on faults.
-//! * [`server`]: starts and stops all of it.
+//! * [`key`]: the key format.
+//! * [`table`]: the SQLite table, which Load and LoadMany read and the admin port updates.
+//! * [`service`]: the `groupcache.loader.v1` service.
+//! * [`counts`]: load counters per key, for measuring a cache in front of this loader.
+//! * [`faults`]: injects latency and errors for tests.
+//! * [`admin`]: the HTTP port for inspecting the loader, changing names and injecting faults.
+//! * [`server`]: startup and graceful shutdown.
 
 pub mod admin;
 pub mod counts;

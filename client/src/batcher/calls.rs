@@ -1,4 +1,4 @@
-//! The calls to one node: those that are queued, and those that wait for their answers.
+//! Tracks the queued and in-flight calls to one node.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -12,41 +12,41 @@ use tokio::sync::oneshot;
 
 use crate::error::Failure;
 
-/// The most calls without an answer that a node accepts on one stream. Others wait in the queue.
+/// The maximum number of in-flight calls that a node accepts per stream. Further calls are queued.
 const MAX_IN_FLIGHT: usize = 256;
 
-/// The most streams with calls that wait. A node accepts 128 streams and other calls at a time on one connection: the
-/// rest is for Sets, Removes and Fills.
+/// The maximum number of streams with in-flight calls. A node accepts 128 concurrent HTTP/2 streams per connection; the
+/// rest are left for Sets, Removes and Fills.
 const MAX_STREAMS: usize = 32;
 
-/// A message is full when its keys have this many bytes: a quarter of the largest message that a node accepts. A call
-/// with larger keys is made separately.
+/// The total key size at which a message is full: a quarter of the largest message that a node accepts. A call with
+/// larger keys is sent as a unary call.
 pub(super) const MESSAGE_BYTES: usize = 64 << 10;
 
-/// The number of groups at the end of the queue that are searched for the group of a new call. With calls for more
-/// groups in turn, a message repeats their names.
+/// How many groups at the tail of the queue are searched for a new call's group. If calls alternate between more groups
+/// than this, a message repeats their names.
 const GROUPS_SEARCHED: usize = 4;
 
 /// Withdrawn calls are removed from the queue once there are this many.
 const SWEEP_THRESHOLD: usize = 256;
 
-/// The answer of a node to a call.
+/// A node's response to a call.
 #[derive(Debug)]
 pub(crate) enum CallAnswer {
-    /// The answer for a single key.
+    /// The result for a single key.
     Get(wire::GetResponse),
-    /// The answer for several keys: a result for each.
+    /// One result per key.
     GetMany(Vec<wire::KeyResult>),
-    /// The node reports a failure of the whole call.
+    /// The entire call failed on the node.
     Failed(wire::Failure),
 }
 
-/// Why a call has no answer.
+/// Why a call received no response.
 #[derive(Debug)]
 pub(crate) enum CallError {
-    /// No stream accepts the call: make a separate one.
+    /// No stream can take the call; fall back to a unary call.
     NoStream,
-    /// The call failed on its way.
+    /// The call failed in transit.
     Failed(Failure),
 }
 
@@ -55,11 +55,11 @@ type CallResult = std::result::Result<CallAnswer, CallError>;
 #[derive(Debug)]
 struct PendingCall {
     caller: oneshot::Sender<CallResult>,
-    /// The number of the stream on which the call was sent. `None`: it is in the queue.
+    /// The stream on which the call was sent, or `None` while it is queued.
     sent_on: Option<u64>,
     /// The number of keys.
     keys: usize,
-    /// The parts of the answer that have arrived, if it is sent in several.
+    /// The chunks received so far, if the response is chunked.
     partial: Option<Box<PartialAnswer>>,
 }
 
@@ -70,7 +70,7 @@ struct PartialAnswer {
     value: BytesMut,
 }
 
-/// The calls to one node that have no answer yet.
+/// The pending calls to one node.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     /// True if new calls are accepted.
@@ -86,15 +86,15 @@ pub(super) struct Calls {
     queued: usize,
     /// The number of withdrawn calls in the queue.
     queued_withdrawn: usize,
-    /// Calls that were sent on the present stream and then withdrawn. The next message names them to the node.
+    /// Calls that were withdrawn after being sent on the current stream. The next message reports them to the node.
     withdrawn: Vec<u64>,
     pending: HashMap<u64, PendingCall, RandomState>,
-    /// The number of calls without an answer on the present stream.
+    /// The number of in-flight calls on the current stream.
     in_flight: usize,
 }
 
 impl Calls {
-    /// Puts a call into the queue, and returns its id and the receiver of its answer. `None` if no stream accepts it.
+    /// Queues a call and returns its ID and response receiver, or `None` if no stream can take it.
     pub(super) fn enqueue(
         &mut self,
         group: &str,
@@ -122,7 +122,7 @@ impl Calls {
         !self.withdrawn.is_empty() || (self.queued > 0 && self.in_flight < MAX_IN_FLIGHT)
     }
 
-    /// True if there are calls in the queue, and no place for them on the stream.
+    /// True if calls are queued but the stream has no free slot.
     pub(super) fn is_full(&self) -> bool {
         self.queued > 0 && self.in_flight >= MAX_IN_FLIGHT
     }
@@ -177,7 +177,7 @@ impl Calls {
                 self.in_flight -= 1;
                 self.withdrawn.push(id);
             }
-            // The writer of an earlier stream has ended, so the node gets no notice.
+            // The writer of an earlier stream has exited, so the node cannot be notified.
             Some(_) => {}
             None => {
                 self.queued_withdrawn += 1;
@@ -197,14 +197,14 @@ impl Calls {
         (self.queued, self.queued_withdrawn) = (self.queued - self.queued_withdrawn, 0);
     }
 
-    /// Matches answers with their calls. Returns the callers whose answers are complete.
+    /// Matches responses to calls, and returns the callers whose responses are complete.
     pub(super) fn complete(
         &mut self,
         answers: Vec<wire::BatchAnswer>,
     ) -> Vec<(oneshot::Sender<CallResult>, CallAnswer)> {
         let mut completed = Vec::with_capacity(answers.len());
         for wire::BatchAnswer { id, answer } in answers {
-            // The answer may have been on its way when the call was withdrawn.
+            // The call may have been withdrawn while its response was in transit.
             let Some(mut pending) = self.pending.remove(&id) else { continue };
             match pending.add(answer) {
                 Some(answer) => {
@@ -219,7 +219,7 @@ impl Calls {
         completed
     }
 
-    /// Accepts calls, because the node answers, unless the connection has been given up.
+    /// Starts accepting calls once the node has responded, unless the connection has been retired.
     pub(super) fn open(&mut self) {
         self.is_open = !self.is_retired;
     }
@@ -242,8 +242,8 @@ impl Calls {
         self.stream
     }
 
-    /// Removes the calls that were sent on a stream that has ended, and returns their callers. With `None` it removes
-    /// the calls that were not sent, and with the last stream both.
+    /// Removes the calls sent on a stream that has ended, and returns their callers. Unsent calls are removed if
+    /// `stream` is `None` or is the last stream.
     pub(super) fn remove_lost(&mut self, stream: Option<u64>) -> Vec<oneshot::Sender<CallResult>> {
         let is_last = self.is_retired && stream == Some(self.stream);
         if stream.is_none() || is_last {
@@ -257,7 +257,7 @@ impl Calls {
 }
 
 impl PendingCall {
-    /// Adds a part of the answer. Returns the whole answer if this was the last part.
+    /// Adds a chunk, and returns the complete response if it was the last one.
     fn add(&mut self, answer: Option<Answer>) -> Option<CallAnswer> {
         match answer {
             Some(Answer::Get(mut response)) => {
@@ -306,7 +306,7 @@ impl PendingCall {
 }
 
 impl PartialAnswer {
-    /// Puts the beginning of a value, which has arrived in earlier parts, in front of its end.
+    /// Prepends the earlier chunks of a value to its final chunk.
     fn complete_value(&mut self, response: &mut wire::GetResponse) {
         if self.value.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! Calls that wait while a node has not accepted the next stream.
+//! Tests calls that are queued while the node has not accepted the next stream.
 
 use std::net::TcpListener;
 

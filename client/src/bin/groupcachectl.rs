@@ -1,4 +1,4 @@
-//! The command-line client of a cluster.
+//! `groupcachectl`, the command-line client.
 
 use std::process::ExitCode;
 

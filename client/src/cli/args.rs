@@ -1,4 +1,4 @@
-//! The command line, and the environment variables that it reads.
+//! Command-line arguments and environment variables.
 
 mod update;
 
@@ -17,13 +17,13 @@ use crate::config::Builder;
 use crate::tls::Tls;
 use crate::token::Token;
 
-/// A client of groupcache clusters: it reads and changes keys, looks inside a cluster, and generates load.
+/// The groupcache command-line client: read and write keys, inspect a cluster, and generate load.
 #[derive(Debug, Parser)]
 #[command(
     name = "groupcachectl",
     version,
-    after_help = "Exit codes: 0 success, 1 failure, 2 wrong usage, 3 no such key, 4 the condition does not hold, \
-        141 the reader of the output has gone.\n\n\
+    after_help = "Exit codes: 0 success, 1 failure, 2 usage error, 3 no such key, 4 condition not met, \
+        141 broken pipe.\n\n\
         Examples:\n  \
         groupcachectl --address dns:///quickstart:8080 get unicode U+1F980\n  \
         groupcachectl remove unicode U+1F980 U+0041\n  \
@@ -32,7 +32,7 @@ use crate::token::Token;
         groupcachectl load --group unicode --keys-from unicode --callers 32 --duration 10s --output json"
 )]
 pub struct Args {
-    /// The arguments of every command.
+    /// Options shared by all commands.
     #[command(flatten)]
     pub shared: SharedArgs,
     /// The command.
@@ -40,37 +40,37 @@ pub struct Args {
     pub command: Command,
 }
 
-/// The arguments of every command.
+/// Options shared by all commands.
 #[derive(Debug, clap::Args)]
 pub struct SharedArgs {
-    /// Address of the cluster's data port: dns:///HOST:PORT, https://HOST:PORT or HOST:PORT; separate several with
-    /// commas. All addresses of a name are used.
+    /// Comma-separated addresses of the cluster's data port: dns:///HOST:PORT, https://HOST:PORT or HOST:PORT. Every IP
+    /// address that a name resolves to is used.
     #[arg(long, env = "GROUPCACHE_ADDRESS", default_value = "127.0.0.1:8080", global = true)]
     pub address: String,
-    /// Time limit of a call, retry included. The default is 5s, and 10s for changes, which take longer
-    /// while a node is away.
+    /// Timeout per call, including the retry. Defaults to 5s for reads and 10s for writes, which take longer while a
+    /// node is unreachable.
     #[arg(long, value_parser = humantime::parse_duration, global = true)]
     pub deadline: Option<Duration>,
-    /// PEM file with the authorities to trust. It turns on TLS for every address. With https:// and without this
-    /// option, the system's authorities are trusted.
+    /// PEM file with the CA certificates to trust. Enables TLS for all addresses. Without it, https:// addresses use
+    /// the system's root certificates.
     #[arg(long, value_name = "FILE", env = "GROUPCACHE_CA_FILE", global = true)]
     pub ca_file: Option<PathBuf>,
-    /// Name in the nodes' certificates. The default is the host in --address.
+    /// Name to verify the nodes' certificates against. Defaults to the host in --address.
     #[arg(long, value_name = "NAME", env = "GROUPCACHE_SERVER_NAME", global = true)]
     pub server_name: Option<String>,
-    /// File with the token, if the nodes require one.
+    /// File containing the bearer token, if the cluster requires one.
     #[arg(long, value_name = "FILE", env = "GROUPCACHE_TOKEN_FILE", global = true)]
     pub token_file: Option<PathBuf>,
     /// Output format.
     #[arg(long, value_enum, default_value_t = Output::Text, global = true)]
     pub(crate) output: Output,
-    /// What another program has found out about the cluster.
+    /// Settings discovered by the kubectl plugin.
     #[arg(skip)]
     pub found: Found,
 }
 
 impl SharedArgs {
-    /// Client settings from these arguments.
+    /// Builds the client settings from these arguments.
     pub(crate) fn builder(&self) -> anyhow::Result<Builder> {
         let mut builder = match self.deadline {
             Some(deadline) => Client::builder().deadline(deadline).change_deadline(deadline),
@@ -87,7 +87,7 @@ impl SharedArgs {
         Ok(builder)
     }
 
-    /// A hint if the nodes probably use TLS and the client does not.
+    /// Returns a hint if the error suggests missing TLS settings or the wrong port.
     pub(crate) fn hint(&self, error: &str) -> Option<&'static str> {
         let uses_tls = self.address.contains("https://")
             || self.ca_file.is_some()
@@ -97,7 +97,7 @@ impl SharedArgs {
         let is_other_protocol =
             error.to_lowercase().contains("broken pipe") || error.contains("frame with invalid size");
         if is_closed && !uses_tls {
-            Some("; if the nodes use TLS, write https:// in --address, or set --ca-file")
+            Some("; if the nodes use TLS, use https:// in --address, or set --ca-file")
         } else {
             is_other_protocol.then_some("; check that --address has the data port, which is 8080 by default")
         }
@@ -136,49 +136,48 @@ pub enum Command {
         #[arg(required = true, num_args = 1..=1024)]
         keys: Vec<String>,
     },
-    /// Print the value of one key. If it is missing, and its group has no loader, run a command and store what it
-    /// prints.
+    /// Print the value of a key in a key-value group. If it is missing, run a command and store its output.
     ///
-    /// Of all callers in the cluster one runs its command, and the others wait for the value. Exit code 1 if the
-    /// command fails: nothing is stored then.
+    /// Only one caller in the cluster runs its command; the others wait for the value. If the command fails, nothing is
+    /// stored and the exit code is 1.
     Fill {
         /// The group's name.
         group: String,
         /// The key, as text.
         key: String,
-        /// How long the value may be used, such as 90s or 10m. It can only shorten the group's ttl.
+        /// TTL of the value, such as 90s or 10m. Capped at the group's TTL.
         #[arg(long, value_parser = humantime::parse_duration)]
         ttl: Option<Duration>,
         /// The command, after --
         #[arg(required = true, last = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
-    /// Remove keys from every node. After success no Get returns an older value.
+    /// Invalidate keys on every node. Once this succeeds, no node serves the old values.
     Remove {
         /// The group's name.
         group: String,
         /// The keys, as text.
         #[arg(required = true, num_args = 1..=1024)]
         keys: Vec<String>,
-        /// Source version, for a single key: values that are loaded with a lower version are not kept.
+        /// Version of a single key in the data source. Values loaded with a lower version are not cached.
         #[arg(long)]
         source_version: Option<u64>,
-        /// Remove a single key only if its value has this ETag. Needs a group without a loader.
+        /// Remove a single key only if its value has this ETag. Requires a key-value group.
         #[arg(long, value_name = "ETAG", conflicts_with = "source_version")]
         if_match: Option<ETag>,
     },
-    /// Store a value in the cache, and replace it at every node. Change the source first: the cache does not write to
-    /// it.
+    /// Store a value and invalidate the old one on every node. Update the data source first: the cache does not write
+    /// through.
     Set {
         /// The key.
         #[command(flatten)]
         of: KeyArgs,
         /// The value, as text. Without it, or with -, the value is read from standard input.
         value: Option<String>,
-        /// How long the value may be used, such as 90s or 10m. It can only shorten the group's ttl.
+        /// TTL of the value, such as 90s or 10m. Capped at the group's TTL.
         #[arg(long, value_parser = humantime::parse_duration)]
         ttl: Option<Duration>,
-        /// Source version of the value.
+        /// Version of the value in the data source.
         #[arg(long, conflicts_with = "condition")]
         source_version: Option<u64>,
         /// The condition, if there is one.
@@ -188,7 +187,7 @@ pub enum Command {
     /// The atomic operations.
     #[command(flatten)]
     Update(UpdateCommand),
-    /// Remove every key of a group from every node. Asks for confirmation in a terminal.
+    /// Invalidate every key of a group on every node. Asks for confirmation in a terminal.
     Flush {
         /// The group's name.
         group: String,
@@ -196,18 +195,18 @@ pub enum Command {
         #[arg(long)]
         yes: bool,
     },
-    /// Show the name, the cache contents and the membership version of every node.
+    /// Show the name, cache sizes and membership version of every node.
     ///
-    /// It calls every address behind --address: a headless Service has those of all its pods.
+    /// Calls every IP address that --address resolves to. Use a headless Service to reach all pods.
     Describe,
-    /// The commands that look inside a cluster.
+    /// The inspection commands.
     #[command(flatten)]
     Inspect(InspectCommand),
-    /// Send Gets, and report counts, sources, failed attempts and latencies.
+    /// Generate load, and report throughput, latency, errors and where the values came from.
     ///
-    /// Each caller sends a Get, waits for the answer and sends the next. With --batch a call asks for several keys, and
-    /// each key counts as a Get. SIGINT or SIGTERM ends the load early, with its summary. Latencies are those of
-    /// answered Gets, retries included. The exit code is 1 if a Get failed after its retry.
+    /// Each caller sends a Get and waits for the response before sending the next. With --batch, each key of a call
+    /// counts as one Get. SIGINT or SIGTERM stops the run early and prints the summary. Latencies cover successful
+    /// Gets, including retries. The exit code is 1 if any Get failed after its retry.
     Load(LoadArgs),
 }
 
@@ -219,19 +218,19 @@ pub struct LoadArgs {
     /// The group's name.
     #[arg(long)]
     pub(crate) group: String,
-    /// Number of callers that send Gets at the same time.
+    /// Number of concurrent callers.
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) callers: u32,
-    /// Duration of the load, such as 10s or 2m. The default is 10s, unless another end is set.
+    /// Duration of the run, such as 10s or 2m. Defaults to 10s unless another stop condition is set.
     #[arg(long, value_parser = humantime::parse_duration)]
     pub(crate) duration: Option<Duration>,
-    /// Number of Gets after which the load ends.
+    /// Stop after this many Gets.
     #[arg(long)]
     pub(crate) gets: Option<u64>,
     /// Run until SIGINT or SIGTERM.
     #[arg(long)]
     pub(crate) until_signal: bool,
-    /// Send --concurrent Gets of this one key at the same moment, and nothing else.
+    /// Simulate a cache stampede: send --concurrent simultaneous Gets of this key, then stop.
     #[arg(long, value_name = "KEY")]
     pub(crate) cold_key: Option<String>,
     /// Number of Gets of the cold key.
@@ -240,25 +239,25 @@ pub struct LoadArgs {
     /// Read the keys from a file, one per line, the most popular first.
     #[arg(long, value_name = "FILE")]
     pub(crate) keys_file: Option<PathBuf>,
-    /// Use a built-in set of keys. unicode: U+0020 and on, all assigned characters with a name of their own.
+    /// Use a built-in key set. unicode: all individually named characters, starting at U+0020.
     #[arg(long, value_enum)]
     pub(crate) keys_from: Option<KeysFrom>,
-    /// Make the keys from a pattern in which {} is replaced by 0, 1, and so on. The default is key-{}.
+    /// Generate keys from a pattern in which {} is replaced by 0, 1, and so on. Defaults to key-{}.
     #[arg(long, value_name = "PATTERN")]
     pub(crate) key_pattern: Option<String>,
-    /// Number of different keys.
+    /// Number of distinct keys.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
     pub(crate) keys: u32,
-    /// Exponent of the Zipf distribution that keys are drawn from. With 0 all keys are equally likely.
+    /// Exponent of the Zipf distribution that keys are drawn from. 0 gives a uniform distribution.
     #[arg(long, default_value_t = 0.99, value_parser = exponent)]
     pub(crate) zipf: f64,
-    /// Use the keys in order instead of drawing them, shared by all callers: a key is repeated only after all others.
+    /// Use the keys sequentially across all callers instead of at random. No key repeats until all have been used.
     #[arg(long, conflicts_with_all = ["zipf", "seed", "cold_key"])]
     pub(crate) in_turn: bool,
     /// Number of keys in one call.
     #[arg(long, value_name = "KEYS", default_value_t = 1, conflicts_with = "cold_key", value_parser = clap::value_parser!(u32).range(1..=1024))]
     pub(crate) batch: u32,
-    /// Most Gets per second of all callers together. After a delay they catch up.
+    /// Maximum total throughput in Gets per second. After a stall, the callers burst to catch up.
     #[arg(long, value_name = "GETS", conflicts_with = "cold_key", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rate: Option<u32>,
     /// Seed for drawing keys. The same seed gives the same keys.

@@ -1,4 +1,4 @@
-//! The commands get and get-many.
+//! The `get` and `get-many` commands.
 
 use std::io::{Write, stderr, stdout};
 

@@ -1,4 +1,4 @@
-//! The commands remove, set and flush. They report the nodes that did not acknowledge.
+//! The `remove`, `set` and `flush` commands, which report the nodes that did not acknowledge.
 
 use std::io::{BufRead, IsTerminal, Read, Write, stdout};
 use std::time::Duration;
@@ -59,7 +59,7 @@ pub(crate) async fn set(
 
 pub(crate) async fn flush(shared: &SharedArgs, group: &str, yes: bool) -> anyhow::Result<Outcome> {
     if !yes && std::io::stdin().is_terminal() && !confirm_flush(group)? {
-        bail!("nothing was flushed: the answer was not yes");
+        bail!("flush canceled");
     }
     let client = connect(shared).await?;
     let result = client.flush(group).await;
@@ -99,7 +99,7 @@ fn print_result(
     Ok(if result.is_ok() { Outcome::Done } else { Outcome::Failed })
 }
 
-/// The value of the command line, or else that of the standard input.
+/// Reads the value from the argument, or else from standard input.
 pub(crate) fn read_value(argument: Option<&str>) -> anyhow::Result<Bytes> {
     if let Some(value) = argument.filter(|value| *value != "-") {
         return Ok(Bytes::from(value.to_owned()));
@@ -108,7 +108,7 @@ pub(crate) fn read_value(argument: Option<&str>) -> anyhow::Result<Bytes> {
     // Reads one byte more than allowed, to detect a value that is too long.
     std::io::stdin().lock().take(MAX_VALUE_BYTES + 1).read_to_end(&mut value).context("standard input")?;
     if value.len() as u64 > MAX_VALUE_BYTES {
-        bail!("standard input is longer than {MAX_VALUE_BYTES} bytes, the most that a value may be");
+        bail!("standard input is longer than {MAX_VALUE_BYTES} bytes, the maximum value size");
     }
     Ok(Bytes::from(value))
 }

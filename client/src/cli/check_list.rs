@@ -1,4 +1,4 @@
-//! Checks with their results, and how a list of them is printed.
+//! Health check results and their output.
 
 use std::io::{self, Write, stdout};
 
@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::cli::output::{Outcome, Output};
 use crate::cli::screen::Screen;
 
-/// The most findings of one check that a screen shows.
+/// The maximum number of findings shown per check in text output.
 const SHOWN_FINDINGS: usize = 5;
 
 /// The result of a check.
@@ -26,21 +26,21 @@ pub enum Verdict {
 /// One check.
 #[derive(Clone, Debug, Serialize)]
 pub struct Check {
-    /// What is true if the check passes.
+    /// The condition that the check verifies.
     pub name: &'static str,
-    /// What is true if it does not pass. Screens show it in place of the name.
+    /// Describes a failure. Text output shows it instead of the name.
     #[serde(skip)]
     pub problem: &'static str,
     /// The result.
     pub result: Verdict,
     /// What is wrong.
     pub findings: Vec<String>,
-    /// What to do; `None` if the check passes.
+    /// The suggested fix, or `None` if the check passes.
     pub remedy: Option<String>,
 }
 
 impl Check {
-    /// A check that passes without findings, and else has the result `otherwise`.
+    /// Creates a check that passes if there are no findings, and has the result `otherwise` if there are.
     pub fn new(
         [name, problem]: [&'static str; 2],
         otherwise: Verdict,

@@ -1,4 +1,4 @@
-//! The command describe: asks each node for its state.
+//! The `describe` command, which prints the state of each node.
 
 use std::io::{self, Write, stdout};
 
@@ -47,7 +47,7 @@ fn print_text(address: &str, answer: &DescribeResponse) -> io::Result<()> {
         "{}\t{address}\t{}, {}\tversion {}.{}\tring {:016x}\tboot {:016x}\trelease {}",
         answer.node,
         state(answer),
-        if answer.serves_copies { "serves copies" } else { "has no grants: loads every key" },
+        if answer.serves_copies { "holds a read lease" } else { "no read lease: loads every key" },
         version.epoch,
         version.sequence,
         answer.ring_hash,

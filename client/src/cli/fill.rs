@@ -1,4 +1,4 @@
-//! The command fill: a Get that computes a missing value by running a command.
+//! The `fill` command: a Get that computes a missing value by running a subprocess.
 
 use std::io::{Write, stderr, stdout};
 use std::process::{Command, Stdio};
@@ -22,7 +22,7 @@ pub(crate) async fn fill(
     let client = connect(shared).await?;
     let command = command.to_vec();
     let compute = || async move {
-        // On a thread of its own, so that the client can serve its connections meanwhile.
+        // Use a blocking thread, so that the client can keep driving its connections.
         tokio::task::spawn_blocking(move || run_command(&command))
             .await?
             .map(|value| Some(Expiring { value, ttl }))
@@ -53,7 +53,7 @@ fn run_command(command: &[String]) -> anyhow::Result<Bytes> {
     let [program, arguments @ ..] = command else { bail!("the command is missing") };
     let mut process = Command::new(program);
     let output = process.args(arguments).stdin(Stdio::null()).stderr(Stdio::inherit()).output();
-    // In one text, because the client repeats only the outermost error.
+    // Flatten the error, because the client reports only the outermost one.
     let output = output.map_err(|error| anyhow!("running {program}: {error}"))?;
     if !output.status.success() {
         bail!("{program} failed ({}); the key stays missing", output.status);

@@ -1,4 +1,4 @@
-//! What another program, such as the plugin of kubectl, has found out about a cluster before a command runs.
+//! Cluster settings that the kubectl plugin discovers before it runs a command.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,10 +7,10 @@ use crate::cli::check_list::Check;
 use crate::tls::Tls;
 use crate::token::Token;
 
-/// Additions to the command line. Its own arguments come first.
+/// Discovered settings. Explicit command-line arguments take precedence.
 #[derive(Debug, Default)]
 pub struct Found {
-    /// The nodes to ask in place of those of `--address`, each with its name for messages.
+    /// The nodes to query instead of `--address`, with their display names.
     pub nodes: Option<BTreeMap<SocketAddr, String>>,
     /// The TLS settings, if the nodes use TLS.
     pub tls: Option<Tls>,

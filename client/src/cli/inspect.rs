@@ -1,4 +1,4 @@
-//! The commands that look inside a cluster: status, top, hot, explain and check. Each asks every node.
+//! The inspection commands `status`, `top`, `hot`, `explain` and `check`. Each queries every node.
 
 use anyhow::Context;
 use groupcache_proto::inspection::from_printable;

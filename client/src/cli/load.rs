@@ -1,4 +1,4 @@
-//! The command load: many callers that send Gets, and a report on all of them.
+//! The `load` command: a load generator with concurrent callers and a summary report.
 
 mod keys;
 mod pace;
@@ -25,11 +25,11 @@ use crate::cli::output::{Outcome, Output};
 use crate::client::{Answer, Client};
 use crate::error::GetError;
 
-/// The duration of a load without another end.
+/// The duration of a run with no other stop condition.
 const DEFAULT_DURATION: Duration = Duration::from_secs(10);
 
-/// A stream takes 256 Gets at a time, and a node whose release has no streams for Gets accepts 128 calls on one
-/// connection. The rest is for retries.
+/// A stream carries 256 concurrent Gets, but a node whose release has no Get streams accepts only 128 calls per
+/// connection. This leaves headroom for retries.
 const CALLERS_PER_CONNECTION: usize = 100;
 
 /// How long to wait for all nodes to connect before the first Get, so that all of them get calls.
@@ -45,7 +45,7 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
     let client = builder.connect(&shared.address).await;
     let client = client.with_context(|| format!("cannot reach {} (--address)", shared.address))?;
     if !client.wait_for_all(CONNECT_TIMEOUT).await {
-        writeln!(stderr(), "not every address is connected; going on with {:?}", client.addresses())?;
+        writeln!(stderr(), "not every address is connected; continuing with {:?}", client.addresses())?;
     }
     let keys = Arc::new(Keys::new(load)?);
 
@@ -96,7 +96,7 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
     Ok(if summary.record.errors() == 0 { Outcome::Done } else { Outcome::Failed })
 }
 
-/// Waits for the callers, prints a line each second, and stops them at the end of the time or after a signal.
+/// Waits for the callers, prints progress every second, and stops them after the duration or on a signal.
 async fn supervise(
     mut tasks: JoinSet<Record>,
     load: &LoadArgs,
@@ -199,7 +199,7 @@ impl Caller {
         }
     }
 
-    /// Waits until the rate allows the Gets. Returns false if the load ended before.
+    /// Waits for the rate limiter. Returns false if the run ends first.
     async fn wait_for_turn(&mut self, gets: u64) -> bool {
         let Some(pace) = &self.pace else { return true };
         tokio::select! {
@@ -208,7 +208,7 @@ impl Caller {
         }
     }
 
-    /// Takes the Gets of one call from the common budget; returns 0 if none are left.
+    /// Takes one call's Gets from the shared budget. Returns 0 if it is exhausted.
     fn take_from_budget(&self) -> u64 {
         let take = |left: u64| (left > 0).then(|| left.saturating_sub(self.batch));
         let left = self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);

@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 
 use crate::client::Source;
 
-/// The exit code for "no such key"; 0 is success, 1 failure, 2 wrong usage.
+/// The exit code for "no such key". 0 is success, 1 failure and 2 a usage error.
 pub(crate) const NO_SUCH_KEY: u8 = 3;
 
-/// The exit code if the condition of a change does not hold.
+/// The exit code if the condition of a write is not met.
 pub(crate) const CONDITION_FAILED: u8 = 4;
 
-/// The exit code when the program that reads the output has ended, as of a program that SIGPIPE stops. The signal stays
-/// ignored, because it would also stop this program when a node closes its connection.
+/// The exit code for a broken pipe, as if the process had been killed by SIGPIPE. The signal itself stays ignored,
+/// because a node closing its connection would also raise it.
 pub(crate) const READER_GONE: u8 = 141;
 
 /// The result of a command that could run.
@@ -24,7 +24,7 @@ pub enum Outcome {
     Failed,
     /// The key has no value.
     NoSuchKey,
-    /// The condition of a change does not hold.
+    /// The condition of a write was not met.
     ConditionFailed,
 }
 

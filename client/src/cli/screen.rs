@@ -1,4 +1,4 @@
-//! Text for people: sentences and tables that fit the terminal, and that no text from a node can control.
+//! Human-readable output: wrapped text and tables that fit the terminal, with control characters removed.
 
 use std::io::{self, Write, stdout};
 use std::time::Duration;
@@ -9,7 +9,8 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 /// The space between two columns.
 const GAP: usize = 2;
 
-/// Without a terminal no cell is cut. One long key must not pad all other rows to its width.
+/// The maximum padding when output is not a terminal. Cells are not truncated there, and one long key must not widen
+/// every row.
 const MAX_PADDED: usize = 64;
 
 /// Narrower terminals are treated as this wide.
@@ -22,7 +23,7 @@ pub(crate) struct Screen {
 }
 
 impl Screen {
-    /// A screen as wide as the terminal. Without one it is as wide as the variable `COLUMNS` says, or has no limit.
+    /// Creates a screen as wide as the terminal, falling back to `COLUMNS` and then to unlimited width.
     pub(crate) fn new() -> Self {
         let terminal =
             tcgetwinsize(stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|width| *width > 0);
@@ -48,7 +49,7 @@ impl Screen {
         }
     }
 
-    /// Adds a sentence behind a mark. Its further lines are indented as far.
+    /// Adds text after a marker, with a hanging indent.
     pub(crate) fn item(&mut self, mark: &str, text: &str) {
         let text = without_controls(text);
         let (mut rest, mut mark) = (&*text, mark.to_owned());
@@ -65,8 +66,8 @@ impl Screen {
         }
     }
 
-    /// Adds a table. If it is too wide, its last columns are left out, and the first one is cut. Columns whose title
-    /// begins with `>` are aligned to the right.
+    /// Adds a table. If it is too wide, trailing columns are dropped and the first is truncated. Columns whose title
+    /// starts with `>` are right-aligned.
     pub(crate) fn table<const N: usize>(
         &mut self,
         titles: [&str; N],
@@ -106,7 +107,7 @@ fn without_controls(text: &str) -> String {
     text.chars().map(|character| if character.is_control() { ' ' } else { character }).collect()
 }
 
-/// The longest beginning of a text that fits into so many columns.
+/// Returns the longest prefix of `text` that fits in `columns`.
 fn beginning(text: &str, columns: usize) -> &str {
     let mut used = 0;
     let end = text.find(|character: char| {

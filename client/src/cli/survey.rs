@@ -1,4 +1,4 @@
-//! Asks every node of a cluster the same question, all at the same time.
+//! Sends the same request to every node concurrently.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,27 +17,27 @@ use crate::error::root_cause;
 use crate::resolve::{Dns, Resolve};
 use crate::target::Target;
 
-/// The default time limit for the answer of a node.
+/// The default timeout per node.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The connections to all nodes. Each is made when it is used, and again after it broke.
+/// Lazy connections to all nodes, which reconnect after a failure.
 pub(crate) struct Survey<'a> {
     shared: &'a SharedArgs,
     builder: Builder,
     nodes: Vec<(String, Channel)>,
 }
 
-/// The answer of one node.
+/// The response of one node.
 pub(crate) struct Reply<T> {
-    /// The node's address, or its name if another program has found it.
+    /// The node's address, or its name if the kubectl plugin discovered it.
     pub(crate) address: String,
     pub(crate) answer: Result<T, NoAnswer>,
 }
 
-/// Why a node has no answer.
+/// Why a node did not respond.
 pub(crate) struct NoAnswer {
     pub(crate) message: String,
-    /// The node does not know the call.
+    /// The node runs a release that does not implement the call.
     pub(crate) is_old: bool,
 }
 
@@ -79,7 +79,7 @@ impl<'a> Survey<'a> {
         let is_old = status.code() == Code::Unimplemented;
         let message = match std::error::Error::source(status) {
             Some(source) => root_cause(source),
-            None if is_old => "its release does not know this command; upgrade it".to_owned(),
+            None if is_old => "its release does not support this command; upgrade it".to_owned(),
             None if status.code() == Code::Unauthenticated => format!("{} (--token-file)", status.message()),
             None => status.message().to_owned(),
         };

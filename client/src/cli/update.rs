@@ -1,4 +1,4 @@
-//! The atomic operations: the commands swap, take, add and expire, and set and remove with a condition.
+//! The atomic commands: `swap`, `take`, `add`, `expire`, and conditional `set` and `remove`.
 
 use std::io::{Write, stderr, stdout};
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(crate) async fn run(shared: &SharedArgs, command: &UpdateCommand) -> anyhow:
     let result = match command {
         UpdateCommand::Swap { value, ttl, .. } => {
             let former = client.swap(group, key, read_value(value.as_deref())?, *ttl).await;
-            // The value is stored also if there was none before, so that is no failure.
+            // The value is stored even if the key was missing, so that is not a failure.
             return report(shared, of, former.map(Returned::Former)).map(|_| Outcome::Done);
         }
         UpdateCommand::Take { .. } => client.take(group, key).await.map(Returned::Former),
@@ -107,7 +107,7 @@ fn report(
         Returned::Changed(false) => {
             writeln!(
                 stderr(),
-                "nothing was changed: the condition does not hold for {key:?} in group {group}"
+                "nothing was changed: condition not met for {key:?} in group {group}"
             )?;
         }
         Returned::Found(false) | Returned::Former(None) => {

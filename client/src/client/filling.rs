@@ -1,4 +1,4 @@
-//! Gets that compute and store missing values, for groups without a loader.
+//! Cache-aside with a fill lock, for key-value groups.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -18,49 +18,49 @@ use crate::client::{Client, Service, millis};
 use crate::error::{Failure, GetError};
 use crate::nodes::Connection;
 
-/// How often a turn is extended before it would expire.
+/// How many times a fill lock is extended per expiry period.
 const EXTENSIONS: u32 = 3;
 
-/// How often a caller shows those that wait for it that it still runs, and how long they wait for a sign: as long as
-/// for one in another process.
+/// How often the leader sends a keepalive to the callers waiting for it, and their idle timeout. The timeout matches
+/// the one for a caller in another process.
 const SIGN_EVERY: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Why [`Client::get_or_fill`] returned neither a value nor "no such key".
+/// An error from [`Client::get_or_fill`].
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FillError<E> {
-    /// The cache failed.
+    /// The cache request failed.
     #[error(transparent)]
     Get(#[from] GetError),
-    /// The closure failed, with this error. Another caller may try at once.
-    #[error("the missing value could not be computed: {0}")]
+    /// The closure returned this error. The fill lock is released, so another caller can try immediately.
+    #[error("failed to compute the value: {0}")]
     Source(E),
 }
 
-/// A computed value with its own ttl.
+/// A value with its own TTL, returned by the closure of [`Client::get_or_fill_expiring`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiring {
     /// The value.
     pub value: Bytes,
-    /// How long it may be used, if that is shorter than the group's ttl; `None`: the group's ttl.
+    /// The TTL of the value, capped at the group's TTL. `None` uses the group's TTL.
     pub ttl: Option<Duration>,
 }
 
-/// The missing values that callers of this client compute or wait for. For each, one caller asks the nodes and the
-/// others wait for it here, because a connection carries a limited number of calls.
+/// Coalesces this client's concurrent fills (singleflight). Only one caller per key, the leader, contacts the cluster,
+/// because a connection carries a limited number of concurrent calls.
 #[derive(Debug, Default)]
 pub(super) struct MissingValues(Mutex<HashMap<(String, Bytes), watch::Receiver<bool>>>);
 
-/// The caller that asks the nodes for a value. When this is dropped, the others go on.
+/// The caller that contacts the cluster for a key. Dropping it wakes the other callers.
 struct Asking<'a> {
     all: &'a MissingValues,
     id: (String, Bytes),
-    /// True if there is no such key. Also sent again and again, as a sign that this caller still runs.
+    /// True if the key does not exist. Also sent periodically as a keepalive.
     is_absent: watch::Sender<bool>,
 }
 
 impl MissingValues {
-    /// Begins to ask for a value, or returns the result of the caller that does so already.
+    /// Makes this caller the leader for a key, or returns a receiver for the current leader's result.
     fn begin(&self, group: &str, key: &Bytes) -> Result<Asking<'_>, watch::Receiver<bool>> {
         let (mut all, id) = (self.0.lock(), (group.to_owned(), key.clone()));
         if let Some(other) = all.get(&id) {
@@ -81,7 +81,7 @@ impl Asking<'_> {
     }
 }
 
-/// Waits until another caller has ended. Returns false if it gives no sign any more.
+/// Waits for the leader to finish. Returns false if its keepalives stop.
 async fn has_ended(other: &mut watch::Receiver<bool>) -> bool {
     loop {
         match timeout(PATIENCE, other.changed()).await {
@@ -99,15 +99,23 @@ impl Drop for Asking<'_> {
 }
 
 impl Client {
-    /// The value of a key. If it is missing, and the group has no loader, `fill` computes it: one caller in the whole
-    /// cluster does so, and all others wait for its value.
+    /// Returns the value of a key, computing it with `fill` and storing it if it is missing.
     ///
-    /// `fill` returns `None` if there is no such key. The callers that wait get this answer, too, but it is not kept.
-    /// `fill` may take long. It must not block its thread: then another caller computes the value, too. A Set or Remove
-    /// of the key that is called meanwhile wins. A value that cannot be stored, because it is too large or a node
-    /// cannot be reached, is still returned.
+    /// This is the cache-aside pattern for key-value groups, with protection against cache stampedes: one caller in the
+    /// cluster acquires the key's fill lock and runs `fill`, while the others wait for its result.
     ///
-    /// In a group with a loader `fill` is not called. With tokens, the caller needs the right to Get and to Set.
+    /// * `fill` returns `None` if the key does not exist. Waiting callers receive that result too, but it is not
+    ///   cached.
+    /// * `fill` can run for a long time, because the lock is extended in the background. It must not block its thread,
+    ///   or the lock expires and another caller also computes the value.
+    /// * A concurrent Set or Remove of the key takes precedence over the computed value.
+    /// * The computed value is returned even if it cannot be stored, for example because it is too large or a node is
+    ///   unreachable.
+    ///
+    /// In a read-through group, the loader is used and `fill` is never called. If the cluster requires tokens, the
+    /// token must permit both Get and Set.
+    ///
+    /// # Example
     ///
     /// ```no_run
     /// # async fn example(client: groupcache_client::client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -122,7 +130,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// See [`FillError`].
+    /// Returns [`FillError::Source`] if `fill` fails, and [`FillError::Get`] if the cache request fails.
     pub async fn get_or_fill<R, E>(
         &self,
         group: &str,
@@ -136,10 +144,10 @@ impl Client {
         self.get_or_fill_expiring(group, key, fill).await
     }
 
-    /// The same, but `fill` also says how long its value may be used.
+    /// Like [`get_or_fill`](Client::get_or_fill), but `fill` also returns a TTL for the value.
     ///
     /// # Errors
-    /// See [`FillError`].
+    /// Same as [`Client::get_or_fill`].
     pub async fn get_or_fill_expiring<R, E>(
         &self,
         group: &str,
@@ -159,7 +167,7 @@ impl Client {
             if !has_ended.map_err(|_| GetError::DeadlineExceeded)? {
                 return self.ask_or_fill(group, key, fill).await;
             }
-            // The other caller's value may be older than a Set that came before this call.
+            // Read the key again: the leader's value may predate a Set that completed before this call.
             let value = self.get(group, key.clone()).await?;
             if value.is_some() || *other.borrow() {
                 return Ok(value);
@@ -173,7 +181,7 @@ impl Client {
         Ok(value)
     }
 
-    /// Asks the nodes for the value, and computes it if this caller gets the turn.
+    /// Requests the value, and computes it if this caller acquires the fill lock.
     async fn ask_or_fill<R, E>(
         &self,
         group: &str,
@@ -207,8 +215,8 @@ impl Client {
             None => fill_request::Outcome::NotFound(cache::NotFound {}),
         });
         request.ttl_ms = result.as_ref().ok().and_then(|filled| filled.as_ref()?.ttl).map(millis);
-        // A request without an outcome gives the turn up, so that the next caller need not wait until it lapses.
-        // Errors are ignored: the value is returned whether or not it could be stored.
+        // A request without an outcome releases the lock, so the next caller need not wait for it to expire. Errors are
+        // ignored because the value is returned even if it could not be stored.
         self.send_fill(request).await.ok();
         let value = |Expiring { value, ttl }| Value {
             bytes: value,
@@ -219,7 +227,7 @@ impl Client {
         Ok(result.map_err(FillError::Source)?.map(value))
     }
 
-    /// Extends a turn after each pause until this is dropped; `None`: the node knows no extensions.
+    /// Extends the fill lock after every `pause` until dropped. `None` means that the node does not support extensions.
     async fn keep_turn(&self, extension: cache::FillRequest, pause: Option<Duration>) -> Infallible {
         let Some(pause) = pause else { return pending().await };
         loop {

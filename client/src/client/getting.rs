@@ -1,4 +1,4 @@
-//! Gets: from the near cache, else from the owner of each key.
+//! Reads: checks the near cache, then calls the owner of each key.
 
 use std::sync::Arc;
 
@@ -13,11 +13,14 @@ use crate::client::{Client, Service};
 use crate::error::{Failure, GetError};
 use crate::nodes::Connection;
 
-/// The most keys of one GetMany.
+/// The maximum number of keys in a GetMany.
 const MAX_KEYS: usize = 1024;
 
 impl Client {
-    /// The value of one key, loaded if no node holds it; `None` if the key does not exist.
+    /// Returns the value of a key, or `None` if the key does not exist.
+    ///
+    /// On a cache miss in a read-through group, the key's owner calls the loader. Concurrent Gets for the same key
+    /// share one load across the cluster.
     ///
     /// # Errors
     /// See [`GetError`].
@@ -25,7 +28,8 @@ impl Client {
         self.answer(group, key).await.map(Answer::into_value)
     }
 
-    /// The same with the complete answer, also for a key that does not exist.
+    /// Like [`get`](Client::get), but returns an [`Answer`], which includes the source version and also has metadata
+    /// for a key that does not exist.
     ///
     /// # Errors
     /// See [`GetError`].
@@ -44,10 +48,12 @@ impl Client {
         Ok(answer)
     }
 
-    /// The values of up to 1024 keys of one group, with one result per key in the same order.
+    /// Returns the values of up to 1,024 keys of one group, with one result per key in the order of `keys`.
+    ///
+    /// The keys are grouped by owner, and the owners are called concurrently.
     ///
     /// # Errors
-    /// If the whole call failed. A failure of a single key is in its result.
+    /// The outer `Result` is an error if the entire call failed. Errors for individual keys are in the inner results.
     pub async fn get_many(
         &self,
         group: &str,
@@ -57,10 +63,10 @@ impl Client {
         Ok(answers.into_iter().map(|answer| answer.map(Answer::into_value)).collect())
     }
 
-    /// The same with the complete answer for each key, also for keys that do not exist.
+    /// Like [`get_many`](Client::get_many), but returns an [`Answer`] for each key.
     ///
     /// # Errors
-    /// As [`Client::get_many`].
+    /// Same as [`Client::get_many`].
     pub async fn answer_many(
         &self,
         group: &str,
@@ -78,7 +84,7 @@ impl Client {
         let answers = lookups.into_iter().map(|lookup| match lookup {
             Ok(answer) => Ok(answer),
             Err(miss) => {
-                let answer = fetched.next().unwrap_or_else(|| Err(invalid_answer("an answer is missing")))?;
+                let answer = fetched.next().unwrap_or_else(|| Err(invalid_answer("missing result")))?;
                 near.store(group, &miss, &answer);
                 Ok(answer)
             }
@@ -86,7 +92,7 @@ impl Client {
         Ok(answers.collect())
     }
 
-    /// Asks the owner of a key.
+    /// Sends a Get to the key's owner.
     async fn ask_owner(&self, group: &str, key: Bytes) -> Result<cache::GetResponse, Failure> {
         let attempt = |node: Arc<Connection>, deadline| {
             let key = &key;
@@ -108,14 +114,14 @@ impl Client {
         self.try_nodes(self.inner.deadline, Some(&*key), Failure::is_unavailable, attempt).await
     }
 
-    /// Asks each owner for all of its keys in one call.
+    /// Sends one GetMany to each owner.
     async fn ask_owners(
         &self,
         group: &str,
         keys: Vec<Bytes>,
     ) -> Result<Vec<Result<Answer, GetError>>, GetError> {
         let parts = self.inner.nodes.split_by_owner(&keys);
-        // Too many keys go to one node, which refuses them with an error that states the limit.
+        // An oversized request goes to a single node, which rejects it with an error that states the limit.
         if parts.len() < 2 || keys.len() > MAX_KEYS {
             return self.ask_node(group, keys.iter().collect()).await;
         }
@@ -139,7 +145,7 @@ impl Client {
         Ok(answers)
     }
 
-    /// Asks one node for several keys: the owner of the first.
+    /// Sends a GetMany to the owner of the first key.
     async fn ask_node(
         &self,
         group: &str,
@@ -172,7 +178,7 @@ impl Client {
             .await?;
         if results.len() != keys.len() {
             return Err(invalid_answer(&format!(
-                "{} keys were requested, {} answered",
+                "expected {} results, got {}",
                 keys.len(),
                 results.len()
             )));
@@ -181,8 +187,7 @@ impl Client {
     }
 }
 
-/// The failure of a node that is unavailable for all keys, such as one that is cut off from the others. Another node
-/// may succeed.
+/// Returns a retryable failure if every key was unavailable, as on a partitioned node. Another node may succeed.
 fn common_failure(results: &[cache::KeyResult]) -> Option<Failure> {
     let mut failures = results.iter().map(|result| match &result.result {
         Some(key_result::Result::Failure(failure)) => {
@@ -203,5 +208,5 @@ fn copy_keys(keys: &[&Bytes]) -> Vec<Bytes> {
 }
 
 fn wrong_answer_type() -> Failure {
-    Failure::Status(Status::internal("the node's answer is invalid: its type does not match the call"))
+    Failure::Status(Status::internal("invalid response from node: type does not match the request"))
 }

@@ -1,4 +1,4 @@
-//! Atomic operations, for groups without a loader. None is sent again once a node may have processed it.
+//! Atomic operations for key-value groups. They are never retried once a node may have processed them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,18 +17,18 @@ use crate::client::{Client, Service, millis};
 use crate::error::{Failure, GetError, reason};
 use crate::nodes::Connection;
 
-/// Why an atomic operation has no result.
+/// An error from an atomic operation.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum UpdateError {
-    /// The operation may have been made, once: its answer was lost, or a node has not acknowledged it. Get the key
-    /// before you call again.
-    #[error("the operation may have been made: {0}")]
+    /// The outcome is unknown: the response was lost or a node did not acknowledge the write. The operation was applied
+    /// at most once. Read the key before retrying.
+    #[error("outcome unknown: the operation may have been applied: {0}")]
     Unclear(String),
-    /// Nothing was added: the value is no whole number, or the sum does not fit into 64 bits.
+    /// [`Client::add`] had no effect because the value is not a 64-bit integer or the sum would overflow.
     #[error("{0}")]
     NotANumber(String),
-    /// Nothing was changed, for one of the reasons for which a Get fails. A group with a loader refuses every operation
-    /// with [`GetError::InvalidArgument`].
+    /// The operation was rejected and had no effect. A read-through group rejects all atomic operations with
+    /// [`GetError::InvalidArgument`].
     #[error(transparent)]
     Refused(#[from] GetError),
 }
@@ -41,9 +41,9 @@ impl From<Failure> for UpdateError {
             (Some(Reason::Partial), _) => UpdateError::Unclear(status.message().to_owned()),
             (None, Code::Unimplemented) => UpdateError::Refused(GetError::Failed {
                 code: Code::Unimplemented,
-                message: "the node does not know atomic operations: upgrade it".to_owned(),
+                message: "the node does not support atomic operations: upgrade it".to_owned(),
             }),
-            // A status without a reason comes from a proxy, which may have passed the call on.
+            // A status without a reason comes from a proxy, which may have forwarded the call.
             (None | Some(Reason::Deadline), _) => unclear(failure),
             (Some(_), _) => UpdateError::Refused(failure.into()),
         }
@@ -54,8 +54,8 @@ fn unclear(failure: Failure) -> UpdateError {
     UpdateError::Unclear(GetError::from(failure).to_string())
 }
 
-/// True if a node has said that it did not begin the operation, and another node may: it is not ready, or of an earlier
-/// release.
+/// True if the node reported that it did not start the operation, because it is not ready or runs an older release.
+/// Retrying on another node is then safe.
 fn was_not_begun(failure: &Failure) -> bool {
     let Failure::Status(status) = failure else { return false };
     matches!((reason(status), status.code()), (Some(Reason::NotReady), _) | (None, Code::Unimplemented))
@@ -73,11 +73,15 @@ fn only_if_tag(etag: ETag, request: UpdateRequest) -> UpdateRequest {
     UpdateRequest { etag: etag.to_string(), ..only_if(Condition::Etag, request) }
 }
 
-/// Atomic operations: no other change of the key comes between the look at its value and the change. They need a group
-/// without a loader, and a token that allows Get and Set. A `ttl` can shorten that of the group. All fail with an
+/// # Atomic operations
+///
+/// These methods read and write a key atomically: no other write to the key can happen in between. They require a
+/// key-value group and, if the cluster uses tokens, permission for both Get and Set.
+///
+/// A `ttl` argument is capped at the group's TTL, and `None` uses the group's TTL. All methods fail with an
 /// [`UpdateError`].
 impl Client {
-    /// Stores a value if the key has none. Returns false if it has one.
+    /// Stores a value only if the key does not exist. Returns whether it was stored.
     pub async fn set_if_missing(
         &self,
         group: &str,
@@ -89,7 +93,7 @@ impl Client {
         Ok(self.update(group, key.into(), request).await?.condition_holds)
     }
 
-    /// Stores a value if the key has one. Returns false if it has none.
+    /// Stores a value only if the key exists. Returns whether it was stored.
     pub async fn set_if_present(
         &self,
         group: &str,
@@ -101,8 +105,12 @@ impl Client {
         Ok(self.update(group, key.into(), request).await?.condition_holds)
     }
 
-    /// Stores a value if the present one has this tag. Returns false if it has another one, or the key is missing. The
-    /// next Get then asks a node, also with a near cache.
+    /// Stores a value only if the current value's ETag matches `etag` (compare-and-swap).
+    ///
+    /// Returns `false` if the ETag differs or the key does not exist. The key is dropped from the near cache either
+    /// way, so the next Get reads it from a node.
+    ///
+    /// # Example
     ///
     /// ```no_run
     /// # async fn example(client: groupcache_client::client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -127,7 +135,8 @@ impl Client {
         Ok(self.update(group, key.into(), request).await?.condition_holds)
     }
 
-    /// Removes a key if its value has this tag. Returns false if it has another one, or the key is missing.
+    /// Removes a key only if its value's ETag matches `etag`. Returns `false` if the ETag differs or the key does not
+    /// exist.
     pub async fn compare_and_remove(
         &self,
         group: &str,
@@ -138,7 +147,7 @@ impl Client {
         Ok(self.update(group, key.into(), request).await?.condition_holds)
     }
 
-    /// Stores a value, and returns the former one.
+    /// Stores a value and returns the previous one, if any.
     pub async fn swap(
         &self,
         group: &str,
@@ -150,15 +159,17 @@ impl Client {
         Ok(self.update(group, key.into(), request).await?.former_value)
     }
 
-    /// Removes a key, and returns its value. Of several callers only one gets it.
+    /// Removes a key and returns its value, if any. Among concurrent callers, only one receives the value.
     pub async fn take(&self, group: &str, key: impl Into<Bytes>) -> Result<Option<Bytes>, UpdateError> {
         let request =
             UpdateRequest { former_value_wanted: true, ..request(Action::Remove(NoArguments {}), None) };
         Ok(self.update(group, key.into(), request).await?.former_value)
     }
 
-    /// Adds to a value, which is a whole number in decimal digits, and returns the sum. A missing key counts as 0 and
-    /// gets the `ttl`; a present one keeps its expiry.
+    /// Adds `amount` to a counter and returns the new value.
+    ///
+    /// The value is stored as a decimal 64-bit integer. A missing key starts at 0 and is given `ttl`; an existing key
+    /// keeps its expiry.
     pub async fn add(
         &self,
         group: &str,
@@ -167,10 +178,11 @@ impl Client {
         ttl: Option<Duration>,
     ) -> Result<i64, UpdateError> {
         let response = self.update(group, key.into(), request(Action::Add(amount), ttl)).await?;
-        response.sum.ok_or_else(|| UpdateError::Unclear(invalid_answer("it has no sum").to_string()))
+        response.sum.ok_or_else(|| UpdateError::Unclear(invalid_answer("missing sum").to_string()))
     }
 
-    /// Gives a value a new ttl; `None`: that of the group. Zero removes the key. Returns false if the key is missing.
+    /// Resets the TTL of a key. `None` uses the group's TTL, and zero removes the key. Returns `false` if the key does
+    /// not exist.
     pub async fn expire(
         &self,
         group: &str,
@@ -187,7 +199,7 @@ impl Client {
         key: Bytes,
         request: UpdateRequest,
     ) -> Result<UpdateResponse, UpdateError> {
-        // Also if nothing is changed: a condition that does not hold shows that the near cache may be behind.
+        // Invalidate even if nothing is written: a failed condition suggests that the near cache is stale.
         let _change = self.inner.near.as_ref().map(|near| near.start_change(std::slice::from_ref(&key)));
         let request = UpdateRequest { group: group.to_owned(), key, ..request };
         let was_sent = AtomicBool::new(false);

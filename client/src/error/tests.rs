@@ -1,4 +1,4 @@
-//! The conversion of statuses into errors.
+//! Tests the conversion of gRPC statuses to errors.
 
 use super::*;
 

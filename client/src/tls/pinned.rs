@@ -1,11 +1,11 @@
-//! Trusts exactly one certificate, whichever authority has signed it.
+//! Certificate pinning: trusts exactly one certificate, regardless of its issuer.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
 
-/// Accepts a server that shows this certificate and proves that it has its key.
+/// Accepts a server that presents this certificate and proves possession of its private key.
 #[derive(Debug)]
 pub(super) struct Pinned(pub(super) CertificateDer<'static>, pub(super) WebPkiSupportedAlgorithms);
 
@@ -19,7 +19,7 @@ impl ServerCertVerifier for Pinned {
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let other = || {
-            Error::General("the node has another certificate; a new one reaches it within two minutes".into())
+            Error::General("the node presented a different certificate; renewal can take two minutes".into())
         };
         (*shown == self.0).then(ServerCertVerified::assertion).ok_or_else(other)
     }

@@ -1,4 +1,4 @@
-//! groupcachectl as a process: its exit codes and its output.
+//! Tests the exit codes and output of the `groupcachectl` binary.
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -91,7 +91,7 @@ fn atomic_operations_send_their_arguments_and_tell_their_result() {
     }
 }
 
-/// Fails if a command panics when the program that reads its output has ended, as in `groupcachectl ... | head`.
+/// Fails if a command panics on a broken pipe, as in `groupcachectl ... | head`.
 #[test]
 fn every_command_ends_quietly_when_its_reader_has_gone() {
     let stub = Stub::start(Reply::Value);

@@ -1,4 +1,4 @@
-//! The commands of groupcachectl that look inside a cluster, with nodes that give prepared answers, or none.
+//! Tests the inspection commands against nodes that return canned responses or do not respond.
 
 use std::process::Command;
 
@@ -102,7 +102,7 @@ async fn the_answers_of_all_nodes_are_summed_and_the_owner_gives_the_reason() {
     let status = report(&nodes, "status");
     assert_eq!((&status["problems"], &status["groups"][1]["hit_ratio"]), (&json!([]), &json!(0.9)));
     assert_eq!(report(&nodes, "top --sort p99 --interval 100ms")["groups"][0]["load_p99_ms"], 90.0);
-    assert!(run(&nodes[..1], "", "hot").1.starts_with("! the figures lack b, c"));
+    assert!(run(&nodes[..1], "", "hot").1.starts_with("! the stats exclude b, c"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -111,7 +111,7 @@ async fn check_fails_for_a_failing_loader_and_warns_of_a_slow_one_and_of_a_faile
     let mut troubled = GroupStatus { last_failed_remove: Some(failed), ..group("g", 600_000) };
     let (code, text) = run(&cluster(&[troubled.clone()]).await, "", "check");
     assert!(code == 0 && text.contains("- Remove of k in group g, 3s ago at a: c: no answer"), "{text}");
-    assert!(text.contains("- loader g-db of group g: p99 is 600ms, its time limit 1s"), "{text}");
+    assert!(text.contains("- loader g-db of group g: p99 is 600ms, timeout is 1s"), "{text}");
     troubled.loader.as_mut().unwrap().failure = Some("connection refused".into());
     let (code, text) = run(&cluster(&[troubled]).await, "", "check");
     assert!(
@@ -156,7 +156,7 @@ async fn silent_nodes_and_those_of_an_earlier_release_are_named() {
         let (code, text) = run(&silent, "", &format!("{command} --deadline 100ms"));
         assert!(code == 1 && text.contains(&format!("{}: no answer within 100ms", silent[0])), "{text}");
         let (code, text) = run(&nodes, "", &format!("{command} --deadline 60s"));
-        assert!(text.contains(&old[0]) && text.contains("its release does not know this command"), "{text}");
+        assert!(text.contains(&old[0]) && text.contains("its release does not support this command"), "{text}");
         assert_eq!(code, i32::from(command != "check"), "{text}");
     }
 }

@@ -1,4 +1,4 @@
-//! The client with stub nodes that answer, fail, hang and stop, over loopback connections.
+//! Tests the client against stub nodes that respond, fail, hang and stop, over loopback connections.
 #![expect(clippy::unwrap_used, reason = "in a helper of a test too it fails the test")]
 
 mod groupcachectl;
@@ -128,8 +128,8 @@ async fn a_call_that_a_closing_connection_cancels_is_retried_at_another_node() {
     assert_eq!(client.attempts().failed, bad.calls());
 }
 
-/// Catches: defaults with which calls wait longer for a machine that has vanished. A port that accepts connections and
-/// never answers simulates it.
+/// Catches: defaults that make calls wait too long for a dead host, simulated by a port that accepts connections and
+/// never responds.
 #[tokio::test]
 async fn a_call_to_a_silent_node_moves_to_another_within_seconds() {
     let (silent, good) = (TcpListener::bind("127.0.0.1:0").unwrap(), Stub::start(Reply::Value));
@@ -296,7 +296,7 @@ async fn a_client_waits_for_the_first_node_until_its_deadline() {
 
 #[tokio::test]
 async fn the_error_names_an_address_that_refuses_connections() {
-    // A port that no program listens at.
+    // Nothing listens on this port.
     let address = "127.0.0.1:1";
     let client = Client::builder().deadline(Duration::from_millis(300)).connect(address).await;
     match client.unwrap_err() {
@@ -306,10 +306,10 @@ async fn the_error_names_an_address_that_refuses_connections() {
     assert!(matches!(Client::connect("redis://a:1").await, Err(ConnectError::Address(_))));
 }
 
-/// Catches: an addition that is made twice.
+/// Catches: an `add` that is applied twice.
 #[tokio::test]
 async fn an_operation_is_repeated_only_if_no_node_has_begun_it() {
-    // The reply of both nodes, the calls that they get, and whether the caller must doubt.
+    // The reply of both nodes, the expected number of calls, and whether the outcome is unknown.
     for (reply, calls, is_unclear) in [
         (Reply::Failed(Code::Unavailable, "NOT_READY"), 2, false),
         (Reply::Error(Code::Unimplemented), 2, false),

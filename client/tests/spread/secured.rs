@@ -1,4 +1,4 @@
-//! Stub nodes with TLS and tokens, with real handshakes.
+//! Tests TLS and tokens against stub nodes, with real handshakes.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ use crate::stub::{Reply, Stub};
 
 const NAME: &str = "cache.test";
 
-/// The certificate of a new authority, and the configuration of a server with a certificate from it.
+/// Returns a new CA certificate, and a server configuration with a certificate issued by that CA.
 fn issue_certificate() -> (String, Arc<ServerConfig>) {
     let (authority_key, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
     let mut params = CertificateParams::default();
@@ -92,7 +92,7 @@ async fn invalid_tls_settings_fail_before_the_first_call() {
     ));
     let tls = Tls::authorities(issue_certificate().0.as_bytes()).unwrap();
     let several = Client::builder().tls(tls).connect("a:1,b:1").await.unwrap_err();
-    assert!(several.to_string().contains("set the name"), "{several}");
+    assert!(several.to_string().contains("set the TLS server name"), "{several}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -117,7 +117,7 @@ async fn groupcachectl_takes_authority_name_and_token_from_files() {
     assert_eq!(stub.authorization().as_deref(), Some("Bearer from-a-file"));
     let missing = run(&["--token-file", "/nowhere"]).await;
     let error = String::from_utf8_lossy(&missing.stderr).into_owned();
-    assert!(missing.status.code() == Some(1) && error.contains("/nowhere cannot be read"), "{error}");
+    assert!(missing.status.code() == Some(1) && error.contains("cannot read token file /nowhere"), "{error}");
     let plain = run(&[]).await;
     assert_eq!(plain.status.code(), Some(1), "a port that speaks TLS only");
     for file in [ca, token] {

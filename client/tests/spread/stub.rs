@@ -1,4 +1,4 @@
-//! A stub of a cache node. It has a runtime of its own, so that it can stop with all its connections.
+//! A stub cache node. It has its own runtime, so that stopping it breaks all of its connections.
 
 use std::net::SocketAddr;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! Each way to start the cache inside an application, with a small web service around it.
+//! Shows each way to start the embedded cache, inside a small web service.
 //!
 //! ```sh
 //! cargo run --example start -- alone 127.0.0.1:8000
@@ -46,35 +46,35 @@ async fn main() -> Result<()> {
             let config = config.with_single_cert(chain, PrivateKeyDer::from_pem_file(key)?)?;
             shared_port_with_tls(bind(address).await?, joining(name, others)?, Arc::new(config).into()).await
         }
-        _ => bail!("the first lines of examples/start.rs show the arguments"),
+        _ => bail!("invalid arguments: see the top of examples/start.rs for usage"),
     }
 }
 
-/// A cache that finds the other instances at these addresses.
+/// Configures a cache that joins the instances at these addresses.
 fn joining(name: &str, addresses: &str) -> Result<Cache> {
-    let key = std::env::var("SHARED_KEY").context("SHARED_KEY, which all instances have")?;
+    let key = std::env::var("SHARED_KEY").context("SHARED_KEY must be set to the same value in all instances")?;
     Ok(Cache::new(name).join(addresses.split(','), &key))
 }
 
-/// A cluster of one, which opens no port.
+/// Runs a standalone cache, which opens no port of its own.
 async fn alone(port: TcpListener) -> Result<()> {
     let running = Cache::new("app").start().await?;
     Ok(axum::serve(port, service(running)?).await?)
 }
 
-/// The instances call each other on a port of their own.
+/// Runs the cache on a dedicated port.
 async fn own_port(port: TcpListener, cache: Cache, address: SocketAddr) -> Result<()> {
     let running = cache.listen(address).start().await?;
     Ok(axum::serve(port, service(running)?).await?)
 }
 
-/// The instances call each other on the application's port.
+/// Runs the cache on the application's port.
 async fn shared_port(port: TcpListener, cache: Cache) -> Result<()> {
     let (running, port) = cache.start_on(port).await?;
     Ok(axum::serve(port, service(running)?).await?)
 }
 
-/// The same for an application that uses TLS itself. It gets its connections before their handshake.
+/// Shares the port of an application that terminates TLS. It receives its connections before the handshake.
 async fn shared_port_with_tls(port: TcpListener, cache: Cache, tls: TlsAcceptor) -> Result<()> {
     let (running, mut port) = cache.start_on(port).await?;
     let service = TowerToHyperService::new(service(running)?);
@@ -88,7 +88,7 @@ async fn shared_port_with_tls(port: TcpListener, cache: Cache, tls: TlsAcceptor)
     }
 }
 
-/// The application. Its routes own the cache, which runs for as long as they exist.
+/// Builds the application. The router owns the cache, which runs until the router is dropped.
 fn service(running: Running) -> Result<Router> {
     let load = |load: Load| async move {
         let value = format!("Hello, {}, from process {}\n", load.key, std::process::id());

@@ -10,10 +10,15 @@ use crate::error::{Error, UpdateError};
 use crate::format::{Format, Json};
 use crate::group::Group;
 
-/// Atomic operations: no other change of the key, in any instance, comes between the look at its value and the change.
-/// They need a group without a loader. A `ttl` can shorten that of the group. All fail with an [`UpdateError`].
+/// # Atomic operations
+///
+/// These methods read and write a key atomically: no other write to the key, from any instance, can happen in between.
+/// They require a key-value group.
+///
+/// A `ttl` argument is capped at the group's TTL, and `None` uses the group's TTL. All methods fail with an
+/// [`UpdateError`].
 impl<T, F: Format<T>> Group<T, F> {
-    /// Stores a value if the key has none. Returns false if it has one.
+    /// Stores a value only if the key does not exist. Returns whether it was stored.
     pub async fn set_if_missing(
         &self,
         key: impl AsRef<str>,
@@ -24,7 +29,7 @@ impl<T, F: Format<T>> Group<T, F> {
         Ok(self.apply(key.as_ref(), operation).await?.conditions_hold)
     }
 
-    /// Stores a value if the key has one. Returns false if it has none.
+    /// Stores a value only if the key exists. Returns whether it was stored.
     pub async fn set_if_present(
         &self,
         key: impl AsRef<str>,
@@ -35,8 +40,9 @@ impl<T, F: Format<T>> Group<T, F> {
         Ok(self.apply(key.as_ref(), operation).await?.conditions_hold)
     }
 
-    /// Stores a value if the present one has this tag, which [`Group::get_with_etag`] returns. Returns false if it has
-    /// another one, or the key is missing.
+    /// Stores a value only if the current value's ETag matches `etag` (compare-and-swap).
+    ///
+    /// Read the ETag with [`Group::get_with_etag`]. Returns `false` if it differs or the key does not exist.
     pub async fn compare_and_set(
         &self,
         key: impl AsRef<str>,
@@ -48,13 +54,14 @@ impl<T, F: Format<T>> Group<T, F> {
         Ok(self.apply(key.as_ref(), operation).await?.conditions_hold)
     }
 
-    /// Removes a key if its value has this tag. Returns false if it has another one, or the key is missing.
+    /// Removes a key only if its value's ETag matches `etag`. Returns `false` if the ETag differs or the key does not
+    /// exist.
     pub async fn compare_and_remove(&self, key: impl AsRef<str>, etag: ETag) -> Result<bool, UpdateError> {
         let operation = Action::Remove.only_if([Condition::OneOf(vec![etag])]);
         Ok(self.apply(key.as_ref(), operation).await?.conditions_hold)
     }
 
-    /// Stores a value, and returns the former one.
+    /// Stores a value and returns the previous one, if any.
     pub async fn swap(
         &self,
         key: impl AsRef<str>,
@@ -65,12 +72,13 @@ impl<T, F: Format<T>> Group<T, F> {
         self.replace(key.as_ref(), action).await
     }
 
-    /// Removes a key, and returns its value. Of several callers only one gets it.
+    /// Removes a key and returns its value, if any. Among concurrent callers, only one receives the value.
     pub async fn take(&self, key: impl AsRef<str>) -> Result<Option<T>, UpdateError> {
         self.replace(key.as_ref(), Action::Remove).await
     }
 
-    /// Gives a value a new ttl; `None`: that of the group. Zero removes the key. Returns false if the key is missing.
+    /// Resets the TTL of a key. `None` uses the group's TTL, and zero removes the key. Returns `false` if the key does
+    /// not exist.
     pub async fn expire(&self, key: impl AsRef<str>, ttl: Option<Duration>) -> Result<bool, UpdateError> {
         Ok(self.apply(key.as_ref(), Action::Expire(ttl).into()).await?.former.is_some())
     }
@@ -95,11 +103,13 @@ impl<T, F: Format<T>> Group<T, F> {
 }
 
 impl Group<i64, Json> {
-    /// Adds to a number atomically, and returns the sum. A missing key counts as 0 and gets the `ttl`; a present one
-    /// keeps its expiry.
+    /// Atomically adds `amount` to a counter and returns the new value.
+    ///
+    /// A missing key starts at 0 and is given `ttl`; an existing key keeps its expiry.
     ///
     /// # Errors
-    /// See [`UpdateError`].
+    /// Returns [`UpdateError::Add`] if the value is not a 64-bit integer or the sum would overflow. See [`UpdateError`]
+    /// for other failures.
     pub async fn add(
         &self,
         key: impl AsRef<str>,

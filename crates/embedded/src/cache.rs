@@ -31,15 +31,18 @@ use crate::group::Group;
 use crate::group_list::{GroupList, RunningGroups};
 pub use crate::running::Running;
 
-/// The port on which instances find and call each other.
+/// The default port for discovery and peer-to-peer calls.
 const PORT: u16 = 8081;
 
-/// The time for which another instance may be silent before it counts as unreachable, and its keys are loaded
-/// elsewhere. It is longer than between nodes, because an application does other work on the same processors.
+/// How long a peer may be unresponsive before its keys fail over. It is longer than on dedicated nodes, because the
+/// cache competes with the application for CPU.
 const PEER_IDLE_TIMEOUT: IdleTimeout =
     IdleTimeout { first: Duration::from_secs(1), next: Duration::from_secs(3) };
 
-/// The configuration of a cache: how it finds the other instances, and its groups.
+/// A builder for the cache of one application instance.
+///
+/// Configure how the instance [joins](Cache::join) the cluster, add [groups](Cache::group), and then call
+/// [`start`](Cache::start). See the [crate documentation](crate) for an example.
 pub struct Cache {
     name: String,
     listen: SocketAddr,
@@ -57,8 +60,10 @@ impl std::fmt::Debug for Cache {
 }
 
 impl Cache {
-    /// Configures the cache of the instance `name`. Each instance needs a name of its own, and keeps it when it
-    /// restarts: 1 to 253 of `[a-z0-9.-]`.
+    /// Creates a builder for the instance called `name`.
+    ///
+    /// The name must be unique in the cluster, stay the same across restarts, and consist of 1 to 253 characters from
+    /// `[a-z0-9.-]`. It is validated when the cache starts.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Cache {
@@ -72,48 +77,59 @@ impl Cache {
         }
     }
 
-    /// Finds the other instances at these addresses, each `host:port`. All instances have the same list, and the same
-    /// `key` of 16 characters or more, without which no process can join.
+    /// Sets the seed addresses (`host:port`) at which to discover the other instances.
+    ///
+    /// All instances must use the same addresses and the same `key`, a shared secret of at least 16 characters that a
+    /// process needs in order to join. Without this call, the cache runs standalone.
     #[must_use]
     pub fn join<A: Into<String>>(self, addresses: impl IntoIterator<Item = A>, key: &str) -> Self {
         Cache { join: Some((addresses.into_iter().map(Into::into).collect(), key.to_owned())), ..self }
     }
 
-    /// Remembers the ring in this file. Without it, an instance at the only address to join from begins a second ring
-    /// if it restarts while the others do not respond, and changes in that ring are lost later.
+    /// Persists the cluster membership in `file`, to prevent a split brain after a restart.
+    ///
+    /// Without it, an instance that is the only seed forms a second cluster if it restarts while the others are
+    /// unresponsive. Writes to that cluster are later lost.
     #[must_use]
     pub fn remember_ring_in(self, file: impl Into<PathBuf>) -> Self {
         Cache { ring_file: Some(file.into()), ..self }
     }
 
-    /// Adds a group without a source. It holds the values of [`Group::set`] and [`Group::get_or_fill`], and every
-    /// instance has a copy of all of them.
+    /// Adds a replicated key-value group with JSON values, and returns its handle.
+    ///
+    /// The group has no loader: it stores what is written with [`Group::set`] or [`Group::get_or_fill`]. Every instance
+    /// holds all entries, regardless of `settings.mode`.
     pub fn replicated_group<T>(&mut self, settings: Settings) -> Group<T> {
         self.add_group(Definition::without_loader(Settings { mode: Mode::Replicated, ..settings }, Json))
     }
 
-    /// Adds a group of any kind: with another format than JSON, with a ttl for each value, with a loader that knows its
-    /// deadline or takes many keys, or without a loader.
+    /// Adds a group from a [`Definition`], and returns its handle.
+    ///
+    /// Use this for formats other than JSON, per-value TTLs, batch loaders, loaders that need their deadline, and
+    /// partitioned key-value groups.
     pub fn add_group<T, F>(&mut self, definition: Definition<T, F>) -> Group<T, F> {
         let group = Group::new(&definition.settings, Arc::clone(&self.running_groups));
         self.list.push(definition.settings, definition.loader);
         group
     }
 
-    /// Listens at this address for other instances, over TCP and UDP. The default is port 8081 of every interface.
+    /// Sets the TCP and UDP address on which to listen for other instances. Default: `0.0.0.0:8081`.
     #[must_use]
     pub fn listen(self, address: SocketAddr) -> Self {
         Cache { listen: address, ..self }
     }
 
-    /// Tells other instances to call this one at this host and port, if they cannot reach the address of its interface.
+    /// Sets the `host:port` that other instances use to reach this one. Use it if they cannot reach the address of its
+    /// network interface, for example behind NAT.
     #[must_use]
     pub fn advertise(self, address: impl Into<String>) -> Self {
         Cache { advertise: Some(address.into()), ..self }
     }
 
-    /// Adds a group that takes at most `max_bytes` in each instance. `load` reads a missing key from the source, and
-    /// returns `None` if the source has no such key.
+    /// Adds a read-through group with JSON values, and returns its handle.
+    ///
+    /// The group uses at most `max_bytes` per instance. On a cache miss, the key's owner calls `load`, which returns
+    /// `None` if the key does not exist in the data source.
     pub fn group<T, F, R, E>(&mut self, name: &str, max_bytes: u64, load: F) -> Group<T>
     where
         T: Serialize + DeserializeOwned,
@@ -124,7 +140,8 @@ impl Cache {
         self.group_with(Settings::new(name, max_bytes), load)
     }
 
-    /// Adds a group as [`Cache::group`] does, with a ttl and other settings. All instances need the same settings.
+    /// Like [`Cache::group`], but takes [`Settings`], for example to set a TTL. All instances must use the same
+    /// settings.
     pub fn group_with<T, F, R, E>(&mut self, settings: Settings, load: F) -> Group<T>
     where
         T: Serialize + DeserializeOwned,
@@ -139,11 +156,14 @@ impl Cache {
         self.add_group(Definition::with_loader(settings, Json, load))
     }
 
-    /// Starts the cache. Its groups answer at once. Until this instance has found the others, which takes some seconds,
-    /// every Get asks the source, and nothing is kept; [`Running::ready`] waits for that.
+    /// Starts the cache and returns a handle that keeps it running.
+    ///
+    /// Read-through groups can be used immediately. Until the instance has joined the cluster, which takes several
+    /// seconds, every Get calls the loader and nothing is cached. Use [`Running::ready`] to wait for the join.
     ///
     /// # Errors
-    /// If the port is in use, or the name, an address or the key is invalid.
+    /// Returns [`Error::Start`] if the port is in use, or if the instance name, an address or the shared key is
+    /// invalid.
     pub async fn start(mut self) -> Result<Running, Error> {
         let readiness = Readiness::new();
         let member = match self.config()? {
@@ -159,12 +179,13 @@ impl Cache {
         Ok(self.run(member, readiness))
     }
 
-    /// Starts the cache on a port that the application has bound for itself, so that it needs no other one. The
-    /// application gets back the connections of its own clients, for `axum::serve` or others. They may use TLS: the
-    /// application then makes the handshake on each connection that it gets.
+    /// Like [`Cache::start`], but shares the application's listener instead of opening another port.
+    ///
+    /// The returned [`ApplicationPort`] yields the connections that are not from other instances, and can be passed to
+    /// `axum::serve`. If the application uses TLS, it performs the handshake on each of these connections itself.
     ///
     /// # Errors
-    /// As [`Cache::start`], or if [`Cache::join`] was not called.
+    /// Same as [`Cache::start`]. Also fails if [`Cache::join`] was not called.
     pub async fn start_on(mut self, port: TcpListener) -> Result<(Running, ApplicationPort), Error> {
         let readiness = Readiness::new();
         let Some(config) = self.config()? else {
@@ -177,7 +198,7 @@ impl Cache {
         Ok((self.run(Some(member), readiness), application))
     }
 
-    /// The configuration of the member that joins the others; `None` if this instance is alone.
+    /// Returns the member configuration, or `None` for a standalone cache.
     fn config(&mut self) -> Result<Option<Config>, Error> {
         check_name(&self.name).map_err(Error::Start)?;
         let Some((addresses, key)) = self.join.take() else { return Ok(None) };

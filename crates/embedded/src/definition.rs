@@ -1,4 +1,4 @@
-//! What a group is made of: its settings, the format of its values, and the application's function that loads them.
+//! Group definitions: the settings, value format and loader of a group.
 
 use std::collections::HashMap;
 use std::fmt::{self, Display};
@@ -14,20 +14,20 @@ use tokio::time::Instant;
 
 use crate::format::{Format, Json};
 
-/// gRPC's codes for a source that fails, and for a key that is not UTF-8.
+/// The gRPC status codes for a loader error and for a key that is not UTF-8.
 const UNKNOWN: i32 = 2;
 const INVALID_ARGUMENT: i32 = 3;
 
-/// Most keys in one call of a loader for several keys, as for the loaders of nodes.
+/// The maximum number of keys per call of a batch loader, the same as on dedicated nodes.
 const MAX_KEYS: usize = 256;
 
-/// A value with its own ttl. `value.into()` makes one that has only the group's.
+/// A value with its own TTL. Use `value.into()` for a value that uses the group's TTL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expiring<T> {
     /// The value.
     pub value: T,
-    /// How long it may be used, if that is shorter than the group's ttl; `None`: the group's ttl. With zero it is
-    /// returned, but not kept.
+    /// The TTL of the value, capped at the group's TTL. `None` uses the group's TTL. With a TTL of zero, the value is
+    /// returned but not cached.
     pub ttl: Option<Duration>,
 }
 
@@ -37,28 +37,30 @@ impl<T> From<T> for Expiring<T> {
     }
 }
 
-/// What a loader is asked for.
+/// The argument of a loader. See [`Definition::with_loader`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Load {
-    /// The missing key.
+    /// The key to load.
     pub key: String,
-    /// When the load is dropped: [`Settings::load_timeout`] after its start. It is not the deadline of any caller,
-    /// because others may wait for the same load.
+    /// When the load is canceled: [`Settings::load_timeout`] after it started. This is independent of any caller's
+    /// deadline, because several callers can share one load.
     pub deadline: Instant,
 }
 
-/// What a loader for several keys is asked for.
+/// The argument of a batch loader. See [`Definition::with_loader_of_many`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct LoadMany {
-    /// The missing keys: at most 256, each once.
+    /// The keys to load: at most 256, without duplicates.
     pub keys: Vec<String>,
-    /// As [`Load::deadline`].
+    /// When the load is canceled. See [`Load::deadline`].
     pub deadline: Instant,
 }
 
-/// A group for [`Cache::add_group`](crate::Cache::add_group) or [`Running::add_group`](crate::Running::add_group).
+/// The definition of a group with values of type `T`, stored in the [`Format`] `F`.
+///
+/// Pass it to [`Cache::add_group`](crate::Cache::add_group) or [`Running::add_group`](crate::Running::add_group).
 pub struct Definition<T, F = Json> {
     pub(crate) settings: Settings,
     pub(crate) loader: Arc<dyn Loader>,
@@ -72,16 +74,18 @@ impl<T, F> fmt::Debug for Definition<T, F> {
 }
 
 impl<T, F> Definition<T, F> {
-    /// A group without a source. It holds what is set and filled in, and has the atomic operations. With
-    /// [`Mode::Replicated`](crate::Mode::Replicated) every instance holds all of it, otherwise each entry is at
-    /// [`Settings::copies`] instances.
+    /// Defines a key-value group, which stores what the application writes and supports atomic operations.
+    ///
+    /// With [`Mode::Replicated`](crate::Mode::Replicated), every instance holds all entries. Otherwise, each entry is
+    /// stored on [`Settings::copies`] instances.
     pub fn without_loader(settings: Settings, _format: F) -> Self {
         Definition { settings, loader: Arc::new(NoLoader), values: PhantomData }
     }
 }
 
 impl<T, F: Format<T>> Definition<T, F> {
-    /// A group whose missing keys `load` reads from the source. It returns `None` if the source has no such key.
+    /// Defines a read-through group that calls `load` on a cache miss. `load` returns `None` if the key does not exist
+    /// in the data source.
     pub fn with_loader<L, R, E>(settings: Settings, _format: F, load: L) -> Self
     where
         L: Fn(Load) -> R + Send + Sync + 'static,
@@ -96,8 +100,10 @@ impl<T, F: Format<T>> Definition<T, F> {
         Definition { settings, loader, values: PhantomData }
     }
 
-    /// The same, but `load` gets the keys that a [`Group::get_many`](crate::Group::get_many) misses in one call. Its
-    /// result leaves out the keys that the source does not have.
+    /// Defines a read-through group with a batch loader.
+    ///
+    /// `load` receives the keys that a [`Group::get_many`](crate::Group::get_many) missed in a single call. It omits
+    /// keys that do not exist from the returned map.
     pub fn with_loader_of_many<L, R, E>(settings: Settings, _format: F, load: L) -> Self
     where
         L: Fn(LoadMany) -> R + Send + Sync + 'static,
@@ -118,7 +124,7 @@ impl<T, F: Format<T>> Definition<T, F> {
     }
 }
 
-/// The results for several keys, in their order.
+/// One result per key, in request order.
 type LoadedMany = Result<Vec<Result<Loaded, LoadError>>, LoadError>;
 
 struct LoaderOfMany<L> {
@@ -157,7 +163,7 @@ fn text(group: &str, key: &Key) -> Result<String, LoadError> {
     text.map_err(|_| load_error(group, INVALID_ARGUMENT, &"the key is not UTF-8"))
 }
 
-/// Converts the result of the application's function for the cache.
+/// Encodes the result of the application's loader for the cache.
 pub(crate) fn to_loaded<T, F: Format<T>>(
     group: &str,
     result: Result<Option<Expiring<T>>, impl Display>,

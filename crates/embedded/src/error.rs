@@ -1,20 +1,20 @@
-//! The errors of calls.
+//! Error types.
 
 use groupcache_group::group::{self, GetError, RemoveError, SetError};
 use groupcache_group::operation::AddError;
 use groupcache_group::value::KeyError;
 use thiserror::Error;
 
-/// The reason why a call failed.
+/// An error from the embedded cache.
 #[derive(Debug, Error)]
 pub enum Error {
-    /// The cache, or a group that was added later, could not be started.
+    /// The cache failed to start, or a group could not be added to a running cache.
     #[error("the cache could not start: {0:#}")]
     Start(anyhow::Error),
     /// A group was used before its cache was started, or after it was removed.
     #[error("the group {0} is not running: call Cache::start first, and keep the value that it returns")]
     NotStarted(String),
-    /// This instance has no ring with the others yet, or its ring has lost the majority.
+    /// This instance has not joined a cluster yet, or its cluster has lost quorum.
     #[error("this instance is not ready: {0}")]
     NotReady(String),
     /// The key is empty or too long.
@@ -23,40 +23,41 @@ pub enum Error {
     /// The value could not be read or loaded.
     #[error(transparent)]
     Get(#[from] GetError),
-    /// Some instances did not confirm that they removed the key.
+    /// The invalidation failed, for example because some instances did not acknowledge it.
     #[error(transparent)]
     Remove(#[from] RemoveError),
     /// The value was not stored.
     #[error(transparent)]
     Set(#[from] SetError),
-    /// The value could not be written in the format of this group, or read as its type.
-    #[error("group {group}: the value cannot be converted to or from the format of the group: {cause}")]
+    /// The value could not be encoded in the group's format, or decoded as the group's type.
+    #[error("group {group}: failed to encode or decode the value: {cause}")]
     Value {
-        /// The group.
+        /// The name of the group.
         group: String,
-        /// The error of the conversion. Of other formats than JSON it has the message.
+        /// The underlying error. For formats other than JSON, it carries only the message.
         cause: serde_json::Error,
     },
 }
 
-/// The reason why an atomic operation has no result.
+/// An error from an atomic operation.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum UpdateError {
-    /// The operation may have been made, once, but not every instance has confirmed it. Get the key before you call
-    /// again.
-    #[error("the operation may have been made: {0}")]
+    /// The outcome is unknown because not every instance acknowledged the write. The operation was applied at most
+    /// once. Read the key before retrying.
+    #[error("outcome unknown: the operation may have been applied: {0}")]
     Unclear(RemoveError),
-    /// The operation was made, but the former value is not of the group's type.
-    #[error("the operation was made, but the former value is lost: {0}")]
+    /// The operation was applied, but the previous value could not be decoded as the group's type.
+    #[error("the operation was applied, but the previous value could not be decoded: {0}")]
     Former(Box<Error>),
-    /// Nothing can be added to the value.
+    /// [`Group::add`](crate::Group::add) had no effect because the value is not a 64-bit integer or the sum would
+    /// overflow.
     #[error(transparent)]
     Add(#[from] AddError),
-    /// The group has a loader.
+    /// The group is a read-through group, which does not support atomic operations.
     #[error("{0}")]
     HasLoader(String),
-    /// Nothing was changed, for one of the reasons for which other calls fail.
+    /// The operation was rejected and had no effect.
     #[error(transparent)]
     Refused(#[from] Error),
 }

@@ -1,28 +1,31 @@
-//! How the values of a group are stored, and sent between instances.
+//! Serialization formats for storing values and sending them between instances.
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Why a value could not be converted.
+/// An error encoding or decoding a value.
 pub type FormatError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Converts values of the type `T` to bytes and back. All instances need the same format for a group.
+/// A serialization format for values of type `T`.
+///
+/// [`Json`], [`Protobuf`] and [`Raw`] are built in; implement this trait to use another. All instances must use the
+/// same format for a group.
 pub trait Format<T>: 'static {
-    /// The bytes of a value.
+    /// Serializes a value.
     ///
     /// # Errors
-    /// If the format cannot express it.
+    /// Fails if the format cannot represent the value.
     fn encode(value: &T) -> Result<Bytes, FormatError>;
 
-    /// The value of these bytes.
+    /// Deserializes a value.
     ///
     /// # Errors
-    /// If they are none of this type.
+    /// Fails if `bytes` is not a valid encoding of a `T`.
     fn decode(bytes: Bytes) -> Result<T, FormatError>;
 }
 
-/// JSON, for every type with serde.
+/// JSON, for any type that implements serde's `Serialize` and `Deserialize`. This is the default format.
 #[derive(Clone, Copy, Debug)]
 pub struct Json;
 
@@ -36,7 +39,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Json {
     }
 }
 
-/// Protocol Buffers, for the messages of prost.
+/// Protocol Buffers, for types that implement `prost::Message`.
 #[derive(Clone, Copy, Debug)]
 pub struct Protobuf;
 
@@ -50,7 +53,7 @@ impl<T: prost::Message + Default> Format<T> for Protobuf {
     }
 }
 
-/// [`Bytes`] as they are. A Get shares them with the cache, so a hit copies nothing.
+/// Stores [`Bytes`] unchanged. Cache hits are zero-copy.
 #[derive(Clone, Copy, Debug)]
 pub struct Raw;
 

@@ -1,4 +1,4 @@
-//! Groups of typed values: Gets, Sets and Removes.
+//! [`Group`], the typed handle for reading, writing and invalidating keys.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -21,14 +21,18 @@ use crate::error::Error;
 use crate::format::{Format, FormatError, Json};
 use crate::group_list::RunningGroups;
 
-/// How long a call may take unless [`Group::with_timeout`] sets another time. A Remove that cannot reach an instance
-/// may wait for the staleness bound of 5 s.
+/// The default timeout for operations. It allows for a Remove that waits out the staleness bound (5 s) because an
+/// instance is unreachable.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The group that holds the bytes.
+/// The underlying group, which stores encoded values.
 type Untyped = Arc<groupcache_group::group::Group>;
 
-/// Cached values of one type from one source, in the [`Format`] `F`. Clones are cheap and share the cache.
+/// A handle to a group: a named keyspace with values of type `T`, stored in the [`Format`] `F`.
+///
+/// Create one with [`Cache::group`](crate::Cache::group) or [`Cache::add_group`](crate::Cache::add_group). Cloning is
+/// cheap, and clones share the same cached data. Operations time out after 10 seconds by default; see
+/// [`Group::with_timeout`].
 pub struct Group<T, F = Json> {
     name: Arc<str>,
     running_groups: RunningGroups,
@@ -55,31 +59,35 @@ impl<T, F> Group<T, F> {
         Group { name, running_groups, timeout: DEFAULT_TIMEOUT, values: PhantomData }
     }
 
-    /// The same group with another timeout for its calls.
+    /// Returns a handle to the same group whose operations use `timeout`.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Group { timeout, ..self.clone() }
     }
 
-    /// The name of [`Group::with_timeout`] in earlier releases.
+    /// The former name of [`Group::with_timeout`].
     #[must_use]
+    #[deprecated(note = "renamed to `with_timeout`")]
     pub fn within(&self, timeout: Duration) -> Self {
         self.with_timeout(timeout)
     }
 
-    /// Removes a key from the cache of every instance. A Get that starts afterwards reads the source again.
+    /// Invalidates a key on every instance.
+    ///
+    /// Once this returns `Ok`, no instance serves the old value. Update the data source first, or a concurrent Get may
+    /// load the old value again.
     ///
     /// # Errors
-    /// If some instances do not confirm it in time. The error names them.
+    /// Returns [`Error::Remove`] if some instances do not acknowledge in time. The error lists them.
     pub async fn remove(&self, key: impl AsRef<str>) -> Result<(), Error> {
         let (group, key) = self.group_and_key(key.as_ref())?;
         Ok(group.remove(vec![key], None, self.deadline()).await?)
     }
 
-    /// Removes several keys, with one message to each instance for every 1,024 of them.
+    /// Invalidates several keys on every instance, in batches of 1,024.
     ///
     /// # Errors
-    /// As [`Group::remove`]. If one of the keys is invalid, none is removed.
+    /// Same as [`Group::remove`]. If any key is invalid, no key is removed.
     pub async fn remove_many(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Result<(), Error> {
         let ((group, keys), deadline) = (self.group_and_keys(keys)?, self.deadline());
         for keys in keys.chunks(MAX_KEYS) {
@@ -88,26 +96,26 @@ impl<T, F> Group<T, F> {
         Ok(())
     }
 
-    /// Removes every key of the group from the cache of every instance.
+    /// Invalidates every key of the group on every instance.
     ///
     /// # Errors
-    /// As [`Group::remove`].
+    /// Same as [`Group::remove`].
     pub async fn clear(&self) -> Result<(), Error> {
         Ok(self.group()?.flush(self.deadline()).await?)
     }
 
-    /// What the group has done in this instance: hits, loads, failures, evictions and more.
+    /// Returns the group's counters on this instance, such as hits, loads, errors and evictions.
     ///
     /// # Errors
-    /// If it is not running.
+    /// Returns [`Error::NotStarted`] if the group is not running.
     pub fn stats(&self) -> Result<Stats, Error> {
         Ok(self.group()?.stats())
     }
 
-    /// The entries and bytes that the group holds in this instance.
+    /// Returns the number of entries and bytes that the group holds on this instance.
     ///
     /// # Errors
-    /// If it is not running.
+    /// Returns [`Error::NotStarted`] if the group is not running.
     pub fn sizes(&self) -> Result<Sizes, Error> {
         Ok(self.group()?.sizes())
     }
@@ -139,37 +147,41 @@ impl<T, F> Group<T, F> {
 }
 
 impl<T, F: Format<T>> Group<T, F> {
-    /// The value of a key; `None` if the source has no such key. If no instance has the value, one of them loads it for
-    /// all.
+    /// Returns the value of a key, or `None` if the key does not exist.
+    ///
+    /// On a cache miss in a read-through group, the key's owner calls the loader. Concurrent Gets for the same key
+    /// share one load across all instances.
     ///
     /// # Errors
-    /// If the source fails, or the timeout is over.
+    /// Returns [`Error::Get`] if the loader fails or the call times out. Also fails if the group is not running, the
+    /// key is invalid or the value cannot be decoded.
     pub async fn get(&self, key: impl AsRef<str>) -> Result<Option<T>, Error> {
         self.value(self.answer(key.as_ref()).await?)
     }
 
-    /// The same, with the tag by which [`Group::compare_and_set`] names the value.
+    /// Like [`Group::get`], but also returns the value's ETag, for use with [`Group::compare_and_set`].
     ///
     /// # Errors
-    /// As [`Group::get`].
+    /// Same as [`Group::get`].
     pub async fn get_with_etag(&self, key: impl AsRef<str>) -> Result<Option<(T, ETag)>, Error> {
         let answer = self.answer(key.as_ref()).await?;
         let etag = answer.entry.value().map(ETag::of);
         Ok(self.value(answer)?.zip(etag))
     }
 
-    /// The values of several keys, in their order. Each owner is asked once for all of its keys, and each key has a
-    /// result of its own.
+    /// Returns the values of several keys, with one result per key in the order of `keys`. Requests are batched by
+    /// owner.
     ///
     /// # Errors
-    /// If the group is not running, or a key is invalid.
+    /// The outer `Result` is an error if the group is not running or a key is invalid. Other errors are in the inner
+    /// results.
     pub async fn get_many(
         &self,
         keys: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<Vec<Result<Option<T>, Error>>, Error> {
         let ((group, keys), deadline) = (self.group_and_keys(keys)?, self.deadline());
         let mut answers = Vec::with_capacity(keys.len());
-        // A call may answer only its first keys.
+        // A call may return results for only a prefix of its keys.
         while answers.len() < keys.len() {
             let rest = &keys[answers.len()..keys.len().min(answers.len() + MAX_KEYS)];
             answers.extend(group.get_many(rest, Origin::Client, deadline, usize::MAX).await);
@@ -186,12 +198,14 @@ impl<T, F: Format<T>> Group<T, F> {
         Ok(group.get_uncached(key, Origin::Client, self.deadline()).await?)
     }
 
-    /// The value of a key of a group without a loader. If it is missing, `fill` computes it. Of all instances that ask
-    /// for it at the same time one calls `fill`, and the others wait for the result.
+    /// Returns the value of a key in a key-value group, computing it with `fill` and storing it if it is missing.
+    ///
+    /// This is the cache-aside pattern, with protection against cache stampedes: one caller across all instances
+    /// acquires the key's fill lock and runs `fill`, while the others wait for its result.
     ///
     /// # Errors
-    /// As [`Group::get`]. An error of `fill` is returned to this caller only; the next caller that waits calls its own
-    /// `fill`.
+    /// Same as [`Group::get`]. If `fill` fails, only this caller receives the error, and the next waiting caller runs
+    /// its own `fill`.
     pub async fn get_or_fill<R, E>(
         &self,
         key: impl AsRef<str>,
@@ -204,10 +218,10 @@ impl<T, F: Format<T>> Group<T, F> {
         self.get_or_fill_expiring(key, || async { Ok::<_, E>(fill().await?.map(Expiring::from)) }).await
     }
 
-    /// The same, but `fill` also says how long its value may be used.
+    /// Like [`Group::get_or_fill`], but `fill` also returns a TTL for the value.
     ///
     /// # Errors
-    /// As [`Group::get_or_fill`].
+    /// Same as [`Group::get_or_fill`].
     pub async fn get_or_fill_expiring<R, E>(
         &self,
         key: impl AsRef<str>,
@@ -222,20 +236,22 @@ impl<T, F: Format<T>> Group<T, F> {
         self.value(group.get_or_fill(key, fill, self.deadline()).await?)
     }
 
-    /// Stores a value, and removes the former one from every instance. It does not change the source: once the value is
-    /// evicted, a Get reads the source again.
+    /// Stores a value and invalidates the old one on every instance.
+    ///
+    /// The cache does not write through to the data source. In a read-through group, the key is loaded again once the
+    /// value is evicted.
     ///
     /// # Errors
-    /// As [`Group::remove`], or if the value is too large.
+    /// Returns [`Error::Set`] if the value is too large or some instances do not acknowledge in time.
     pub async fn set(&self, key: impl AsRef<str>, value: &T) -> Result<(), Error> {
         let value = self.encode(value)?;
         self.store_bytes(key.as_ref(), value, None).await
     }
 
-    /// The same for a value that may be used for `ttl`, or for the group's ttl if that is shorter.
+    /// Like [`Group::set`], but the value expires after `ttl` or the group's TTL, whichever is shorter.
     ///
     /// # Errors
-    /// As [`Group::set`].
+    /// Same as [`Group::set`].
     pub async fn set_expiring(&self, key: impl AsRef<str>, value: &T, ttl: Duration) -> Result<(), Error> {
         let value = self.encode(value)?;
         self.store_bytes(key.as_ref(), value, Some(ttl)).await

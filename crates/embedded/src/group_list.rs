@@ -1,4 +1,4 @@
-//! The groups that an application has defined, before its cache starts and while it runs.
+//! The list of groups that the application has defined.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 /// The groups of a cache; empty until the cache is started.
 pub(crate) type RunningGroups = Arc<OnceLock<Arc<Groups>>>;
 
-/// The definitions of the groups. They are applied under their lock, so that a change of the ring at the same time does
-/// not bring an earlier list back.
+/// The group definitions. They are applied while holding the lock, so that a concurrent membership change cannot
+/// restore an older list.
 #[derive(Default)]
 pub(crate) struct GroupList(Mutex<program::Groups>);
 
@@ -26,12 +26,12 @@ impl fmt::Debug for GroupList {
 }
 
 impl GroupList {
-    /// Adds a group before the start.
+    /// Adds a group before the cache starts.
     pub(crate) fn push(&self, settings: Settings, loader: Arc<dyn Loader>) {
         self.0.lock().push((settings, loader));
     }
 
-    /// Changes the list, and lets the `running` groups follow it.
+    /// Modifies the list and applies it to the `running` groups.
     pub(crate) fn change<R>(&self, running: &Groups, change: impl FnOnce(&mut program::Groups) -> R) -> R {
         let mut list = self.0.lock();
         let result = change(&mut list);

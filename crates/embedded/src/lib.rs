@@ -1,4 +1,15 @@
-//! A cache inside every instance of an application. The instances load each value once, and a Remove reaches all.
+//! A distributed read-through cache that runs inside your application.
+//!
+//! The instances of the application form a cluster, so no separate cache nodes are needed. The crate provides:
+//!
+//! * **Request coalescing across instances.** Consistent hashing assigns each key to one instance, which loads it once
+//!   for all concurrent callers. This prevents cache stampedes.
+//! * **Strongly consistent invalidation.** Once [`Group::remove`] returns `Ok`, no instance serves the old value.
+//! * **Typed values**, stored as JSON, Protocol Buffers, raw bytes or a custom [`Format`].
+//! * **Key-value groups** without a loader, with replication and atomic operations.
+//! * Memory limits per group, TTLs per group or per value, and [Prometheus metrics](Running::register_metrics).
+//!
+//! # Example
 //!
 //! ```no_run
 //! # #[derive(serde::Serialize, serde::Deserialize)]
@@ -10,28 +21,33 @@
 //!
 //! let key = std::fs::read_to_string("shared.key")?;
 //! let mut cache = Cache::new("app-1").join(["10.0.0.5:8081", "10.0.0.6:8081", "10.0.0.7:8081"], &key);
-//! // `find` is called once for a missing id, however many instances wait for it.
+//! // `find` runs once per cache miss, even if many instances request the same ID concurrently.
 //! let users = cache.group("users", 64 << 20, |id| async move { find(id).await });
 //! let running = cache.start().await?;
 //!
 //! let ada = users.get("ada").await?;
-//! // Change the source first, then remove the key: every later Get sees the change, in every instance.
+//! // Update the data source first, then invalidate the key. Later Gets on any instance see the update.
 //! users.remove("ada").await?;
 //! running.leave().await;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! [`Cache::join`] takes the addresses of some instances, the same list in all of them. A DNS name stands for all its
-//! addresses, so `app-members.shop.svc:8081` is enough for the pods behind a headless Service of Kubernetes that also
-//! publishes addresses which are not ready. Each instance listens on TCP and UDP port 8081, or another
-//! ([`Cache::listen`]), and is a full member: it owns its share of the keys. With [`Cache::start_on`] it shares the
-//! application's own port. Without [`Cache::join`] it is a cluster of one, which suits tests.
+//! # Forming a cluster
 //!
-//! `examples/start.rs` in this crate has a program for each of these ways.
+//! Pass the same seed addresses to [`Cache::join`] in every instance. A DNS name expands to all of its addresses, so on
+//! Kubernetes one headless Service with `publishNotReadyAddresses: true` is enough, such as
+//! `app-members.shop.svc:8081`.
 //!
-//! [`Cache::group`] keeps values as JSON. A [`Definition`] has the other choices, also for a group that is
-//! [added while the cache runs](Running::add_group):
+//! Each instance is a full member and owns a partition of the keyspace. It listens on TCP and UDP port 8081, which you
+//! can change with [`Cache::listen`], or shares the application's port if started with [`Cache::start_on`]. Without
+//! [`Cache::join`], the cache runs standalone, which is useful in tests. `examples/start.rs` in this crate shows each
+//! option.
+//!
+//! # Formats, TTLs and batch loading
+//!
+//! [`Cache::group`] stores values as JSON. Use a [`Definition`] for the other options, or to [add a group at run
+//! time](Running::add_group):
 //!
 //! ```
 //! # use std::time::Duration;
@@ -52,9 +68,9 @@
 //! # }
 //! ```
 //!
-//! * [`cache`]: configures and starts the cache. `running`: the cache afterwards. `group_list`: its groups.
-//! * [`definition`]: loaders. [`mod@format`]: JSON, Protocol Buffers and plain bytes.
-//! * [`group`]: typed values. `atomic`: their atomic operations. [`error`]: the errors of calls.
+//! # Stability
+//!
+//! `docs/reference/rust-api.md` in the repository describes the compatibility guarantees of this API.
 
 mod atomic;
 pub mod cache;
@@ -65,14 +81,14 @@ pub mod group;
 mod group_list;
 mod running;
 
-/// The values of a group in the format [`Raw`].
+/// The value type of groups that use the [`Raw`] format.
 pub use bytes::Bytes;
 pub use cache::{Cache, Running};
 pub use definition::{Definition, Expiring, Load, LoadMany};
 pub use error::{Error, UpdateError};
 pub use format::{Format, Json, Protobuf, Raw};
 pub use group::Group;
-/// Limits and times of a group: its ttl, for example.
+/// Group configuration, such as the memory limit, TTL and replication mode.
 pub use groupcache_group::group::{Mode, Settings};
 pub use groupcache_group::operation::{AddError, ETag};
 pub use groupcache_group::stats::{Sizes, Stats};

@@ -1,4 +1,4 @@
-//! A cache that runs: its readiness, its metrics, and the groups that come and go.
+//! The handle to a running cache: readiness, metrics, dynamic groups and shutdown.
 
 use std::iter::once;
 use std::net::SocketAddr;
@@ -17,16 +17,18 @@ use crate::error::Error;
 use crate::group::Group;
 use crate::group_list::GroupList;
 
-/// How long [`Running::ready`] waits for a ring. Joining one takes about 12 s.
+/// How long [`Running::ready`] waits to join a cluster. Joining takes about 12 s.
 const MAX_JOINING: Duration = Duration::from_secs(30);
 
-/// The longest time for which [`Running::ready`] waits for a change of the ring to settle.
+/// How long [`Running::ready`] waits for the membership to settle.
 const MAX_SETTLING: Duration = Duration::from_secs(5);
 
-/// How often it looks whether a group that was added later is complete.
+/// How often [`Running::ready`] checks whether a group added at run time is in sync.
 const COPY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A running cache, which stops when this value is dropped.
+/// A handle to a running cache, returned by [`Cache::start`](crate::Cache::start).
+///
+/// Dropping it stops the cache. Call [`Running::leave`] to shut down gracefully.
 #[derive(Debug)]
 pub struct Running {
     pub(crate) member: Option<Member>,
@@ -36,13 +38,15 @@ pub struct Running {
 }
 
 impl Running {
-    /// Waits until this instance owns its share of the keys and keeps the values that it loads, and another instance
-    /// may be stopped. Other instances that were started together with it do so by then, too.
+    /// Waits until this instance has joined the cluster, owns its partition and caches the values that it loads.
+    ///
+    /// Once this returns `Ok`, it is safe to stop another instance, as in a rolling update. Instances that started
+    /// together with this one are ready by then too. A standalone cache is ready immediately.
     ///
     /// # Errors
-    /// [`Error::NotReady`] if there is no such ring after 30 s, if it has lost its majority, or if a group that was
-    /// added later is not complete by then, with what it waits for. The groups answer nevertheless, and the instance
-    /// goes on trying: call this again to wait longer.
+    /// Returns [`Error::NotReady`], with the reason, if after 30 s the instance has not joined a cluster, the cluster
+    /// has no quorum, or a group added at run time is not in sync. The groups still accept calls and the instance keeps
+    /// trying, so call this method again to wait longer.
     pub async fn ready(&self) -> Result<(), Error> {
         let Some(member) = &self.member else { return Ok(()) };
         let is_ready = || async {
@@ -52,7 +56,7 @@ impl Running {
             }
         };
         while timeout(MAX_JOINING, is_ready()).await.is_err() {
-            // Copying groups may take any time.
+            // Syncing groups can take arbitrarily long, so it does not count toward the timeout.
             let missing = self.readiness.missing().into_iter().filter(|missing| missing.name != "groups");
             let remarks = self.readiness.remarks().into_iter().map(|(_, remark)| remark);
             let reasons: Vec<String> = missing.map(|missing| missing.reason).chain(remarks).collect();
@@ -60,9 +64,9 @@ impl Running {
                 return Err(Error::NotReady(reasons.join("; ")));
             }
         }
-        // Only for a limited time, because an instance that hangs must not keep this one from its work.
+        // Bound the wait, so that a hung peer cannot block this instance's startup.
         let _ = timeout(MAX_SETTLING, member.settled()).await;
-        // The readiness notices a group that was added later only with the next change of the ring.
+        // Readiness only covers a group added at run time after the next membership change, so poll the groups.
         let (deadline, groups) = (Instant::now() + MAX_JOINING, self.groups.all());
         for group in groups {
             while let Some(missing) = group.waiting_for() {
@@ -78,12 +82,13 @@ impl Running {
         Ok(())
     }
 
-    /// Adds a group while the cache runs. Add it in all instances before its first change: a Set or Remove waits for
-    /// instances that lack the group, or fails and names them. A group without a loader can be used after the next
-    /// [`Running::ready`].
+    /// Adds a group to the running cache, and returns its handle.
+    ///
+    /// Add the group on all instances before writing to it: a Set or Remove waits for instances that lack the group, or
+    /// fails and lists them. Call [`Running::ready`] before using a new key-value group.
     ///
     /// # Errors
-    /// [`Error::Start`] if its name or one of its aliases is in use.
+    /// Returns [`Error::Start`] if the group's name or one of its aliases is already in use.
     pub fn add_group<T, F>(&self, definition: Definition<T, F>) -> Result<Group<T, F>, Error> {
         let Definition { settings, loader, .. } = definition;
         let group = Group::new(&settings, Arc::new(Arc::clone(&self.groups).into()));
@@ -97,16 +102,19 @@ impl Running {
         })
     }
 
-    /// Drops a group with its entries, in this instance. Its calls then fail with [`Error::NotStarted`]. Returns false
-    /// if there is no such group.
+    /// Removes a group and its entries from this instance. Returns `false` if there is no such group.
+    ///
+    /// Operations on the group's handles then fail with [`Error::NotStarted`].
     pub fn remove_group(&self, name: &str) -> bool {
         self.list.change(&self.groups, |list| {
             list.extract_if(.., |(settings, _)| *settings.name == *name).count() > 0
         })
     }
 
-    /// Registers the metrics of the groups, of the ring, and of the calls to other instances. They have the names that
-    /// a node gives them, and cost a Get nothing. Groups that are added later appear by themselves.
+    /// Registers the group, membership and peer metrics with a `prometheus-client` registry.
+    ///
+    /// The metrics have the same names as on dedicated nodes, and add no overhead to a Get. Groups added later are
+    /// included automatically.
     pub fn register_metrics(&self, registry: &mut Registry) {
         registry.register_collector(Box::new(GroupMetrics(Arc::clone(&self.groups))));
         for set in self.member.iter().flat_map(|member| member.parts.metrics.clone().sets()) {
@@ -114,7 +122,7 @@ impl Running {
         }
     }
 
-    /// The same metrics in the text format of OpenMetrics, for an application that does not use `prometheus-client`.
+    /// Returns the metrics in the OpenMetrics text format, for applications that do not use `prometheus-client`.
     #[must_use]
     pub fn metrics_text(&self) -> String {
         let (mut registry, mut text) = (Registry::default(), String::new());
@@ -124,14 +132,15 @@ impl Running {
         text
     }
 
-    /// The address at which other instances call this one; `None` if it is alone.
+    /// Returns the address on which this instance serves its peers, or `None` for a standalone cache.
     #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
         self.member.as_ref().map(|member| member.cluster)
     }
 
-    /// Hands its entries over to the other instances, and stops. If the value is only dropped, the others treat this
-    /// instance as unreachable for some seconds.
+    /// Shuts down gracefully, handing off this instance's entries to the others.
+    ///
+    /// If the handle is dropped instead, the other instances treat this one as unreachable for several seconds.
     pub async fn leave(self) {
         if let Some(member) = self.member {
             member.stop().await;

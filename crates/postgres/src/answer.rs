@@ -1,19 +1,19 @@
-//! The answers of a database for keys.
+//! The result of a query for each key.
 
 use std::collections::HashMap;
 
 use bytes::Bytes;
 
-/// The answer for one key.
+/// The result for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Its row.
+    /// The key's row, encoded as bytes.
     Value(Bytes),
-    /// It has none.
+    /// The key has no row.
     NoRow,
-    /// The query cannot be asked for this key, with the reason.
+    /// The key was rejected, for the given reason.
     Refused(String),
 }
 
-/// The answers by the keys of the rows.
+/// Results by key.
 pub(crate) type Answers = HashMap<String, Answer>;

@@ -1,4 +1,4 @@
-//! One connection to a database: its prepared statements, and the rows for many keys.
+//! A single database connection, with its prepared statements and batch queries.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -18,13 +18,13 @@ use crate::error::{Error, Failure};
 use crate::query::{self, Keys};
 use crate::server::{Server, Stream, dial};
 
-/// How long a statement is used. A new one has the columns that a table got meanwhile.
+/// How long a prepared statement is reused. Preparing it again picks up new columns.
 const MAX_STATEMENT_AGE: Duration = Duration::from_secs(5);
 
-/// Reads and writes on a connection.
+/// The future that performs a connection's I/O.
 type Driver = tokio_postgres::Connection<Box<dyn Stream>, NoTlsStream>;
 
-/// A connection that is logged in.
+/// An authenticated connection.
 pub(crate) struct Connection {
     client: Client,
     /// The task that reads and writes.
@@ -38,7 +38,7 @@ impl Connection {
     pub(crate) async fn open(server: &dyn Server) -> Result<Self, Error> {
         let (client, driver) = connect(server).await?;
         let driver = tokio::spawn(async move {
-            // An error ends the connection, and then the query that waits for it, too.
+            // An error closes the connection, which also fails any pending query.
             drop(driver.await);
         });
         let (driver, opened) = (driver.abort_handle(), Instant::now());
@@ -50,7 +50,7 @@ impl Connection {
         self.client.is_closed()
     }
 
-    /// The answers of a query for these keys. Keys without a row are left out.
+    /// Runs a query for these keys. Keys without a row are omitted.
     pub(crate) async fn answers(
         &mut self,
         query: &Arc<str>,
@@ -72,8 +72,8 @@ impl Connection {
         self.search(&statement, keys, max_bytes).await
     }
 
-    /// Asks for all keys at once. If the server refuses a value, it does not say which: both halves are asked for, and
-    /// so on, until the refused keys are alone.
+    /// Queries all keys at once. If the server rejects a value it does not say which, so the keys are bisected until
+    /// the rejected ones are isolated.
     async fn search(&self, statement: &Statement, keys: &[&str], max_bytes: usize) -> Result<Answers, Error> {
         let mut found = Answers::new();
         let mut parts = vec![keys];
@@ -83,7 +83,7 @@ impl Connection {
             for (part, result) in parts.into_iter().zip(results) {
                 match (result, part) {
                     (Ok(rows), part) => {
-                        // The other parts may lead to the same rows by other spellings of their keys.
+                        // Other batches may return the same rows through different spellings of their keys.
                         let asked: HashSet<&str> = part.iter().copied().collect();
                         for (key, value) in rows.into_iter().filter(|(key, _)| asked.contains(key.as_str())) {
                             add(&mut found, key, value);
@@ -118,10 +118,10 @@ impl Connection {
             let length: Option<i32> = row.try_get(1)?;
             let value: Option<&[u8]> = row.try_get(2)?;
             match (key, value) {
-                // Copied, because the row's memory is a part of what was read from the network.
+                // Copy the value, because the row shares its memory with the read buffer.
                 (Some(key), Some(value)) => rows.push((key, Bytes::copy_from_slice(value))),
                 (Some(_), None) if length.is_some() => return Err(Error::TooLarge(max_bytes).into()),
-                // A value that is NULL is no value.
+                // NULL is treated as not found.
                 _ => {}
             }
         }
@@ -134,7 +134,7 @@ impl Connection {
         Ok(self.client.check_connection().await?)
     }
 
-    /// Closes the connection without a word to the server, which does not answer.
+    /// Drops the connection without notifying the server, which is unresponsive.
     pub(crate) fn abort(self) {
         self.driver.abort();
     }
@@ -150,13 +150,13 @@ pub(crate) async fn connect(server: &dyn Server) -> Result<(Client, Driver), Err
         .password(login.password)
         .dbname(server.database())
         .application_name("groupcache-node")
-        // Without the driver's TLS: the stream is encrypted already.
+        // Disable the driver's TLS, because `dial` has already set it up.
         .ssl_mode(SslMode::Disable);
     Ok(config.connect_raw(stream, NoTls).await?)
 }
 
-/// Adds the row of a key. A query may find the same row once for each spelling of its key. Different rows would make
-/// the value a matter of chance.
+/// Records the row of a key. A query may return the same row once per spelling of its key. Distinct rows are rejected,
+/// because the value would be nondeterministic.
 fn add(found: &mut Answers, key: String, value: Bytes) {
     match found.entry(key) {
         Entry::Vacant(vacant) => drop(vacant.insert(Answer::Value(value))),

@@ -1,4 +1,4 @@
-//! A database: its bounded connections, and the answers for many keys in one query.
+//! A bounded connection pool that loads many keys per query.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use crate::connection::Connection;
 use crate::error::Error;
 use crate::server::Server;
 
-/// An idle connection is not used again after this time, because a firewall may have forgotten it.
+/// Connections idle for longer are discarded, because a firewall may have dropped them.
 const MAX_IDLE: Duration = Duration::from_secs(60);
 
-/// The same for the age of a connection: after a failover, its server may only be a replica.
+/// The maximum lifetime of a connection. After a failover, its server may have become a replica.
 const MAX_AGE: Duration = Duration::from_secs(600);
 
-/// How long a connection may take until it is logged in.
+/// The timeout for connecting and authenticating.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long the server may take to end a query that was cancelled.
@@ -31,9 +31,9 @@ pub struct Database(Arc<Shared>);
 
 struct Shared {
     server: Box<dyn Server>,
-    /// One for each connection that may be open.
+    /// One permit per connection.
     places: Semaphore,
-    /// The connections without a query, each with the time since then.
+    /// The idle connections, and when each became idle.
     idle: Mutex<Vec<(Connection, Instant)>>,
 }
 
@@ -44,17 +44,17 @@ impl fmt::Debug for Database {
 }
 
 impl Database {
-    /// A database at this server, with at most `max_connections`. They are opened when they are needed.
+    /// Creates a pool of at most `max_connections`, which are opened on demand.
     #[must_use]
     pub fn new(server: Box<dyn Server>, max_connections: usize) -> Self {
         Database(Arc::new(Shared { server, places: Semaphore::new(max_connections), idle: Mutex::default() }))
     }
 
-    /// Asks for the rows of several keys with one query. There is one answer for each key, in order. All values
-    /// together have at most `max_bytes`. If the future is dropped, the server cancels the query.
+    /// Loads several keys with one query, and returns one result per key in order. The values are limited to
+    /// `max_bytes` in total. Dropping the future cancels the query on the server.
     ///
     /// # Errors
-    /// If no key has an answer.
+    /// Fails if the query as a whole fails.
     pub async fn load(
         &self,
         query: &Arc<str>,
@@ -71,12 +71,12 @@ impl Database {
             let stopped = || Err(Error::Unavailable("the node is stopping".to_owned()));
             receiver.await.unwrap_or_else(|_| stopped())?
         };
-        // The bytes decide: the server also finds a row for another spelling of its key, such as 01 for 1. Such an
-        // entry would stay in the cache when the key is removed.
+        // Match keys byte for byte. The server also finds a row for another spelling of its key, such as 01 for 1, and
+        // invalidating the key would miss that entry.
         let answer = |text: Option<&str>| match text {
             Some(text) => answers.get(text).cloned().unwrap_or(Answer::NoRow),
             None => {
-                Answer::Refused("it has a NUL or is not UTF-8, which no text of PostgreSQL has".to_owned())
+                Answer::Refused("PostgreSQL text must be UTF-8 without NUL bytes".to_owned())
             }
         };
         Ok(texts.into_iter().map(answer).collect())
@@ -84,8 +84,8 @@ impl Database {
 }
 
 impl Shared {
-    /// Runs the query until it is answered or the receiver is dropped. This is a task of its own, because a connection
-    /// whose query still runs is not free.
+    /// Runs the query until it completes or the receiver is dropped. This is a separate task because the connection
+    /// stays busy until the query has been canceled.
     async fn answer(
         self: Arc<Self>,
         query: Arc<str>,
@@ -109,12 +109,12 @@ impl Shared {
             };
             let has_ended = matches!(answers, Err(Error::Disconnected(_))) || connection.is_closed();
             if has_ended {
-                // The others probably have the same fate.
+                // The idle connections are probably broken too.
                 self.idle.lock().clear();
             } else {
                 self.idle.lock().push((connection, Instant::now()));
             }
-            // The server may have ended an idle connection just before it was used. That fails no load.
+            // The server may have closed an idle connection just before it was reused. Retry on another.
             if is_new || !matches!(answers, Err(Error::Disconnected(_))) {
                 break answers;
             }
@@ -124,7 +124,7 @@ impl Shared {
         drop(receiver.send(answers));
     }
 
-    /// The connection that was used last, or a new one. Also returns whether it is new.
+    /// Returns the most recently used connection or a new one, and whether it is new.
     async fn connection(&self) -> Result<(Connection, bool), Error> {
         let idle = {
             let mut idle = self.idle.lock();
@@ -148,14 +148,14 @@ impl Shared {
     async fn cancel(&self, connection: Connection) {
         let cancelled = timeout(CANCEL_TIMEOUT, connection.cancel(&*self.server)).await;
         if !matches!(cancelled, Ok(Ok(()))) {
-            // The server is silent. The idle connections lead there, too.
+            // The server is unresponsive, so discard the idle connections too.
             connection.abort();
             self.idle.lock().clear();
         }
     }
 }
 
-/// A key as PostgreSQL can have it.
+/// Returns the key as text, if PostgreSQL can represent it.
 fn text(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key).ok().filter(|text| !text.contains('\0'))
 }

@@ -1,26 +1,26 @@
-//! Failures that concern all keys of a query.
+//! Errors that affect all keys of a query.
 
 use groupcache_process::causes::causes;
 use thiserror::Error;
 use tokio_postgres::error::Severity;
 
-/// Longest text that is quoted from the server.
+/// The maximum length of a quoted server message.
 const MAX_QUOTE_CHARS: usize = 256;
 
-/// The first characters of codes (SQLSTATE) that concern values, such as a key that is no number.
+/// The SQLSTATE class of data exceptions, such as a key that is not a number.
 const VALUES: &str = "22";
 
-/// The same of codes that concern the server or the connection, not the query: connections, logins, unknown databases,
-/// conflicts with replication, exhausted resources, objects in use, shutdowns and failures of the system.
+/// The SQLSTATE classes that concern the server or connection rather than the query: connection, authorization, unknown
+/// database, replication conflict, insufficient resources, object in use, shutdown and system errors.
 const SERVER: [&str; 8] = ["08", "28", "3D", "40", "53", "55", "57", "58"];
 
-/// The code for the name of a database that the server does not have.
+/// The SQLSTATE for an unknown database.
 const NO_SUCH_DATABASE: &str = "3D000";
 
-/// Why no key has an answer.
+/// An error that fails the entire query.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Error {
-    /// The server cannot be reached, refuses the login, or cannot work at present.
+    /// The server is unreachable, rejects the login, or is temporarily unavailable.
     #[error("{0}")]
     Unavailable(String),
     /// The connection has ended. A new one may succeed.
@@ -29,14 +29,14 @@ pub enum Error {
     /// The query fails for every key.
     #[error("{0}")]
     Query(String),
-    /// The rows have more bytes than allowed.
+    /// The rows exceed the size limit.
     #[error("the rows are larger than {0} bytes")]
     TooLarge(usize),
 }
 
 /// The failure of one execution.
 pub(crate) enum Failure {
-    /// The server refuses a value that one of the keys leads to.
+    /// The server rejected a value derived from one of the keys.
     Value(String),
     /// Everything else.
     Other(Error),
@@ -68,7 +68,7 @@ impl From<tokio_postgres::Error> for Failure {
 }
 
 impl Failure {
-    /// The failure that the server reports with this code and message. `is_fatal`: it ends the connection.
+    /// Classifies a server error. `is_fatal` means that it closes the connection.
     pub(crate) fn of(code: &str, message: &str, is_fatal: bool) -> Self {
         // Only the message: the server's details can contain rows.
         let message: String = message.chars().take(MAX_QUOTE_CHARS).collect();

@@ -1,12 +1,12 @@
-//! A change feed: the transactions that commit in a database, as the entries that they make outdated.
+//! A change feed: uses logical replication to map committed transactions to the cache entries that they invalidate.
 //!
-//! The server keeps the position of the reader in a replication slot, and only one reader can use it at a time.
+//! The server stores the reader's position in a replication slot, which only one reader can use at a time.
 //!
-//! * `session`: the connection on which the server sends changes; `pgoutput` reads its messages.
-//! * `rows`: from changed rows to keys, which [`changes`] collects.
-//! * [`observer`]: an ordinary connection, which tells when queries see a change, and how far the slot is.
-//! * [`setup`]: what is wrong with the settings of the server, and what to type.
-//! * [`same_keys`]: whether the feed removes the keys that a query has.
+//! * `session`: the replication connection. `pgoutput` parses its messages.
+//! * `rows`: maps changed rows to keys, which [`changes`] collects.
+//! * [`observer`]: a regular connection that checks transaction visibility and the slot's position.
+//! * [`setup`]: validates the server's settings and suggests fixes.
+//! * [`same_keys`]: checks that the feed invalidates the keys that a query returns.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,14 +31,14 @@ pub mod same_keys;
 mod session;
 pub mod setup;
 
-/// The name of a slot that is being made is that of the final one with this.
+/// The name suffix of a slot that is still being created.
 pub(crate) const UNFINISHED: &str = "_new";
 
-/// How long the server may take for an answer. A server that does not answer is not left otherwise, because its system
-/// may still acknowledge what it receives.
+/// The timeout for a server response. TCP cannot detect a hung server, because its kernel may still acknowledge
+/// packets.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Most memory for the keys of transactions that still run. With more, their groups count as a whole.
+/// The memory limit for the keys of in-progress transactions. Beyond it, their groups are flushed entirely.
 const MAX_RUNNING_BYTES: usize = 16 << 20;
 
 /// The reader of a database's changes.
@@ -48,7 +48,7 @@ pub struct Reader {
     relations: Relations,
     /// The transaction that is being received.
     committed: Option<(u32, Changes)>,
-    /// Transactions that are sent while they run, and the one that the next messages are about.
+    /// Streamed in-progress transactions, and the one that the next messages belong to.
     running: HashMap<u32, Running>,
     stream: Option<u32>,
     /// The end of the last transaction that [`Reader::next`] has returned.
@@ -57,7 +57,7 @@ pub struct Reader {
 
 type Relations = HashMap<u32, Dependents>;
 
-/// A transaction that still runs.
+/// An in-progress transaction.
 #[derive(Default)]
 struct Running {
     changes: Changes,
@@ -65,28 +65,28 @@ struct Running {
     relations: Relations,
 }
 
-/// A transaction that has committed. It is sent before queries see it: see [`observer::Observer::seen`].
+/// A committed transaction. It can arrive before it is visible to queries: see [`observer::Observer::seen`].
 #[derive(Debug)]
 pub struct Transaction {
-    /// Its number at the server, without the epoch.
+    /// The transaction ID, without the epoch.
     pub number: u32,
-    /// Its end in the server's log, for [`Reader::confirm`].
+    /// The end LSN, for [`Reader::confirm`].
     pub end: u64,
-    /// The entries that it makes outdated.
+    /// The entries that it invalidates.
     pub changes: Changes,
 }
 
-/// A slot that is being made. The server forgets it together with the connection.
+/// A temporary slot, which the server drops when the connection closes.
 pub struct NewSlot {
     session: Session,
     name: String,
 }
 
 impl NewSlot {
-    /// Begins to record changes. This waits for all transactions that have written something and still run.
+    /// Starts recording changes. Waits for all in-progress write transactions to finish.
     ///
     /// # Errors
-    /// If the server does not allow it, or another process is making the slot.
+    /// Fails if the server rejects the command, or another process is creating the slot.
     pub async fn create(server: &dyn Server, name: &str) -> Result<Self, Error> {
         let mut session = Session::open(server).await?;
         let create = format!("pg_create_logical_replication_slot('{name}{UNFINISHED}', 'pgoutput', true)");
@@ -94,12 +94,13 @@ impl NewSlot {
         Ok(NewSlot { session, name: name.to_owned() })
     }
 
-    /// Gives the slot its name, from when on other readers can continue at its position, and begins to read. The caller
-    /// has emptied the groups meanwhile, because changes from before the slot are never sent. Not `stays`: the slot
-    /// ends with this reader. `failover`: see [`Reader::resume`].
+    /// Gives the slot its final name, so that other readers can resume from it, and starts reading. The caller must
+    /// have flushed the groups, because changes that predate the slot are never sent.
+    ///
+    /// If `stays` is false, the slot is dropped with this reader. For `failover`, see [`Reader::resume`].
     ///
     /// # Errors
-    /// If the server does not allow it.
+    /// Fails if the server rejects a command.
     pub async fn start(
         self,
         settings: &ChangeFeed,
@@ -118,7 +119,7 @@ impl NewSlot {
         let name = &self.name;
         let drop_slots =
             "select pg_drop_replication_slot(slot_name) from pg_replication_slots where slot_name =";
-        // The former slot of this name can be one that the server has given up.
+        // An invalidated slot with this name may still exist.
         self.session.execute(&format!("{drop_slots} '{name}' and wal_status = 'lost'")).await?;
         let copy = format!("pg_copy_logical_replication_slot('{name}{UNFINISHED}', '{name}', {})", !stays);
         self.session.execute(&format!("select {copy}")).await?;
@@ -128,10 +129,11 @@ impl NewSlot {
 }
 
 impl Reader {
-    /// Continues at the position of a slot. `failover`: whether standbys copy the slot from now on; `None`: as before.
+    /// Resumes from a slot's position. `failover` sets whether the slot is synchronized to standbys; `None` leaves it
+    /// unchanged.
     ///
     /// # Errors
-    /// If the server does not allow it, or another process reads the slot.
+    /// Fails if the server rejects a command, or another process is reading the slot.
     pub async fn resume(
         server: &dyn Server,
         slot: &str,
@@ -162,11 +164,11 @@ impl Reader {
         })
     }
 
-    /// The next transaction that has outdated entries, in the order of their commits. May be dropped at any time. If
-    /// not `reads`, this only keeps the connection alive.
+    /// Returns the next transaction that invalidates entries, in commit order. Cancel safe. If `reads` is false, only
+    /// keeps the connection alive.
     ///
     /// # Errors
-    /// If the connection has ended.
+    /// Fails if the connection is closed.
     pub async fn next(&mut self, reads: bool) -> Result<Transaction, Error> {
         loop {
             match self.session.next(reads).await? {
@@ -176,8 +178,8 @@ impl Reader {
                         return Ok(transaction);
                     }
                 }
-                // Nothing is left to do for what was sent so far. So the server needs no log of it, although nothing
-                // was changed in these tables.
+                // Everything sent so far has been processed. Confirm it so that the server can recycle its WAL even
+                // while these tables are idle.
                 Message::Progress(position)
                     if self.committed.is_none() && self.session.confirmed() >= self.returned =>
                 {
@@ -188,7 +190,7 @@ impl Reader {
         }
     }
 
-    /// The numbers of the transactions that will empty groups once their end has arrived, each with these groups.
+    /// Returns the in-progress transactions that will flush groups when they commit, with those groups.
     #[must_use]
     pub fn pending_flushes(&self) -> Vec<(u32, Vec<Arc<str>>)> {
         let mut flushes = Vec::<(u32, Vec<_>)>::new();
@@ -199,12 +201,12 @@ impl Reader {
         flushes
     }
 
-    /// Confirms all transactions up to this end: the server does not send them again.
+    /// Confirms all transactions up to the LSN `end`, so that the server does not send them again.
     pub fn confirm(&mut self, end: u64) {
         self.session.confirm(end);
     }
 
-    /// Deals with one message. Returns a transaction if it is complete.
+    /// Processes one message, and returns the transaction that it completes, if any.
     fn take(&mut self, body: Bytes, is_cut: bool) -> Result<Option<Transaction>, Error> {
         let in_stream = self.stream.is_some();
         if is_cut {
@@ -236,7 +238,7 @@ impl Reader {
                 self.relations.extend(relations);
                 return Ok(Transaction::new(transaction, end, changes));
             }
-            // The keys of a part that was rolled back stay. Removing them does no harm.
+            // Keys from an aborted subtransaction are kept, since invalidating them is harmless.
             Output::StreamAbort { transaction, part } if part == transaction => {
                 self.running.remove(&transaction);
             }
@@ -257,7 +259,7 @@ impl Reader {
         Ok(None)
     }
 
-    /// Adds changes of a table to the transaction that the messages are about.
+    /// Records changes to a table in the current transaction.
     fn with_table(&mut self, relation: u32, add: impl FnOnce(&Dependents, &mut Changes)) {
         let running = self.stream.and_then(|transaction| self.running.get_mut(&transaction));
         let (relations, changes) = match (running, &mut self.committed) {
@@ -272,13 +274,13 @@ impl Reader {
 }
 
 impl Transaction {
-    /// `None` if it changes nothing here.
+    /// Returns `None` if the transaction invalidates nothing.
     fn new(number: u32, end: u64, changes: Changes) -> Option<Self> {
         (!changes.is_empty()).then_some(Transaction { number, end, changes })
     }
 }
 
-/// Fails if the server does not answer in time.
+/// Applies the response timeout.
 pub(crate) async fn in_time<T>(answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let no_answer = || Error::Disconnected(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs()));
     timeout(ANSWER_TIMEOUT, answer).await.unwrap_or_else(|_| Err(no_answer()))

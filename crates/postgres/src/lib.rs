@@ -1,13 +1,15 @@
-//! Loads rows of a PostgreSQL database by their keys, and tells which keys its transactions change. Only this crate
-//! knows the database's driver.
+//! Loads PostgreSQL rows by key, and reports the keys that transactions change.
 //!
-//! * [`database`]: a database with a bounded number of connections.
-//! * [`answer`]: its answers for keys.
-//! * [`server`]: what the caller provides: how to reach the server, and how to log in.
-//! * `connection`: one connection, with its prepared statements.
-//! * `query`: the user's query, and the statement around it that returns each row as bytes.
-//! * [`error`]: failures that concern all keys.
-//! * [`feed`]: the keys that committed transactions have changed.
+//! This is the only crate that uses the database driver. It is internal to the project and has no stable API (see
+//! `docs/reference/rust-api.md`).
+//!
+//! * [`database`]: a bounded connection pool.
+//! * [`answer`]: the result for each key.
+//! * [`server`]: the trait through which the caller provides connections and credentials.
+//! * `connection`: one connection and its prepared statements.
+//! * `query`: wraps the user's query in a statement that returns each row as bytes.
+//! * [`error`]: errors that affect all keys.
+//! * [`feed`]: the change feed.
 
 pub mod answer;
 mod connection;

@@ -1,5 +1,5 @@
-//! The user's query, and the statement around it, in which the server itself converts each row into bytes: it knows all
-//! types, also those of extensions.
+//! Wraps the user's query in a statement that encodes each row on the server, which knows all types, including those of
+//! extensions.
 
 use std::fmt;
 
@@ -12,8 +12,8 @@ use crate::error::Error;
 /// The column that says which key a row is for.
 pub(crate) const KEY: &str = "key";
 
-/// Prepares the statement for a query. Its parameters are [`Keys`] and the most bytes of all values. Its columns are
-/// the key, the length of the value and the value, which the server leaves out once there are more bytes than that.
+/// Prepares the statement for a query. Its parameters are the [`Keys`] and a limit on the total value size. It returns
+/// the key, the value's length and the value, which is NULL once the limit is exceeded.
 pub(crate) async fn prepare(client: &Client, query: &str) -> Result<Statement, Error> {
     let query = query.trim().trim_end_matches(';');
     let described = client.prepare(query).await?;
@@ -49,10 +49,10 @@ fn statement(query: &str, columns: &[Column]) -> Result<String, Error> {
     ))
 }
 
-/// Keys as one parameter: an array in the form of text, which the server converts into the type of the column.
+/// Encodes keys as one array parameter in text format, which the server converts to the column's type.
 pub(crate) struct Keys<'a>(pub(crate) &'a [&'a str]);
 
-// Not derived: keys are data of users, and the driver writes parameters to the log.
+// Not derived: keys are user data, and the driver logs parameters.
 impl fmt::Debug for Keys<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} keys", self.0.len())

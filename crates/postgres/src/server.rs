@@ -1,4 +1,4 @@
-//! How to reach a PostgreSQL server and log in: provided by the caller, and used for every new connection.
+//! The connection settings and credentials of a PostgreSQL server, which the caller provides.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use tokio_rustls::TlsConnector;
 
 use crate::error::Error;
 
-/// Asks the server for TLS: the length of the message, and the number that stands for this request.
+/// The SSLRequest message: its length and the request code.
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
-/// The server's answer if it speaks TLS.
+/// The response of a server that supports TLS.
 const TLS_ACCEPTED: u8 = b'S';
 
 /// A server, from the client's point of view.
@@ -23,21 +23,21 @@ pub trait Server: fmt::Debug + Send + Sync + 'static {
     /// Connects to the server.
     fn dial(&self) -> BoxFuture<'_, Result<TcpStream, String>>;
 
-    /// The present name and password. They are asked for at every new connection, so that a changed password is used
-    /// without a restart.
+    /// Returns the current credentials. This is called for every new connection, so that a rotated password takes
+    /// effect without a restart.
     ///
     /// # Errors
-    /// Why they are not available.
+    /// Returns the reason if they are unavailable.
     fn login(&self) -> Result<Login, String>;
 
-    /// The certificate that the server must have; `None`: connections are not encrypted.
+    /// The TLS configuration and expected server name, or `None` for plaintext.
     fn tls(&self) -> Option<(Arc<ClientConfig>, ServerName<'static>)>;
 
     /// The name of the database at the server.
     fn database(&self) -> &str;
 }
 
-/// A name and a password.
+/// Database credentials.
 pub struct Login {
     /// The name of the role.
     pub user: String,
@@ -56,16 +56,16 @@ impl fmt::Debug for Login {
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Connects to a server, with TLS if it must have a certificate.
+/// Connects to a server, with TLS if configured.
 ///
-/// The driver could do the handshake, too, but only through four traits that a TLS library has to implement.
+/// The driver could perform the handshake, but only through four traits that would need implementing for rustls.
 pub(crate) async fn dial(server: &dyn Server) -> Result<Box<dyn Stream>, Error> {
     let mut stream = server.dial().await.map_err(Error::Unavailable)?;
     let Some((config, name)) = server.tls() else { return Ok(Box::new(stream)) };
     let unavailable =
         |error: std::io::Error| Error::Unavailable(format!("the TLS handshake failed: {error}"));
     stream.write_all(&TLS_REQUEST).await.map_err(unavailable)?;
-    // One byte only: anything that follows it unencrypted would be from somebody else, and breaks the handshake.
+    // Read exactly one byte, so that injected plaintext after it breaks the handshake.
     if stream.read_u8().await.map_err(unavailable)? != TLS_ACCEPTED {
         return Err(Error::Unavailable("it does not speak TLS, but its settings have tls".to_owned()));
     }

@@ -1,14 +1,15 @@
-//! Change feeds: what commits in a database is removed from the groups that hold it.
+//! Change feeds: invalidates cached entries when their rows change in a database.
 //!
-//! Every node follows every feed. The replication slot is the lock: the node that reads it removes the entries, and any
-//! other takes over when that node stops.
+//! Every node follows every feed, and the replication slot acts as a lock: the node that reads it performs the
+//! invalidations, and another takes over when it stops.
 //!
-//! * `following`: one feed at one node: how far its changes are removed, and whether this node reads them.
-//! * `reading`: from received transactions to Removes, and back to what the database may forget.
-//! * `removing`: the Removes and Flushes. `ahead`: Flushes for large transactions, before all their rows have arrived.
-//! * `queries`: notices a query whose keys are not those of the feed.
-//! * `state`: whether a feed is whole, for loaders, metrics and the operator.
-//! * `loader`: loaders whose values are kept for a short time while a feed is not whole.
+//! * `following`: tracks a feed's progress on one node, and acquires the slot when it is free.
+//! * `reading`: turns transactions into Removes, then confirms them to the database.
+//! * `removing`: issues the Removes and Flushes. `ahead` flushes for large transactions before all their rows
+//!   arrive.
+//! * `queries`: detects queries whose keys differ from the feed's.
+//! * `state`: whether a feed is caught up, for loaders, metrics and the operator.
+//! * `loader`: shortens TTLs while a feed is not caught up.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -62,19 +63,19 @@ struct Feed {
     database: Database,
     server: Box<dyn Server>,
     settings: ChangeFeed,
-    /// Of its groups whose loader is a query of this database.
+    /// The queries of the feed's groups that load from this database.
     queries: ArcSwap<Queries>,
-    /// How the names of this cluster's slots for this database begin.
+    /// The prefix of this cluster's slot names for this database.
     own_slots: String,
-    /// The name of the slot. It depends on the settings: a feed with other tables has missed changes of these tables,
-    /// and begins anew.
+    /// The slot name, which is derived from the settings. A feed with different tables has missed their changes and
+    /// must start over.
     slot: String,
-    /// False: the slot ends with its reader.
+    /// If false, the slot is temporary and is dropped with its reader.
     slot_stays: bool,
-    /// True if the database cannot send the changes from the slot's position on, for example because the publication
-    /// did not exist then.
+    /// True if the database cannot resume from the slot's position, for example because the publication did not exist
+    /// at that point.
     cannot_continue: AtomicBool,
-    /// True if this node has emptied the groups since it last found the slot.
+    /// True if this node has flushed the groups since it last saw the slot.
     is_emptied: AtomicBool,
     state: State,
 }
@@ -100,12 +101,13 @@ impl Feed {
 }
 
 impl Feeds {
-    /// No feeds yet. `secrets` has the logins of databases. Not `slots_stay`: a slot ends with the node that reads it.
+    /// Creates an empty set. `secrets` provides the database credentials. If `slots_stay` is false, slots are
+    /// temporary.
     pub fn new(secrets: Secrets, slots_stay: bool, metrics: FeedMetrics) -> Self {
         Feeds { databases: Databases::new(secrets), slots_stay, metrics, in_use: watch::Sender::default() }
     }
 
-    /// Applies a configuration. Unchanged feeds go on.
+    /// Applies a configuration. Unchanged feeds keep running.
     pub fn configure(
         &self,
         wanted: Vec<(Database, ChangeFeed)>,
@@ -158,7 +160,7 @@ impl Feeds {
         }
     }
 
-    /// Adds to a group's loader that values are kept for a short time only while one of the group's feeds is not whole.
+    /// Wraps a group's loader to shorten TTLs while one of the group's feeds is not caught up.
     pub fn limit(&self, group: &str, loader: Arc<dyn Loader>) -> Arc<dyn Loader> {
         let feeds = self.of_group(group);
         if feeds.is_empty() { loader } else { Arc::new(FedLoader { loader, feeds }) }
@@ -189,7 +191,7 @@ impl Feeds {
                 if !stays {
                     task.abort();
                 }
-                // A changed feed has the same beginning, and drops the former slots itself.
+                // A modified feed has the same slot prefix, and drops the old slots itself.
                 if !feeds.iter().any(|other| other.own_slots == feed.own_slots) {
                     tasks.spawn(Arc::clone(feed).retire());
                 }

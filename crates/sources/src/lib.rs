@@ -1,10 +1,11 @@
-//! Where the values of a node come from, and how it learns that they have changed.
+//! The data sources of a cache node: loaders that fetch values, and change feeds that invalidate them.
 //!
-//! * [`loaders`]: clients of the user's loaders and databases, with the limits that protect them.
-//! * [`feeds`]: remove from the groups what changes in a database.
-//! * [`secrets`]: the values of Secrets that both need.
+//! * [`loaders`]: clients for the user's loaders and databases, with overload protection.
+//! * [`feeds`]: invalidates entries when their rows change in a database.
+//! * [`secrets`]: the Secret values that both need.
 //!
-//! This crate knows nothing of the ports for applications.
+//! This crate is independent of the application-facing ports. It is internal to the project and has no stable API (see
+//! `docs/reference/rust-api.md`).
 
 pub mod feeds;
 pub mod loaders;

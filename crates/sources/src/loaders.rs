@@ -1,16 +1,17 @@
-//! The clients for the user's loaders. They implement the `Loader` trait of the group crate.
+//! Clients for the user's loaders, implementing the group crate's `Loader` trait.
 //!
 //! * [`grpc`]: loaders that implement `groupcache.loader.v1`. `connections` manages the connections, `activity` detects
-//!   silent ones, `call_loss` tells whether a failed call was processed, `batch_limit` how many keys a call may have.
-//! * [`http`]: loaders that respond to GET. `pool` manages the connections, [`freshness`] derives the ttl from the
+//!   unresponsive ones, `call_loss` determines whether a failed call was processed, and `batch_limit` adapts the batch
+//!   size.
+//! * [`http`]: loaders that respond to GET. `pool` manages the connections, and [`freshness`] derives the TTL from the
 //!   headers.
-//! * `credentials`: what the node presents to a loader.
-//! * `sql`: queries of PostgreSQL databases. `databases` has their connections.
-//! * `resolver` resolves a loader's name and refuses forbidden addresses; `dialer` connects with TCP and TLS.
-//! * `source`: the trait of all three. Its [`failure`]s include a verdict for the circuit breaker.
-//! * [`guard`] wraps a loader for one group: timeout, limits, `retry` and [`breaker`]. [`health`] is derived from the
-//!   results.
-//! * [`room`]: the memory budget for responses; `metered` applies it to gRPC.
+//! * `sql`: PostgreSQL queries. `databases` holds their connection pools.
+//! * `credentials`: how the node authenticates to a loader.
+//! * `resolver` resolves a loader's name and rejects forbidden addresses; `dialer` connects with TCP and TLS.
+//! * `source`: the trait that all three kinds implement. Each [`failure`] is classified for the circuit breaker.
+//! * [`guard`] wraps a loader for one group with a timeout, concurrency limits, `retry` and a [`breaker`]. [`health`]
+//!   is derived from the results.
+//! * [`budget`]: the memory budget for responses; `metered` applies it to gRPC.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -59,7 +60,7 @@ mod retry;
 mod source;
 mod sql;
 
-/// The header User-Agent of requests to loaders.
+/// The User-Agent header of requests to loaders.
 pub const AGENT: &str = concat!("groupcache-node/", env!("CARGO_PKG_VERSION"));
 
 /// The limits of a group's cache that its loader must know.
@@ -76,8 +77,7 @@ pub struct CacheLimits {
 /// The loader of one group, with the settings that it was created from.
 type LoaderEntry = ((CacheLimits, LoaderSettings), Arc<Guard>);
 
-/// The loaders in use. If a change of configuration does not affect a loader, it keeps its connections and its loads in
-/// flight.
+/// The active loaders. A loader that is unaffected by a configuration change keeps its connections and in-flight loads.
 #[derive(Debug)]
 pub struct Loaders {
     room: MemoryBudget,
@@ -88,8 +88,8 @@ pub struct Loaders {
 }
 
 impl Loaders {
-    /// Creates an empty set. `room` is the budget for the loaders' responses, `secrets` has what
-    /// databases and loaders want to know of the node.
+    /// Creates an empty set. `budget` limits the memory for responses, and `secrets` provides the credentials for
+    /// loaders and databases.
     #[must_use]
     pub fn new(room: MemoryBudget, metrics: LoadMetrics, secrets: Secrets) -> Self {
         let databases = Databases::new(secrets.clone());
@@ -136,7 +136,7 @@ impl Loaders {
         self.by_group.lock().iter().map(|(group, (_, guard))| (Arc::clone(group), guard.circuit())).collect()
     }
 
-    /// The time limit of a group's loader, without the time in the queue.
+    /// The timeout of a group's loader, excluding time in the queue.
     #[must_use]
     pub fn timeout(&self, group: &str) -> Option<Duration> {
         self.by_group.lock().get(group).map(|((_, settings), _)| settings.timeout)

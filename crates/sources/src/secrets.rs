@@ -1,7 +1,7 @@
-//! The values of Secrets that this node needs for databases and loaders, from the files of one folder.
+//! Reads the Secret values for databases and loaders from the files in one directory.
 //!
-//! The operator copies them into one Secret, which every pod mounts from its start. So neither a new database nor a new
-//! password needs a new pod. The value `password` of the Secret `shop` is in the file `shop_password`.
+//! The operator copies them into a single Secret that every pod mounts from the start, so adding a database or rotating
+//! a password needs no restart. The key `password` of the Secret `shop` is in the file `shop_password`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use groupcache_settings::secret::file_name;
 use groupcache_tls::mounted;
 
-/// The most bytes that are read of a file: a Secret holds no more.
+/// The maximum file size, which is the size limit of a Secret.
 const MAX_BYTES: u64 = 1 << 20;
 
 /// The values in use. Cheap to clone; clones share them.
@@ -42,10 +42,10 @@ impl Secrets {
         mounted::follow(self.folder.to_path_buf(), |_| self.reload()).await;
     }
 
-    /// Reads the folder again.
+    /// Reloads the directory.
     ///
     /// # Errors
-    /// If it cannot be read. Then the present values stay in use.
+    /// Fails if it cannot be read. The current values then stay in use.
     pub fn reload(&self) -> Result<(), String> {
         let before = self.values.load();
         let files = match mounted::read(&self.folder, MAX_BYTES) {
@@ -78,10 +78,10 @@ impl Secrets {
         self.values.load_full()
     }
 
-    /// One value of a Secret. If it is not known, it may be new: then the folder is read again.
+    /// Returns one value of a Secret. If it is unknown, reloads the directory first, because it may be new.
     ///
     /// # Errors
-    /// If it is missing.
+    /// Fails if the value is missing.
     pub(crate) fn get(&self, secret: &str, key: &str) -> Result<Bytes, String> {
         self.values.load().get(secret, key).or_else(|_| self.latest().get(secret, key))
     }

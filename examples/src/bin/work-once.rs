@@ -1,4 +1,4 @@
-//! One of many processes does a piece of work, and all of them get its result through a shared cache.
+//! Runs a computation in one of many processes, and shares the result with all of them through the embedded cache.
 //!
 //! Start it in several terminals, each with its own name and port:
 //!
@@ -17,8 +17,8 @@ use clap::Parser;
 use groupcache_embedded::{Cache, Settings};
 use serde::{Deserialize, Serialize};
 
-/// How long the work may take. The default of a few seconds is for a query of a database, not for a computation on a
-/// busy machine.
+/// The timeout for the computation. The default of a few seconds suits a database query, not a computation on a busy
+/// host.
 const MAX_WORK: Duration = Duration::from_secs(120);
 
 #[derive(Parser)]
@@ -35,7 +35,7 @@ struct Args {
     /// A file with the key that all processes share.
     #[arg(long, value_name = "FILE")]
     key_file: PathBuf,
-    /// The work is to sum up the primes below this number.
+    /// Compute the sum of the primes below this number.
     #[arg(long, default_value_t = 200_000)]
     below: u64,
 }
@@ -69,7 +69,7 @@ async fn main() -> anyhow::Result<()> {
         async move {
             println!("{computed_by}: working");
             let below = below.parse().unwrap_or_default();
-            // On a separate thread, so that the process can serve the cache meanwhile.
+            // Use a blocking thread, so that the process can keep serving the cache.
             let sum =
                 tokio::task::spawn_blocking(move || (0..below).filter(|number| is_prime(*number)).sum());
             Ok::<_, Infallible>(Some(PrimeSum { computed_by, sum: sum.await.unwrap_or_default() }))

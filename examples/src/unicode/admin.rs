@@ -8,7 +8,7 @@
 //! | `GET /loads?key=U+1F980` | `{"key": "U+1F980", "loads": N}`: loads of that key |
 //! | `GET /names/U+1F980` | the row, or 404 |
 //! | `PUT /names/U+1F980`, body: a name | the changed row; a cached name stays until it is removed or expires |
-//! | `GET /faults` | the present faults |
+//! | `GET /faults` | the current faults |
 //! | `PUT /faults`, body: `{"delay_ms": 200, "fail": true}` | sets the faults; missing fields turn a fault off |
 //!
 //! It is for demos and tests: any client that reaches this port can break the loader. Real loaders should not have it.
@@ -53,7 +53,7 @@ async fn loads(State(loader): State<UnicodeLoader>, RawQuery(query): RawQuery) -
     }
 }
 
-/// The `key` of a query. A plus stays a plus: `U+1F980` can be typed as it is.
+/// Extracts `key` from a query string. A plus sign is not decoded, so `U+1F980` needs no escaping.
 fn key_of(query: &str) -> Option<String> {
     let key = query.split('&').find_map(|pair| pair.strip_prefix("key="))?;
     Some(percent_decode_str(key).decode_utf8_lossy().into_owned())
@@ -87,7 +87,7 @@ async fn set_faults(State(loader): State<UnicodeLoader>, body: String) -> Respon
     let parsed = serde_json::from_str::<Faults>(&body).map_err(|error| error.to_string());
     match parsed.and_then(|faults| loader.faults.set(faults)) {
         Ok(()) => Json(loader.faults.get()).into_response(),
-        Err(reason) => (StatusCode::BAD_REQUEST, format!("faults refused: {reason}\n")).into_response(),
+        Err(reason) => (StatusCode::BAD_REQUEST, format!("invalid faults: {reason}\n")).into_response(),
     }
 }
 

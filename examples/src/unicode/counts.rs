@@ -6,8 +6,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 
-/// The most keys that are counted individually. Each takes some hundred bytes, so 20 MB in all. The totals have no
-/// limit.
+/// The maximum number of keys counted individually, about 20 MB in total. The overall counters have no limit.
 const MAX_COUNTED_KEYS: usize = 200_000;
 
 /// The number of loads, in total and per key.

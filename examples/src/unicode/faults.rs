@@ -1,4 +1,4 @@
-//! Makes the loader slow or failing, to test a cache in front of it.
+//! Injects latency and errors into the loader, for testing a cache in front of it.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ pub struct Faults {
     pub fail: bool,
 }
 
-/// The present faults. The service reads them, and the admin port changes them.
+/// The active faults. The service reads them, and the admin port sets them.
 #[derive(Debug, Default)]
 pub struct FaultSwitch(RwLock<Faults>);
 
 impl FaultSwitch {
-    /// The present faults.
+    /// Returns the active faults.
     #[must_use]
     pub fn get(&self) -> Faults {
         *self.0.read()

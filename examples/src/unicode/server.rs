@@ -1,4 +1,4 @@
-//! Starts the two ports of the loader, and stops them without breaking a call.
+//! Serves the loader's two ports, and shuts them down gracefully.
 
 use std::future::Future;
 use std::time::Duration;
@@ -12,8 +12,7 @@ use tonic::transport::Server;
 use crate::unicode::admin;
 use crate::unicode::service::UnicodeLoader;
 
-/// How long running calls may take after the signal to stop. It is shorter than the 30 s that Kubernetes
-/// waits.
+/// The grace period for in-flight calls on shutdown. It is shorter than the 30 s that Kubernetes allows by default.
 const GRACE: Duration = Duration::from_secs(20);
 
 /// Keepalive on every connection, to notice a node that died without closing it.
@@ -60,7 +59,7 @@ pub async fn serve(
     };
     let shutdown = async {
         stop.await;
-        tracing::info!("stopping: running calls may finish, new ones are refused");
+        tracing::info!("shutting down: draining in-flight calls and rejecting new ones");
         health.set_not_serving::<LoaderServiceServer<UnicodeLoader>>().await;
         let _ = stop_tx.send(true);
         tokio::time::sleep(GRACE).await;

@@ -21,8 +21,8 @@ const FILE_CONNECTIONS: u32 = 4;
 #[derive(Clone, Debug)]
 pub struct Table {
     pool: SqlitePool,
-    /// An additional connection. A database in memory is deleted with its last connection, and the pool closes a
-    /// connection whose query was cancelled.
+    /// Keeps an in-memory database alive. It is deleted with its last connection, and the pool closes a connection
+    /// whose query was canceled.
     _keeper: Option<Arc<SqliteConnection>>,
 }
 
@@ -33,7 +33,7 @@ pub struct Record {
     pub key: String,
     /// `CRAB`.
     pub name: String,
-    /// 1 in the new table, and one more after every change of this row.
+    /// Starts at 1 and increases with every update of the row.
     pub version: u64,
 }
 

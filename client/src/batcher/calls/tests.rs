@@ -1,4 +1,4 @@
-//! Which calls share a message, and which callers get which answers.
+//! Tests how calls are batched into messages and matched with responses.
 
 use super::*;
 

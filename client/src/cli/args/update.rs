@@ -15,59 +15,59 @@ pub struct KeyArgs {
     pub(crate) key: String,
 }
 
-/// The condition of a set.
+/// The condition of a conditional set.
 #[derive(Debug, Args)]
 #[group(id = "condition", multiple = false)]
 pub struct ConditionArgs {
-    /// Store the value only if the key has none. Conditions need a group without a loader.
+    /// Store the value only if the key does not exist. Conditions require a key-value group.
     #[arg(long)]
     pub(crate) if_missing: bool,
-    /// Store the value only if the key has one.
+    /// Store the value only if the key exists.
     #[arg(long)]
     pub(crate) if_present: bool,
-    /// Store the value only if the present one has this ETag, which HTTP and `get --output json` show.
+    /// Store the value only if the current one has this ETag, as shown by `get --output json` or the HTTP API.
     #[arg(long, value_name = "ETAG")]
     pub(crate) if_match: Option<ETag>,
 }
 
-/// The commands that read and change a key in one step.
+/// The atomic read-modify-write commands.
 #[derive(Debug, Subcommand)]
 pub enum UpdateCommand {
-    /// Store a value and print the former one, atomically. Needs a group without a loader.
+    /// Atomically store a value and print the previous one. Requires a key-value group.
     Swap {
         /// The key.
         #[command(flatten)]
         of: KeyArgs,
         /// The value, as text. Without it, or with -, the value is read from standard input.
         value: Option<String>,
-        /// How long the value may be used, such as 90s or 10m. It can only shorten the group's ttl.
+        /// TTL of the value, such as 90s or 10m. Capped at the group's TTL.
         #[arg(long, value_parser = humantime::parse_duration)]
         ttl: Option<Duration>,
     },
-    /// Remove a key and print its value, atomically. Needs a group without a loader.
+    /// Atomically remove a key and print its value. Requires a key-value group.
     Take {
         /// The key.
         #[command(flatten)]
         of: KeyArgs,
     },
-    /// Add to a number and print the sum, atomically. A missing key counts as 0. Needs a group without a loader.
+    /// Atomically add to a counter and print the result. A missing key counts as 0. Requires a key-value group.
     Add {
         /// The key.
         #[command(flatten)]
         of: KeyArgs,
-        /// A whole number, which may be negative.
+        /// The integer to add, which may be negative.
         #[arg(default_value_t = 1, allow_negative_numbers = true)]
         amount: i64,
-        /// The ttl if the key is missing. A present key keeps its expiry.
+        /// TTL for a new key. An existing key keeps its expiry.
         #[arg(long, value_parser = humantime::parse_duration)]
         ttl: Option<Duration>,
     },
-    /// Give a value a new ttl. Needs a group without a loader.
+    /// Reset the TTL of a key. Requires a key-value group.
     Expire {
         /// The key.
         #[command(flatten)]
         of: KeyArgs,
-        /// The ttl from now on, such as 90s or 10m; 0s removes the key. Without it, the group's ttl.
+        /// The new TTL, such as 90s or 10m; 0s removes the key. Defaults to the group's TTL.
         #[arg(value_parser = humantime::parse_duration)]
         ttl: Option<Duration>,
     },

@@ -1,4 +1,4 @@
-//! The answers of all nodes to one question, and the nodes that gave none.
+//! Collects the responses and failures of a request that was sent to all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::cli::output::Outcome;
 use crate::cli::screen::Screen;
 use crate::cli::survey::{NoAnswer, Reply, Survey};
 
-/// The largest answer: enough for the status of 10,000 groups with their histograms.
+/// The maximum response size: enough for the status of 10,000 groups with their histograms.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 pub(super) fn service(channel: Channel) -> InspectServiceClient<Channel> {
@@ -20,7 +20,7 @@ pub(super) fn service(channel: Channel) -> InspectServiceClient<Channel> {
 }
 
 pub(super) struct Answers<T> {
-    /// In the order of the nodes' names. A node with several addresses counts once.
+    /// Sorted by node name. A node with several addresses appears once.
     pub(super) answers: Vec<T>,
     /// By address.
     pub(super) failures: Vec<(String, NoAnswer)>,
@@ -38,7 +38,7 @@ impl<T> Answers<T> {
         Answers { answers: answers.into_values().collect(), failures }
     }
 
-    /// Fails if no node has answered. Each reason is named once.
+    /// Fails if no node responded, listing each distinct reason once.
     pub(super) fn require_any(self) -> anyhow::Result<Self> {
         if !self.answers.is_empty() {
             return Ok(self);
@@ -65,7 +65,7 @@ impl<T> Answers<T> {
             .collect()
     }
 
-    /// A failure unless all nodes have answered.
+    /// Success only if every node responded.
     pub(super) fn outcome(&self) -> Outcome {
         if self.failures.is_empty() && !self.answers.is_empty() { Outcome::Done } else { Outcome::Failed }
     }
@@ -78,16 +78,16 @@ impl Answers<StatusResponse> {
         Answers::new(replies.await, |status| &status.node)
     }
 
-    /// Members of the ring that were not asked, as a sentence. Addresses that gave no answer may be theirs.
+    /// Describes the ring members that were not queried. Addresses that did not respond may account for them.
     pub(super) fn unasked(&self) -> Option<String> {
         let members = self.answers.iter().flat_map(|node| &node.members).map(|member| &*member.name);
         let mut members: BTreeSet<&str> = members.collect();
         members.retain(|member| self.answers.iter().all(|node| node.node != *member));
         let names = Vec::from_iter(members);
-        (names.len() > self.failures.len()).then(|| format!("the figures lack {}", names.join(", ")))
+        (names.len() > self.failures.len()).then(|| format!("the stats exclude {}", names.join(", ")))
     }
 
-    /// Says which nodes the figures lack.
+    /// Prints the nodes that are missing from the stats.
     pub(super) fn show_unasked(&self, screen: &mut Screen) {
         self.unasked()
             .iter()

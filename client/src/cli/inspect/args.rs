@@ -1,25 +1,25 @@
-//! The command lines of the commands that look inside a cluster.
+//! The arguments of the inspection commands.
 
 use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{Subcommand, ValueEnum};
 
-/// The commands that look inside a cluster.
+/// The inspection commands.
 #[derive(Debug, Subcommand)]
 pub enum InspectCommand {
-    /// Show what is wrong and what to do, then the nodes, groups and loaders.
+    /// Show problems with suggested fixes, then the nodes, groups and loaders.
     Status,
-    /// Show Gets, hits, loads and the time of loads, live. In a pipe or as JSON: one sample.
+    /// Show live throughput, hit ratio and load latency. Prints one sample when piped or with --output json.
     Top(TopArgs),
-    /// Show the keys that were asked for, loaded and waited for most in the last 30 to 60 seconds.
+    /// Show the most requested, loaded and waited-for keys of the last 30 to 60 seconds.
     Hot {
         /// The group's name. The default is all groups that the token may read.
         group: Option<String>,
         /// Show only this list.
         #[arg(long, value_enum)]
         by: Option<Rate>,
-        /// Keys in each list.
+        /// Number of keys per list.
         #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u8).range(1..=32))]
         limit: u8,
     },
@@ -29,20 +29,20 @@ pub enum InspectCommand {
         group: String,
         /// The key.
         key: OsString,
-        /// The key has escapes as `hot` shows them, such as \n or \xff.
+        /// Interpret escape sequences in the key, such as \n or \xff, as printed by `hot`.
         #[arg(long)]
         escaped: bool,
     },
-    /// Run a list of checks, each with what to do. Exit code 1 if one fails; warnings do not count.
+    /// Run health checks and suggest fixes. The exit code is 1 if a check fails; warnings do not affect it.
     Check,
 }
 
 /// A rate by which keys are ranked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Rate {
-    /// Gets of applications.
+    /// Gets from applications.
     Gets,
-    /// Calls of the loader.
+    /// Loader calls.
     Loads,
     /// Gets that had to wait for the loader or for another node.
     Waits,
@@ -51,13 +51,13 @@ pub enum Rate {
 /// The arguments of `top`.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct TopArgs {
-    /// What a row stands for. The key v changes it.
+    /// Show one row per group or per node. Press v to toggle.
     #[arg(long, value_enum, default_value_t = Rows::Group)]
     pub(crate) by: Rows,
-    /// The order of the rows. The key with its first letter changes it.
+    /// Sort order. Press the first letter of an order to select it.
     #[arg(long, value_enum, default_value_t = Order::Gets)]
     pub(crate) sort: Order,
-    /// The time of one sample, at least 100ms.
+    /// Sampling interval, at least 100ms.
     #[arg(long, default_value = "2s", value_parser = interval)]
     pub(crate) interval: Duration,
 }

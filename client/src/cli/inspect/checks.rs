@@ -1,4 +1,4 @@
-//! The checks of a running cluster, from the status of its nodes.
+//! Health checks derived from the status of each node. The check names are part of the JSON output.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,13 +11,13 @@ use crate::cli::inspect::answers::Answers;
 use crate::cli::inspect::figures::totals;
 use crate::cli::screen::{millis, size, time};
 
-/// A Remove that failed longer ago than this is no finding any more.
+/// Failed Removes older than this are not reported.
 const RECENT_REMOVE_MS: u64 = 15 * 60 * 1000;
 
-/// Above this share of its memory limit, a node is close to being killed.
+/// Above this percentage of its memory limit, a node risks being OOM-killed.
 const MEMORY_PERCENT: u64 = 90;
 
-/// All checks that the answers allow.
+/// Runs every check for which there is enough data.
 pub(super) fn of(nodes: &Answers<StatusResponse>) -> Vec<Check> {
     if nodes.answers.is_empty() && nodes.failures.is_empty() {
         return Vec::new();
@@ -72,13 +72,13 @@ fn of_ring(nodes: &[StatusResponse]) -> [Check; 5] {
             ["the nodes agree on the owners of keys", "the nodes disagree on the owners of keys"],
             Failed,
             differences(nodes, |node| format!("ring {:016x}", node.ring_hash)),
-            "try again in some seconds; if it stays, check that the operator and the other nodes reach their cluster port",
+            "retry in a few seconds; if it persists, check that the operator and the other nodes can reach their cluster port",
         ),
         Check::new(
-            ["every node may serve from its memory", "a node may not serve from its memory"],
+            ["every node may serve from its memory", "a node cannot serve from its cache"],
             Failed,
             each(|node| {
-                (!node.serves_copies).then(|| "it has no grants, so it loads for every Get".to_owned())
+                (!node.serves_copies).then(|| "it has no read lease, so every Get calls the loader".to_owned())
             }),
             "check that it reaches the cluster port of most other nodes",
         ),
@@ -103,7 +103,7 @@ fn of_ring(nodes: &[StatusResponse]) -> [Check; 5] {
 
 fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
     let groups = || nodes.iter().flat_map(|node| node.groups.iter().map(move |group| (&*node.node, group)));
-    // One finding for each group: the nodes mostly have the same.
+    // Report one finding per group, since the nodes usually agree.
     let failing: BTreeMap<&String, String> = groups()
         .filter_map(|(node, group)| {
             let failure = group.loader.as_ref()?.failure.as_ref()?;
@@ -113,7 +113,7 @@ fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
     let slow = totals(nodes).into_iter().filter_map(|group| {
         let p99 = group.load_time(99).filter(|p99| *p99 >= group.load_timeout / 2)?;
         let (loader, name, limit) = (group.loader?, group.name, time(group.load_timeout));
-        Some(format!("loader {loader} of group {name}: p99 is {}, its time limit {limit}", time(p99)))
+        Some(format!("loader {loader} of group {name}: p99 is {}, timeout is {limit}", time(p99)))
     });
     [
         Check::new(
@@ -125,7 +125,7 @@ fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
         Check::new(
             [
                 "loads take less than half of their time limit",
-                "loads take more than half of their time limit",
+                "loads take more than half of their timeout",
             ],
             Warning,
             slow,
@@ -140,14 +140,14 @@ fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
     ]
 }
 
-/// Nothing for a cluster without change feeds.
+/// Returns no checks for a cluster without change feeds.
 fn of_feeds(nodes: &[StatusResponse]) -> Vec<Check> {
     const LATE: &str = "the feed is starting, or is more than 5 s behind";
     let feeds = || nodes.iter().flat_map(|node| &node.groups).flat_map(|group| &group.feeds);
     if feeds().next().is_none() {
         return Vec::new();
     }
-    // Each finding once: groups and nodes mostly have the same.
+    // Deduplicate the findings, which usually repeat across groups and nodes.
     let findings = |whole: bool| -> BTreeSet<String> {
         let of_feed = |feed: &FeedStatus| {
             let late = (!whole && feed.findings.is_empty()).then_some(LATE);
@@ -161,13 +161,13 @@ fn of_feeds(nodes: &[StatusResponse]) -> Vec<Check> {
             ["the changes of every database are followed", "the changes of a database are not followed"],
             Failed,
             findings(false),
-            "until that is mended, loaded values are kept for 5 s at most",
+            "until this is fixed, loaded values are cached for at most 5 s",
         ),
         Check::new(
             ["every change feed has sound settings", "a change feed has a dangerous setting"],
             Warning,
             findings(true),
-            "type what the finding says",
+            "run the statement in the finding",
         ),
     ]
 }
@@ -183,7 +183,7 @@ fn failed_remove(node: &str, group: &GroupStatus) -> Option<String> {
     ))
 }
 
-/// Each value of a property with the nodes that have it; nothing if all have the same.
+/// Lists each value of a property with the nodes that have it, or nothing if all nodes agree.
 fn differences(nodes: &[StatusResponse], property: impl Fn(&StatusResponse) -> String) -> Vec<String> {
     let values: BTreeSet<String> = nodes.iter().map(&property).collect();
     let finding = |value: &String| {

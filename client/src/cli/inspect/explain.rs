@@ -1,4 +1,4 @@
-//! The command explain: the owners of a key, its copies, its last load, and why it is not cached.
+//! The `explain` command: a key's owners, cached copies and last load, or why it is not cached.
 
 use std::io::{Write, stdout};
 use std::time::Duration;
@@ -13,12 +13,12 @@ use crate::cli::output::{Outcome, Output, bytes_field};
 use crate::cli::screen::{Screen, millis, size, time};
 use crate::cli::survey::Survey;
 
-/// What all nodes together know of a key.
+/// The combined view of a key across all nodes.
 struct Summary<'a> {
     owners: &'a [String],
     /// `None` if a node has a fresh copy.
     not_cached: Option<NotCached>,
-    /// The newest one, with the node that made it.
+    /// The most recent load, and the node that performed it.
     last_load: Option<(&'a str, &'a LastLoad)>,
 }
 
@@ -28,7 +28,7 @@ impl<'a> Summary<'a> {
             nodes.iter().map(|node| &node.owners[..]).find(|owners| !owners.is_empty()).unwrap_or_default();
         let loads = nodes.iter().filter_map(|node| Some((&*node.node, node.last_load.as_ref()?)));
         let last_load = loads.min_by_key(|(_, load)| load.age_ms);
-        // The owner knows the reason best. While it is away, another node loads the key.
+        // Prefer the owner's reason. While the owner is down, another node loads the key.
         let named = |name: &str| nodes.iter().find(|node| node.node == name);
         let witness = owners.first().and_then(|owner| named(owner)).or_else(|| named(last_load?.0));
         let not_cached = match (witness, owners.first()) {
@@ -78,7 +78,7 @@ pub(super) async fn explain(
         &not_cached.map_or("yes".to_owned(), |reason| format!("no: {}", reason.message)),
     );
     screen.item("Owner:      ", &if owners.is_empty() { "none".to_owned() } else { owners.join(", then ") });
-    screen.item("Last load:  ", &last_load.map_or("none is remembered".to_owned(), describe_load));
+    screen.item("Last load:  ", &last_load.map_or("none recorded".to_owned(), describe_load));
     screen.space();
     screen.table(["NODE", "COPY", ">AGE", ">TTL", ">WAITING", ">SIZE"], nodes.answers.iter().map(node_row));
     screen.print()?;

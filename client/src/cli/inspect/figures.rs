@@ -1,4 +1,4 @@
-//! Sums the counters of nodes by group or by node: as totals, or as rates between two readings.
+//! Aggregates node counters by group or by node, as totals or as rates between two samples.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 use crate::cli::inspect::args::Rows;
 use crate::cli::screen::{or_dash, time};
 
-/// The figures of a group at all nodes, or of all groups at a node.
+/// The stats of one group across all nodes, or of all groups on one node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Figures {
     pub(super) name: String,
     pub(super) gets: f64,
     hits: f64,
-    /// Gets of other nodes. For a group they are left out, because the node that sent them has counted them.
+    /// Gets from peers. They are excluded from group stats, because the sending node has already counted them.
     peer_gets: f64,
     pub(super) loads: f64,
     pub(super) failures: f64,
@@ -26,7 +26,7 @@ pub(super) struct Figures {
     /// The name of a group's loader.
     pub(super) loader: Option<String>,
     pub(super) load_timeout: Duration,
-    /// The nodes at which the loader fails.
+    /// The number of nodes on which the loader is failing.
     pub(super) failing_nodes: usize,
     recent_loads: Vec<LoadTime>,
 }
@@ -37,7 +37,7 @@ impl Figures {
         (gets > 0.0).then(|| (self.hits / gets).min(1.0))
     }
 
-    /// The time that so many percent of the recent loads did not exceed.
+    /// Returns a percentile of the recent load latency.
     pub(super) fn load_time(&self, percent: u64) -> Option<Duration> {
         percentile(&self.recent_loads, percent)
     }
@@ -48,7 +48,7 @@ impl Figures {
         [hits, self.load_time(50).map(time), self.load_time(99).map(time)].map(or_dash)
     }
 
-    /// `unit`: the end of the names of the counted fields.
+    /// `unit` is the suffix for the names of the counter fields.
     pub(super) fn as_json(&self, unit: &str) -> Value {
         let load_ms = |percent| self.load_time(percent).map(|time| time.as_secs_f64() * 1000.0);
         json!({
@@ -95,8 +95,8 @@ pub(super) fn totals(nodes: &[StatusResponse]) -> Vec<Figures> {
     rows.into_values().collect()
 }
 
-/// The rates per second since an earlier reading. A node or group that was not there then, or has started anew, adds
-/// only its sizes.
+/// Returns per-second rates since an earlier sample. A node or group that is new or has restarted contributes only its
+/// sizes.
 pub(super) fn rates(before: &[StatusResponse], nodes: &[StatusResponse], by: Rows) -> Vec<Figures> {
     let mut rows = BTreeMap::new();
     for node in nodes {

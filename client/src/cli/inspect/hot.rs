@@ -1,4 +1,4 @@
-//! The command hot: the keys that are asked for, loaded and waited for most, summed over the nodes.
+//! The `hot` command: the most requested, loaded and waited-for keys across all nodes.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -26,13 +26,13 @@ struct List {
 fn list(rate: Rate) -> List {
     match rate {
         Rate::Gets => {
-            List { heading: "Asked for most", column: ">GETS/S", field: "by_gets", rate: |key| key.gets }
+            List { heading: "Most requested", column: ">GETS/S", field: "by_gets", rate: |key| key.gets }
         }
         Rate::Loads => {
-            List { heading: "Loaded most", column: ">LOADS/S", field: "by_loads", rate: |key| key.loads }
+            List { heading: "Most loaded", column: ">LOADS/S", field: "by_loads", rate: |key| key.loads }
         }
         Rate::Waits => {
-            List { heading: "Waited for most", column: ">WAITS/S", field: "by_waits", rate: |key| key.waits }
+            List { heading: "Most waited for", column: ">WAITS/S", field: "by_waits", rate: |key| key.waits }
         }
     }
 }
@@ -81,7 +81,7 @@ pub(super) async fn hot(
     Ok(nodes.outcome())
 }
 
-/// Each key once, with the sums of its rates.
+/// Sums the rates of each key across nodes.
 fn summed(nodes: &[HotKeysResponse]) -> Vec<HotKey> {
     let mut keys = BTreeMap::new();
     for key in nodes.iter().flat_map(|node| &node.keys) {

@@ -1,4 +1,4 @@
-//! The command status: what is wrong, then the nodes, the groups and their loaders.
+//! The `status` command: problems first, then the nodes, groups and loaders.
 
 use std::cmp::Reverse;
 use std::io::{self, Write, stdout};
@@ -12,7 +12,7 @@ use crate::cli::inspect::figures::{Figures, totals};
 use crate::cli::output::{Outcome, Output};
 use crate::cli::screen::{Screen, amount, millis, size, time};
 
-/// The most groups in a table, so that all fits on one screen.
+/// The maximum number of groups per table, so that the output fits on one screen.
 const SHOWN_GROUPS: usize = 10;
 
 pub(super) fn print(

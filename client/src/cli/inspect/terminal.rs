@@ -1,4 +1,4 @@
-//! A terminal that shows one screen at a time, and reports single key presses.
+//! A full-screen terminal UI that reports single key presses.
 
 use std::io::{self, Read, Write, stdin, stdout};
 
@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 use crate::cli::screen::Screen;
 
-/// Switches to the second screen and hides the cursor; and back.
+/// Escape sequences that enter and leave the alternate screen, hiding the cursor in between.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
 
@@ -21,7 +21,7 @@ impl Terminal {
     pub(super) fn open() -> io::Result<Self> {
         let former = tcgetattr(stdin())?;
         let mut modes = former.clone();
-        // Ctrl-C becomes a key, because its signal would end the process before the terminal is restored.
+        // Read Ctrl-C as a key, because SIGINT would end the process before the terminal is restored.
         modes.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
         tcsetattr(stdin(), OptionalActions::Now, &modes)?;
         let (sender, keys) = mpsc::channel(1);
@@ -34,12 +34,12 @@ impl Terminal {
         Ok(terminal)
     }
 
-    /// Shows as many lines as fit, in place of the former ones.
+    /// Redraws the screen with as many lines as fit.
     pub(super) fn show(&self, screen: &Screen) -> io::Result<()> {
         let height = usize::from(tcgetwinsize(stdout())?.ws_row);
         let lines = screen.lines.iter().take(if height == 0 { usize::MAX } else { height });
         let lines: Vec<String> = lines.map(|line| format!("\x1b[2K{line}")).collect();
-        // The rest is erased from the next line on: at the end of a full line that would take its last character.
+        // Erase from the next line on. Erasing at the end of a full line would remove its last character.
         let rest = if lines.len() == height { "" } else { "\n\x1b[J" };
         write!(stdout(), "\x1b[H{}{rest}", lines.join("\n"))?;
         stdout().flush()
@@ -48,7 +48,7 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        // A terminal that is gone needs nothing.
+        // Ignore errors: the terminal may be gone.
         let _ = write!(stdout(), "{LEAVE}").and_then(|()| stdout().flush());
         let _ = tcsetattr(stdin(), OptionalActions::Now, &self.former);
     }

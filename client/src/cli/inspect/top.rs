@@ -1,4 +1,4 @@
-//! The command top: the rates of groups or nodes, live in a terminal, else one sample.
+//! The `top` command: rates per group or node, live in a terminal and otherwise as one sample.
 
 use std::io::{IsTerminal, Write, stdin, stdout};
 use std::pin::pin;

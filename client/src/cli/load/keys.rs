@@ -1,4 +1,4 @@
-//! The keys of a load: drawn from a list by a Zipf distribution, or used in order.
+//! Key selection for the load generator: Zipf-distributed or sequential.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,7 +17,7 @@ const GENERATED_NAMES: [&str; 2] = ["CJK UNIFIED IDEOGRAPH-", "HANGUL SYLLABLE "
 #[derive(Debug)]
 pub(crate) struct Keys {
     keys: Vec<Bytes>,
-    /// For each key, the share of draws that selects it or a key before it; the last share is 1.
+    /// The cumulative probability of each key; the last is 1.
     shares: Vec<f64>,
     /// The position in the list, if the keys are used in order.
     position: AtomicUsize,
@@ -79,7 +79,7 @@ impl KeySequence {
     }
 }
 
-/// The keys of assigned characters with a name of their own, in order.
+/// Returns the keys of all individually named characters, in order.
 fn unicode() -> impl Iterator<Item = Bytes> {
     ('\0'..=char::MAX).filter_map(|character| {
         let name = unicode_names2::name(character)?.to_string();
@@ -88,7 +88,7 @@ fn unicode() -> impl Iterator<Item = Bytes> {
     })
 }
 
-/// Cumulative shares of `count` keys, the n-th with the weight 1/n^exponent.
+/// Returns the cumulative distribution of `count` keys, where the n-th has the weight 1/n^exponent.
 fn shares(count: usize, exponent: f64) -> Vec<f64> {
     let mut sum = 0.0;
     let mut shares: Vec<f64> = (1..=count)

@@ -1,4 +1,4 @@
-//! Limits how many Gets per second all callers together send.
+//! The rate limiter of the load generator.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,7 +18,7 @@ impl Pace {
         Pace { started: Instant::now(), per_second: f64::from(per_second), sent: AtomicU64::new(0) }
     }
 
-    /// Waits until this many more Gets may be sent. After a delay the callers do not wait until they have caught up.
+    /// Waits until this many more Gets may be sent. After a stall, it does not wait until the callers have caught up.
     pub(crate) async fn wait(&self, gets: u64) {
         let before = self.sent.fetch_add(gets, Ordering::Relaxed);
         sleep_until(self.started + Duration::from_secs_f64(before as f64 / self.per_second)).await;

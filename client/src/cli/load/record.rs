@@ -45,7 +45,7 @@ impl Record {
             Ok(answer) => {
                 *if answer.bytes.is_some() { &mut self.found } else { &mut self.not_found } += 1;
                 *self.sources.entry(source_name(answer.source)).or_default() += 1;
-                // The histogram grows as needed. Only a latency of centuries would be refused.
+                // The histogram grows as needed, so only a latency of centuries would be rejected.
                 let _ = self.latencies.record(latency.as_micros() as u64);
             }
             Err(error) => {

@@ -1,4 +1,4 @@
-//! The report of a load, as text and as JSON.
+//! The load generator's report, as text and as JSON.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub(crate) struct Summary {
     pub(crate) timeline: Option<Vec<Second>>,
 }
 
-/// The figures of one second of a load, or of all seconds so far.
+/// The stats for one second of a run, or the totals so far.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct Second {
     /// 1 for the first second.

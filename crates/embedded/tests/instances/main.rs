@@ -1,4 +1,4 @@
-//! Instances of one application in one process, over real sockets on loopback.
+//! Tests several embedded instances in one process, over loopback sockets.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should stop there")]
 
@@ -106,7 +106,7 @@ async fn three_instances_load_once_and_removes_reach_all() {
     assert_eq!(found[0], found[1]);
 }
 
-/// Fails if every instance fills the key in, or if an instance holds only its share of the keys.
+/// Fails if every instance computes the value, or if an instance holds only its own partition.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_instance_holds_all_of_a_replicated_group() {
     let addresses: Vec<SocketAddr> = (0..4).map(|_| free_port()).collect();
@@ -168,8 +168,7 @@ async fn every_instance_holds_all_of_a_replicated_group() {
     );
 }
 
-/// What the instances answer once one of them holds the whole group. None does after seconds without processor time,
-/// until they have heard from each other again.
+/// Reads a key once an instance is in sync. After seconds of CPU starvation none is, until they have reconnected.
 async fn get_when_whole<T: Serialize + DeserializeOwned>(sessions: &Group<T>, key: &str) -> Option<T> {
     let found = async {
         loop {
@@ -179,10 +178,10 @@ async fn get_when_whole<T: Serialize + DeserializeOwned>(sessions: &Group<T>, ke
             }
         }
     };
-    timeout(Duration::from_secs(60), found).await.expect("no instance holds the whole group")
+    timeout(Duration::from_secs(60), found).await.expect("no instance is in sync")
 }
 
-/// Fails if an instance that finds no other one waits without a word.
+/// Fails if an instance that cannot find its peers waits without reporting why.
 #[tokio::test(start_paused = true)]
 async fn an_instance_that_cannot_join_says_what_it_waits_for() {
     let addresses = [free_port(), free_port(), free_port()].map(|address| address.to_string());
@@ -192,7 +191,7 @@ async fn an_instance_that_cannot_join_says_what_it_waits_for() {
     assert!(error.contains("processes answer at 1 of the 3 addresses to join from"), "{error}");
 }
 
-/// Fails if an instance that was ready once does not tell that its ring has stopped.
+/// Fails if a previously ready instance does not report that it has lost quorum.
 #[tokio::test]
 async fn an_instance_whose_ring_has_lost_its_majority_names_the_missing_one() {
     let addresses = [free_port(), free_port()];
@@ -203,7 +202,7 @@ async fn an_instance_whose_ring_has_lost_its_majority_names_the_missing_one() {
     let (voter, other) = (start(0).await, start(1).await);
     other.ready().await.unwrap();
     drop(voter);
-    // No message comes any more, so the time may pass at once.
+    // No more messages will arrive, so the clock can be advanced.
     tokio::time::pause();
     tokio::time::sleep(Duration::from_secs(60)).await;
     let error = other.ready().await.unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! The traces of an application go on into its loader.
+//! Tests that the trace context propagates to the loader.
 
 use std::convert::Infallible;
 

@@ -1,4 +1,4 @@
-//! Formats, ttls, many keys, statistics and atomic operations, in a single instance.
+//! Tests formats, TTLs, batch loading, stats and atomic operations on a single instance.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -65,7 +65,7 @@ async fn each_value_expires_after_its_own_ttl() {
     stored.add("added", 1, Some(MINUTE)).await.unwrap();
     stored.set("expired", &1).await.unwrap();
     assert!(stored.expire("expired", Some(MINUTE)).await.unwrap());
-    // After half of the ttl and after all of it: the values that are left, and the loads so far.
+    // The remaining values and total loads, after half of the TTL and after all of it.
     for (left, loads) in [(5, 2), (1, 3)] {
         advance(MINUTE / 2).await;
         let found = stored.get_many(["long", "set", "filled", "added", "expired"]).await.unwrap();

@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// Most keys of one transaction. With more, whole groups are emptied, which is quicker than as many removals.
+/// The maximum number of keys per transaction. Beyond it, flushing the groups is faster than removing the keys.
 pub const MAX_KEYS: usize = 100_000;
 
 /// The same limit in bytes.
 const MAX_BYTES: usize = 8 << 20;
 
-/// What a key takes besides its bytes.
+/// The memory overhead per key, in bytes.
 const OVERHEAD: usize = 100;
 
-/// The entries that are outdated.
+/// The entries to invalidate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     groups: BTreeMap<Arc<str>, Outdated>,
@@ -22,7 +22,7 @@ pub struct Changes {
     bytes: usize,
 }
 
-/// The outdated entries of a group.
+/// The entries to invalidate in one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outdated {
     /// These keys.
@@ -38,7 +38,7 @@ impl Changes {
         self.groups.is_empty()
     }
 
-    /// The memory that they take, in bytes.
+    /// The memory usage in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         self.bytes + self.keys * OVERHEAD
@@ -49,7 +49,7 @@ impl Changes {
         self.groups.into_iter()
     }
 
-    /// The groups that are outdated as a whole.
+    /// The groups that must be flushed.
     pub(crate) fn whole_groups(&self) -> impl Iterator<Item = &Arc<str>> {
         self.groups.iter().filter(|(_, outdated)| matches!(outdated, Outdated::All)).map(|(group, _)| group)
     }
@@ -64,7 +64,7 @@ impl Changes {
         }
     }
 
-    /// Adds a key of a group. The group counts as a whole if there are too many keys.
+    /// Adds a key. If there are too many, marks the group for a flush instead.
     pub(crate) fn add(&mut self, group: &Arc<str>, key: &Bytes) {
         let is_full = self.keys >= MAX_KEYS || self.bytes + key.len() > MAX_BYTES;
         let outdated = self.groups.entry(Arc::clone(group)).or_insert_with(|| Outdated::Keys(HashSet::new()));
@@ -89,12 +89,12 @@ impl Changes {
         }
     }
 
-    /// True if these groups are outdated as a whole already.
+    /// True if all of these groups are already marked for a flush.
     pub(crate) fn have_all(&self, groups: &[Arc<str>]) -> bool {
         groups.iter().all(|group| self.groups.get(group) == Some(&Outdated::All))
     }
 
-    /// Replaces the keys by whole groups.
+    /// Frees memory by replacing all keys with flushes of their groups.
     pub(crate) fn shrink(&mut self) {
         let groups: Vec<Arc<str>> = self.groups.keys().cloned().collect();
         groups.iter().for_each(|group| self.add_all(group));
@@ -105,7 +105,7 @@ impl Changes {
 mod tests {
     use super::*;
 
-    /// Catches: a transaction of a million rows that takes as much memory.
+    /// Catches: memory usage that grows without bound with the rows of a transaction.
     #[test]
     fn too_many_keys_stand_for_whole_groups() {
         let groups: [Arc<str>; 2] = ["orders".into(), "users".into()];

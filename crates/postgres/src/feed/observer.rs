@@ -1,4 +1,4 @@
-//! An ordinary connection beside the feed: how far the slot is, and which transactions queries see.
+//! A regular connection alongside the feed, used to query the slot's position and transaction visibility.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::error::Error;
 use crate::feed::{UNFINISHED, in_time};
 use crate::server::Server;
 
-/// How long [`Observer::running_ended`] waits before it asks again.
+/// The polling interval of [`Observer::running_ended`].
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The advice if the address leads to a server that only copies another one.
+/// The error message if the address points to a replica.
 const REPLICA: &str =
     "it is a replica: the address of a database with a change feed must lead to the primary server";
 
@@ -26,44 +26,44 @@ pub struct Observer {
     _driver: JoinSet<()>,
 }
 
-/// How far a slot is. Positions are those in the server's log.
+/// The state of a replication slot. Positions are LSNs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SlotState {
     /// True if a reader can continue at its position.
     pub exists: bool,
-    /// True if a process reads it, or is making it.
+    /// True if a process is reading or creating it.
     pub is_in_use: bool,
-    /// Everything before this was removed from the groups.
+    /// All changes before this position have been invalidated.
     pub confirmed: u64,
-    /// The present end of the log.
+    /// The current end of the WAL.
     pub written: u64,
-    /// True if it is a failover slot: standbys copy it, and a reader can continue there.
+    /// True for a failover slot, which is synchronized to standbys so that a reader can resume there.
     pub fails_over: bool,
-    /// Whether it should be one; `None` before PostgreSQL 17, which has none. It should only if commits wait for a
-    /// standby. Otherwise a failover can lose commits whose rows are cached, and no change would remove them: then the
-    /// slot must be lost, too, so that the groups are emptied.
+    /// Whether it should be a failover slot, or `None` before PostgreSQL 17, which has none. This requires synchronous
+    /// replication. Otherwise a failover can lose commits whose rows are cached, and no change would invalidate them,
+    /// so the slot must be lost too in order to trigger a flush.
     pub may_fail_over: Option<bool>,
 }
 
-/// The transactions that queries saw at one moment.
+/// A transaction snapshot, which determines the transactions visible to queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// All earlier ones have ended.
+    /// The snapshot's `xmin`: all earlier transactions have finished.
     first_running: u64,
-    /// This one and all later ones had not ended.
+    /// The snapshot's `xmax`: this and all later transactions had not finished.
     next: u64,
     running: Vec<u64>,
 }
 
 impl Observer {
-    /// Connects and logs in.
+    /// Connects and authenticates.
     ///
     /// # Errors
-    /// If the server cannot be reached, or refuses the login.
+    /// Fails if the server is unreachable or rejects the login.
     pub async fn open(server: &dyn Server) -> Result<Self, Error> {
         let (client, driver) = in_time(connect(server)).await?;
         let mut tasks = JoinSet::new();
-        // An error ends the connection, and then the query that waits for it, too.
+        // An error closes the connection, which also fails any pending query.
         tasks.spawn(async move { drop(driver.await) });
         Ok(Observer { client, _driver: tasks })
     }
@@ -98,21 +98,21 @@ impl Observer {
         Ok(state)
     }
 
-    /// The transactions that queries see from now on. A transaction that waits for a synchronous standby is sent to
-    /// readers of a feed, but queries do not see it yet.
+    /// Takes a snapshot. A transaction that is waiting for a synchronous standby is already sent to the feed, but is
+    /// not yet visible to queries.
     ///
     /// # Errors
-    /// If the server does not answer.
+    /// Fails if the server does not respond.
     pub async fn seen(&self) -> Result<Seen, Error> {
         let rows = self.query("select pg_current_snapshot()::text", &[]).await?;
         let text: &str = rows.first().map_or(Ok(""), |row| row.try_get(0))?;
         Seen::parse(text).ok_or_else(|| Error::Query(format!("pg_current_snapshot() is {text:?}")))
     }
 
-    /// True if a transaction has committed, and queries see it. `number`: without the epoch.
+    /// True if a transaction has committed and is visible. `number` is its ID without the epoch.
     ///
     /// # Errors
-    /// If the server does not answer.
+    /// Fails if the server does not respond.
     pub async fn has_committed(&self, number: u32) -> Result<bool, Error> {
         let seen = self.seen().await?;
         if !seen.has(number) {
@@ -123,12 +123,12 @@ impl Observer {
         Ok(rows.first().map_or(Ok(None), |row| row.try_get(0))? == Some("committed"))
     }
 
-    /// Waits until queries see the end of all transactions that run now.
+    /// Waits until all transactions currently in progress have finished and are visible.
     ///
     /// # Errors
-    /// If the server does not answer.
+    /// Fails if the server does not respond.
     pub async fn running_ended(&self) -> Result<(), Error> {
-        // The number of a transaction that begins and ends with this query.
+        // Allocate a transaction ID that is higher than those in progress.
         let rows = self.query("select pg_current_xact_id()::text::int8", &[]).await?;
         let number = rows.first().map_or(Ok(0), |row| row.try_get::<_, i64>(0))?.unsigned_abs();
         while self.seen().await?.first_running <= number {
@@ -137,10 +137,10 @@ impl Observer {
         Ok(())
     }
 
-    /// Drops the slots whose names begin like this, except one, and except those that a process reads.
+    /// Drops all inactive slots whose names start with `prefix`, other than `except`.
     ///
     /// # Errors
-    /// If the server does not answer.
+    /// Fails if the server does not respond.
     pub async fn drop_slots(&self, prefix: &str, except: &str) -> Result<(), Error> {
         let query = "select pg_drop_replication_slot(slot_name) from pg_replication_slots \
             where starts_with(slot_name, $1[1]) and slot_name <> $1[2] and not active";
@@ -151,8 +151,8 @@ impl Observer {
         }
     }
 
-    /// The columns of a user's query; `None` if it is invalid, or one of its tables is locked. The feed must not wait
-    /// for the end of a long `alter table`.
+    /// Describes the columns of a user's query. Returns `None` if it is invalid or one of its tables is locked, because
+    /// the feed must not wait for a long `alter table`.
     pub(crate) async fn describe(&self, query: &str) -> Result<Option<Statement>, Error> {
         in_time(async {
             self.client.batch_execute("set lock_timeout = '10ms'").await?;
@@ -163,7 +163,7 @@ impl Observer {
         .await
     }
 
-    /// The rows of a query with one parameter, an array of texts.
+    /// Runs a query whose only parameter is a text array.
     pub(crate) async fn query(&self, query: &str, texts: &[&str]) -> Result<Vec<Row>, Error> {
         let parameter: &(dyn ToSql + Sync) = &texts;
         let parameters = [(parameter, Type::TEXT_ARRAY)];
@@ -173,7 +173,7 @@ impl Observer {
 }
 
 impl Seen {
-    /// Reads the text of a snapshot: the first running transaction, the next one, and all that run in between.
+    /// Parses a snapshot in the format `xmin:xmax:xip_list`.
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split(':');
         let mut number = || parts.next()?.parse().ok();
@@ -182,14 +182,14 @@ impl Seen {
         Some(Seen { first_running, next, running: running.map(str::parse).collect::<Result<_, _>>().ok()? })
     }
 
-    /// True if queries see the end of this transaction. `number`: without the epoch.
+    /// True if this transaction had finished when the snapshot was taken. `number` is its ID without the epoch.
     #[must_use]
     pub fn has(&self, number: u32) -> bool {
         let number = self.with_epoch(number);
         number < self.first_running || (number < self.next && !self.running.contains(&number))
     }
 
-    /// The nearest full number. Others differ by billions, which the server does not allow.
+    /// Extends a 32-bit ID to the nearest 64-bit ID. Other candidates are billions away, which the server prevents.
     fn with_epoch(&self, number: u32) -> u64 {
         let distance = number.wrapping_sub(self.next as u32).cast_signed();
         self.next.saturating_add_signed(distance.into())

@@ -1,33 +1,33 @@
-//! Reads the messages of `pgoutput`, the output plugin of logical replication, in version 2 of its protocol.
+//! Parses protocol version 2 of `pgoutput`, the logical replication output plugin.
 
 use bytes::{Buf, Bytes, TryGetError};
 
 /// A message.
 #[derive(Debug)]
 pub(crate) enum Output {
-    /// The following messages are about this transaction, which has committed.
+    /// Starts a committed transaction.
     Begin { transaction: u32 },
-    /// It ends here. Its end in the log is confirmed once its changes are dealt with.
+    /// Ends the transaction. Its end LSN is confirmed once its changes have been processed.
     Commit { end: u64 },
-    /// The following messages are about this transaction, which may still run.
+    /// Starts a chunk of a transaction that may still be in progress.
     StreamStart { transaction: u32 },
-    /// It continues later.
+    /// Ends the chunk.
     StreamStop,
-    /// A transaction that was sent while it ran has committed.
+    /// A streamed transaction has committed.
     StreamCommit { transaction: u32, end: u64 },
-    /// It was rolled back, or a part of it, whose number is different then.
+    /// A streamed transaction was rolled back, or only a subtransaction if `part` differs.
     StreamAbort { transaction: u32, part: u32 },
-    /// The form of a table's rows, which is sent before the first row and after changes of the table.
+    /// A table's schema, sent before its first row and after schema changes.
     Relation(Relation),
     /// A row of this table was changed.
     Row { relation: u32, row: RowChange },
     /// All rows of these tables were deleted.
     Truncate { relations: Vec<u32> },
-    /// Something that does not matter here.
+    /// Any other message, which is ignored.
     Other,
 }
 
-/// The form of a table's rows.
+/// A table's schema.
 #[derive(Debug)]
 pub(crate) struct Relation {
     pub(crate) id: u32,
@@ -40,16 +40,16 @@ pub(crate) struct Relation {
 #[derive(Debug)]
 pub(crate) struct Column {
     pub(crate) name: Bytes,
-    /// The number of its type.
+    /// The OID of its type.
     pub(crate) kind: u32,
-    /// True if old rows have it.
+    /// True if it is part of the replica identity, and thus included in old rows.
     pub(crate) is_identity: bool,
 }
 
 /// The change of a row.
 #[derive(Debug)]
 pub(crate) struct RowChange {
-    /// True if there was no such row before.
+    /// True for an insert.
     pub(crate) is_new: bool,
     /// The columns that identify the row, if it was deleted or one of them has changed.
     pub(crate) old: Option<Row>,
@@ -64,13 +64,13 @@ pub(crate) type Row = Vec<Value>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Value {
     Null,
-    /// A long value that did not change is not sent.
+    /// An unchanged TOAST value, which is not sent.
     Unchanged,
     Text(Bytes),
 }
 
-/// Reads one message. `in_stream`: it is between `StreamStart` and `StreamStop`, where most messages have one more
-/// number.
+/// Parses one message. `in_stream` is true between `StreamStart` and `StreamStop`, where most messages also carry a
+/// transaction ID.
 pub(crate) fn read(mut message: Bytes, in_stream: bool) -> Result<Output, TryGetError> {
     let body = &mut message;
     let tag = body.try_get_u8()?;
@@ -114,7 +114,7 @@ pub(crate) fn read(mut message: Bytes, in_stream: bool) -> Result<Output, TryGet
     })
 }
 
-/// The number of the table in the first bytes of a message about a row.
+/// Extracts the table's OID from the start of a row message.
 pub(crate) fn relation_of_row(mut message: Bytes, in_stream: bool) -> Result<u32, TryGetError> {
     skip(&mut message, if in_stream { 5 } else { 1 })?;
     message.try_get_u32()
@@ -149,7 +149,7 @@ fn row(body: &mut Bytes) -> Result<Row, TryGetError> {
     (0..count).map(|_| value()).collect()
 }
 
-/// A text that ends with a NUL.
+/// Reads a NUL-terminated string.
 fn text(body: &mut Bytes) -> Result<Bytes, TryGetError> {
     let end = body.iter().position(|byte| *byte == 0).unwrap_or(body.len());
     let text = body.split_to(end);

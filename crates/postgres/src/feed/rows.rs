@@ -1,4 +1,4 @@
-//! From changed rows to the keys of entries that were made from them.
+//! Maps changed rows to the cache keys that depend on them.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use groupcache_settings::change_feed::{KeyPart, Table};
 use crate::feed::changes::Changes;
 use crate::feed::pgoutput::{Relation, Row, RowChange, Value};
 
-/// Types whose text has another form in a row than after `::text`.
+/// The OIDs of types whose output format differs from their `::text` cast.
 const BOOLEAN: u32 = 16;
 const PADDED_TEXT: u32 = 1042;
 const ADDRESS: u32 = 869;
@@ -17,19 +17,19 @@ const ADDRESS: u32 = 869;
 #[derive(Debug)]
 pub(crate) struct Dependents(Vec<Dependent>);
 
-/// The entries of one entry of the settings.
+/// The entries covered by one table in the feed's settings.
 #[derive(Debug)]
 struct Dependent {
     groups: Arc<[Arc<str>]>,
-    /// `None`: every change concerns all entries, or the table lacks a column of the key.
+    /// `None` if every change flushes the groups, or the table lacks a key column.
     key: Option<Key>,
 }
 
-/// How a key is made.
+/// A key template.
 #[derive(Debug)]
 struct Key {
     parts: Vec<Part>,
-    /// True if old rows have all of its columns.
+    /// True if the replica identity includes all of its columns.
     is_in_old_rows: bool,
 }
 
@@ -119,7 +119,7 @@ impl Key {
         [old_key, new_key]
     }
 
-    /// The key of a row. Long columns that did not change are in the old row, if anywhere.
+    /// Builds the key of a row. Unchanged TOAST values are taken from the old row, if present.
     fn of_row(&self, row: &Row, old: Option<&Row>) -> Found {
         let mut key = Vec::new();
         for part in &self.parts {
@@ -195,7 +195,7 @@ mod tests {
         keys
     }
 
-    /// Catches: the entry of an old key that stays, because the change says nothing about it.
+    /// Catches: a stale entry under the old key when the change does not include that key.
     #[test]
     fn the_keys_of_the_old_and_the_new_row_are_outdated_or_all_if_one_is_unknown() {
         for (key, identity, is_new, rows, expected) in [

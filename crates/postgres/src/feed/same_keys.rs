@@ -1,5 +1,5 @@
-//! Compares the keys of a group's query with those that a feed removes. If they differ, old rows stay cached, and
-//! nothing fails.
+//! Checks that a feed invalidates the same keys that a group's query returns. A mismatch would silently leave stale
+//! rows cached.
 
 use groupcache_settings::change_feed::{ChangeFeed, KeyPart};
 
@@ -7,16 +7,16 @@ use crate::error::Error;
 use crate::feed::observer::Observer;
 use crate::query::KEY;
 
-/// The schema, the table and the name of a column, by its numbers.
+/// Looks up a column's schema, table and name by table OID and column number.
 const COLUMN: &str = "select n.nspname::text, c.relname::text, a.attname::text from pg_attribute a \
     join pg_class c on c.oid = a.attrelid join pg_namespace n on n.oid = c.relnamespace \
     where a.attrelid = ($1)[1]::oid and a.attnum = ($1)[2]::int2";
 
-/// Advice if the key of the query is a column of a table, and changes of that table remove other keys. The server does
-/// not say what a computed key is made of, so such a key gets no advice.
+/// Returns a warning if the query's key is a table column but changes to that table invalidate different keys. Computed
+/// keys are not checked, because the server does not report their source columns.
 ///
 /// # Errors
-/// If the server does not answer.
+/// Fails if the server does not respond.
 pub async fn compare(
     observer: &Observer,
     feed: &ChangeFeed,
@@ -39,7 +39,7 @@ pub async fn compare(
         let is_other = entry.key_parts() != Some(vec![KeyPart::Column(column.to_owned())]);
         let Some(other) = entry.key.as_ref().filter(|_| is_other) else { return Ok(None) };
         advice = Some(format!(
-            "changed rows of {} stay in the group {group}, because its query has the column {column} as key, and the feed removes {other}: in changeFeeds, type: key: \"{{{column}}}\"",
+            "changed rows of {} stay in the group {group}, because its query has the column {column} as key, and the feed removes {other}: in changeFeeds, set key: \"{{{column}}}\"",
             entry.name
         ));
     }

@@ -1,5 +1,4 @@
-//! A connection in replication mode, which the driver does not have: first commands, then a stream of messages that the
-//! server sends by itself.
+//! A replication connection, which the driver does not support. It runs commands and then streams changes.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use postgres_protocol::authentication::md5_hash;
@@ -11,27 +10,27 @@ use tokio::time::{Duration, Instant, timeout_at};
 use crate::error::{Error, Failure};
 use crate::server::{Login, Server, Stream, dial};
 
-/// Of a longer message, which has a large row, only the beginning is kept. It says which table the row belongs to.
+/// Longer messages, which contain a large row, are truncated to a prefix that identifies the table.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
 const KEPT_BYTES: usize = 64;
 
 /// How much is read at once.
 const READ_BYTES: usize = 64 << 10;
 
-/// How often the server learns what is confirmed. It also shows that this process is alive.
+/// How often the confirmed position is reported to the server. This also serves as a keepalive.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// After this time without a sign of life, the server gives the slot to another reader.
+/// Without a keepalive for this long, the server releases the slot to another reader.
 const SILENCE: &str = "-c wal_sender_timeout=5s";
 
-/// The code of missing rights.
+/// The SQLSTATE for insufficient privilege.
 const NO_RIGHT: &str = "42501";
 
 /// A connection in replication mode.
 pub(crate) struct Session {
     stream: Box<dyn Stream>,
     input: BytesMut,
-    /// How many of the next bytes belong to a message that was cut.
+    /// The remaining bytes of a truncated message, which are skipped.
     excess: usize,
     /// What was not sent yet.
     output: BytesMut,
@@ -46,9 +45,9 @@ struct Frame {
     is_cut: bool,
 }
 
-/// What the server sends by itself.
+/// A message of the replication stream.
 pub(crate) enum Message {
-    /// A message of the output plugin. `is_cut`: only its first bytes are here.
+    /// An output plugin message, which is truncated if `is_cut` is set.
     Data { body: Bytes, is_cut: bool },
     /// Everything before this position was sent.
     Progress(u64),
@@ -71,7 +70,7 @@ impl Session {
             ("database", server.database()),
             ("replication", "database"),
             ("client_encoding", "UTF8"),
-            // Not the name of a standby, for which commits could wait.
+            // Must not match a standby's name, or commits could wait for this connection.
             ("application_name", "groupcache-node"),
             ("options", SILENCE),
         ];
@@ -102,7 +101,7 @@ impl Session {
                 11 => scram.update(&body).and_then(|()| frontend::sasl_response(scram.message(), output)),
                 12 => scram.finish(&body),
                 other => {
-                    let reason = format!("it asks for the authentication {other}, which is not supported");
+                    let reason = format!("unsupported authentication method {other}");
                     return Err(Error::Unavailable(reason));
                 }
             }
@@ -127,8 +126,8 @@ impl Session {
     /// Starts the stream of changes from a slot. Then [`Session::next`] returns them.
     pub(crate) async fn start(&mut self, slot: &str, publication: &str) -> Result<(), Error> {
         let name = format!("\"{}\"", publication.replace('"', "\"\"")).replace('\'', "''");
-        // With protocol 2, the server sends large transactions while they run. Before, it would write them to its disk,
-        // and the next commits would have to wait for them.
+        // Protocol 2 streams large transactions while they are in progress. Protocol 1 spills them to disk, and later
+        // commits have to wait behind them.
         let options = format!("proto_version '2', streaming 'on', publication_names '{name}'");
         let command = format!("START_REPLICATION SLOT \"{slot}\" LOGICAL 0/0 ({options})");
         frontend::query(&command, &mut self.output).map_err(broken)?;
@@ -136,7 +135,7 @@ impl Session {
         Ok(())
     }
 
-    /// Everything before this position may be forgotten by the server.
+    /// Allows the server to discard the WAL before this position.
     pub(crate) fn confirm(&mut self, position: u64) {
         self.confirmed = self.confirmed.max(position);
     }
@@ -145,8 +144,8 @@ impl Session {
         self.confirmed
     }
 
-    /// The next message of the stream. Also tells the server regularly what is confirmed. May be dropped at any time:
-    /// what was read or has to be sent stays here. If not `reads`, only the latter is done.
+    /// Returns the next message, and periodically reports the confirmed position. If `reads` is false, it only reports.
+    /// Cancel safe: all buffered input and output is kept in `self`.
     pub(crate) async fn next(&mut self, reads: bool) -> Result<Message, Error> {
         loop {
             if Instant::now() >= self.status_due {
@@ -199,8 +198,8 @@ impl Session {
         self.stream.flush().await.map_err(broken)
     }
 
-    /// Sends what is left to send, and returns the next message. An error of the server becomes an error. `user`: the
-    /// name for the advice about missing rights.
+    /// Flushes pending output and returns the next message, converting a server error to `Err`. `user` is the role to
+    /// name in the hint about missing privileges.
     async fn answer(&mut self, user: &str) -> Result<Frame, Error> {
         self.flush().await?;
         let frame = loop {
@@ -223,7 +222,7 @@ impl Session {
     fn split_frame(&mut self) -> Result<Option<Frame>, Error> {
         let Some(([tag, length @ ..], rest)) = self.input.split_first_chunk::<5>() else { return Ok(None) };
         let (tag, length) = (*tag, u32::from_be_bytes(*length) as usize);
-        let length = length.checked_sub(4).ok_or_else(|| broken("a message with an impossible length"))?;
+        let length = length.checked_sub(4).ok_or_else(|| broken("invalid message length"))?;
         let is_cut = length > MAX_MESSAGE_BYTES;
         let kept = if is_cut { KEPT_BYTES } else { length };
         if rest.len() < kept {
@@ -235,7 +234,7 @@ impl Session {
     }
 }
 
-/// The error in a message of the server: fields that begin with a letter and end with a NUL.
+/// Parses an ErrorResponse, whose fields each start with a type letter and end with a NUL.
 fn server_error(fields: &[u8], user: &str) -> Error {
     let field = |letter: u8| {
         let found = fields.split(|byte| *byte == 0).find(|field| field.first() == Some(&letter));
@@ -245,7 +244,7 @@ fn server_error(fields: &[u8], user: &str) -> Error {
     let error = Error::from(Failure::of(&code, &field(b'M'), severity != "ERROR"));
     if code == NO_RIGHT && !user.is_empty() {
         return Error::Unavailable(format!(
-            "{error}; type: alter role \"{user}\" replication. Providers have other ways, such as: grant rds_replication to \"{user}\""
+            "{error}; run: alter role \"{user}\" replication. Managed services differ, for example: grant rds_replication to \"{user}\""
         ));
     }
     error
@@ -256,5 +255,5 @@ fn broken(error: impl std::fmt::Display) -> Error {
 }
 
 pub(crate) fn cut_short(_: TryGetError) -> Error {
-    broken("a message is shorter than it should be")
+    broken("truncated message")
 }

@@ -1,4 +1,4 @@
-//! Checks that a server sends all changes of the tables, and says what to type if it does not.
+//! Checks that the server publishes all changes to the tables, and suggests SQL statements if it does not.
 
 use groupcache_settings::change_feed::{ChangeFeed, KeyPart, Table};
 use tokio_postgres::Row;
@@ -6,29 +6,28 @@ use tokio_postgres::Row;
 use crate::error::Error;
 use crate::feed::observer::Observer;
 
-/// The names of all slots begin like this.
+/// The prefix of all slot names.
 pub const SLOT_PREFIX: &str = "groupcache_";
 
-/// What is wrong with the settings of a server.
+/// The problems found in a server's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Some changes are not sent.
+    /// Errors: some changes are not published.
     pub faults: Vec<String>,
-    /// All changes are sent, but something else is wrong, or will be.
+    /// Warnings: all changes are published, but something else needs attention.
     pub advice: Vec<String>,
 }
 
-/// The settings of the server and of the publication, and the slots that keep at least 64 MiB of the log for a reader
-/// that is not there.
+/// Queries the server and publication settings, and the inactive slots that retain at least 64 MiB of WAL.
 const SERVER: &str = "select current_setting('wal_level'), current_setting('synchronous_standby_names'), \
     current_setting('max_slot_wal_keep_size'), p.pubinsert and p.pubupdate and p.pubdelete and p.pubtruncate, \
     array(select slot_name::text from pg_replication_slots where not active and starts_with(slot_name, ($1)[2]) \
     and not starts_with(slot_name, ($1)[3]) and pg_current_wal_lsn() - restart_lsn > 67108864) \
     from (select) here left join pg_publication p on p.pubname = ($1)[1]";
 
-/// The kind of a table, whether it is published, its columns, those that are published (none: all), those that old rows
-/// have, whether only some rows are published, and the columns whose text in a key cannot be told from that in a row:
-/// domains over booleans, addresses and padded texts.
+/// Queries a table's kind, whether it is published, its columns, its published columns (empty means all), its replica
+/// identity, whether it has a row filter, and the columns unusable in keys because their text form is ambiguous:
+/// domains over `bool`, `inet` and `bpchar`.
 const TABLE: &str = "select c.relkind::text, p.pubname is not null, c.columns, \
     array(select jsonb_array_elements_text(to_jsonb(p)->'attnames')), \
     case when c.relreplident = 'f' then c.columns else array(select a.attname::text \
@@ -43,10 +42,10 @@ const TABLE: &str = "select c.relkind::text, p.pubname is not null, c.columns, \
     where n.nspname = ($1)[2] and c.relname = ($1)[3]) c \
     left join pg_publication_tables p on p.pubname = ($1)[1] and p.schemaname = c.nspname and p.tablename = c.relname";
 
-/// Compares a server with what a feed needs. `own_slots`: how the names of this cluster's slots begin.
+/// Checks a server against a feed's requirements. `own_slots` is the prefix of this cluster's slot names.
 ///
 /// # Errors
-/// If the server does not answer.
+/// Fails if the server does not respond.
 pub async fn check(observer: &Observer, feed: &ChangeFeed, own_slots: &str) -> Result<Findings, Error> {
     let publication = feed.publication.as_str();
     let mut findings = Findings::default();
@@ -85,7 +84,7 @@ fn check_server(row: &Row, publication: &str, findings: &mut Findings) -> Result
     let Findings { faults, advice } = findings;
     if level != "logical" {
         faults.push(format!(
-            "wal_level is {level}: type: alter system set wal_level = logical, and restart the server"
+            "wal_level is {level}: run: alter system set wal_level = logical, and restart the server"
         ));
     }
     if standbys.contains('*') {
@@ -96,25 +95,26 @@ fn check_server(row: &Row, publication: &str, findings: &mut Findings) -> Result
     }
     if limit == "-1" {
         advice.push(
-            "the log of changes that no node reads can fill the disk: type: alter system set max_slot_wal_keep_size = '10GB'; select pg_reload_conf()"
+            "WAL that no node reads can fill the disk: run: alter system set max_slot_wal_keep_size = '10GB'; select pg_reload_conf()"
                 .to_owned(),
         );
     }
     let abandoned: Vec<&str> = row.try_get(4)?;
     advice.extend(abandoned.iter().map(|slot| {
-        format!("the slot {slot} has no reader and keeps the log: if its cluster was deleted, type: select pg_drop_replication_slot('{slot}')")
+        format!("the slot {slot} has no reader and keeps the log: if its cluster was deleted, run: select pg_drop_replication_slot('{slot}')")
     }));
     let publishes_all: Option<bool> = row.try_get(3)?;
     if publishes_all == Some(false) {
         faults.push(format!(
-            "the publication leaves out some kinds of changes: type: alter publication {publication} set (publish = 'insert, update, delete, truncate')"
+            "the publication leaves out some kinds of changes: run: alter publication {publication} set (publish = 'insert, update, delete, truncate')"
         ));
     }
     Ok(publishes_all.is_some())
 }
 
-/// The fault that these tables are not in the publication; each with whether it lacks a replica identity, and whether
-/// it is partitioned. Without the identity, the database would refuse updates and deletes as soon as it is published.
+/// Builds the error for tables missing from the publication. Each tuple holds a table's name, whether it lacks a
+/// replica identity, and whether it is partitioned. Publishing a table without an identity would make the database
+/// reject updates and deletes.
 fn unpublished(tables: &[(&str, bool, bool)], publication: &str, is_published: bool) -> Option<String> {
     if tables.is_empty() {
         return None;
@@ -135,7 +135,7 @@ fn unpublished(tables: &[(&str, bool, bool)], publication: &str, is_published: b
             )
         }
     };
-    Some(format!("changes of {names} are not published: type: {first}{publish}"))
+    Some(format!("changes of {names} are not published: run: {first}{publish}"))
 }
 
 /// The columns of a table.
@@ -145,11 +145,11 @@ struct Columns<'a> {
     all: Vec<&'a str>,
     /// Empty: all.
     published: Vec<&'a str>,
-    /// Those that old rows have.
+    /// The columns of the replica identity.
     identity: Vec<&'a str>,
     /// True if only some rows are published.
     is_filtered: bool,
-    /// Those that a key cannot have.
+    /// The columns that cannot be used in a key.
     unfit: Vec<&'a str>,
 }
 
@@ -166,17 +166,17 @@ impl<'a> Columns<'a> {
         })
     }
 
-    /// Checks one entry of the settings.
+    /// Checks one table of the feed's settings.
     fn check(&self, table: &Table, publication: &str, Findings { faults, advice }: &mut Findings) {
         let name = &table.name;
         if self.is_published && self.identity.is_empty() {
             advice.push(format!(
-                "the database refuses updates and deletes of {name}, because it is published and has no replica identity: type: alter table {name} replica identity full"
+                "the database rejects updates and deletes of {name}, because it is published and has no replica identity: run: alter table {name} replica identity full"
             ));
         }
         if self.is_filtered {
             faults.push(format!(
-                "the publication leaves out some rows of {name}: type: alter publication {publication} drop table {name}; alter publication {publication} add table {name}"
+                "the publication leaves out some rows of {name}: run: alter publication {publication} drop table {name}; alter publication {publication} add table {name}"
             ));
         }
         for part in table.key_parts().unwrap_or_default() {
@@ -194,7 +194,7 @@ impl<'a> Columns<'a> {
                 ));
             } else if !self.identity.is_empty() && !is_in(&self.identity) {
                 advice.push(format!(
-                    "each update and delete of {name} empties its groups, because the old {column} is not sent: type: alter table {name} replica identity full"
+                    "each update and delete of {name} empties its groups, because the old {column} is not sent: run: alter table {name} replica identity full"
                 ));
             }
         }

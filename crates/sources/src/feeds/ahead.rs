@@ -1,7 +1,7 @@
-//! Empties the groups of a large transaction as soon as it has committed, although the feed is still within its rows.
+//! Flushes the groups of a large transaction as soon as it commits, while the feed is still receiving its rows.
 //!
-//! The server needs about as long again to send a transaction as to make it, and all later commits wait behind it. Its
-//! groups have to be emptied anyway. So that is done ahead, and repeated until the feed has reached the commit.
+//! Streaming a transaction takes about as long as running it, and all later commits queue behind it. Its groups must be
+//! flushed anyway, so they are flushed early and repeatedly until the feed reaches the commit.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -16,13 +16,13 @@ use tokio::time::sleep;
 use crate::feeds::removing::remove_from;
 use crate::feeds::state::{Failures, POLL_INTERVAL};
 
-/// The pause between two such Flushes. Later commits wait this long, and one poll more.
+/// The interval between early Flushes. Later commits are delayed by this plus one poll interval.
 const PAUSE: Duration = Duration::from_secs(3);
 
-/// The numbers of transactions, each with the groups that it will empty.
+/// Transaction IDs, each with the groups that it will flush.
 pub(super) type PendingFlushes = Mutex<Vec<(u32, Vec<Arc<str>>)>>;
 
-/// Runs until the server does not answer, or a Flush fails. The feed counts only the Flush for the commit itself.
+/// Runs until the server stops responding or a Flush fails. Early Flushes are not counted in the metrics.
 pub(super) async fn empty_ahead(
     pending: &PendingFlushes,
     observer: &Observer,

@@ -1,4 +1,4 @@
-//! One feed at one node: how far its changes are removed, and whether this node reads them.
+//! Follows one feed on one node: tracks its progress, and becomes its reader when the slot is free.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -16,17 +16,17 @@ use crate::feeds::reading::read;
 use crate::feeds::removing::empty_groups;
 use crate::feeds::state::{Failures, POLL_INTERVAL, Progress};
 
-/// The pause after a failure, between this and twice this time. Nodes without a failure take over meanwhile.
+/// The backoff after a failure, jittered up to twice this value. Healthy nodes can take over in the meantime.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The time after which a slot that is being made is worth a message.
+/// How long creating a slot may take before it is reported.
 const LONG: Duration = Duration::from_secs(5);
 
-/// This message.
-const WAITS: &str = "the feed begins when all transactions that write now have ended; to see them, type: \
+/// The message that reports it.
+const WAITS: &str = "the feed starts once all open write transactions have ended; to list them, run: \
     select pid, xact_start, query from pg_stat_activity where backend_xid is not null";
 
-/// How often a node tries to drop the slots of a feed that was removed. The former reader may still be leaving.
+/// How many times a node tries to drop the slots of a removed feed. The previous reader may still be shutting down.
 const DROP_ATTEMPTS: usize = 10;
 
 impl Feed {
@@ -40,7 +40,7 @@ impl Feed {
         }
     }
 
-    /// Observes the slot, and reads it if no other node does. Returns what is wrong.
+    /// Monitors the slot, and reads it if no other node does. Returns only on failure.
     async fn observe(&self, groups: &Arc<Groups>) -> Result<Infallible, Failures> {
         let observer = Observer::open(&*self.server).await?;
         let mut progress = Progress::new();
@@ -55,11 +55,11 @@ impl Feed {
                         tracing::info!(
                             database = self.database.name,
                             slot = self.slot,
-                            "reading its changes"
+                            "reading the change feed"
                         );
                         return read(self, reader, &observer, groups, progress).await;
                     }
-                    // Another node may have been quicker.
+                    // Another node may have won the race.
                     Err(failures) if !observer.slot(&self.slot).await?.is_in_use => {
                         return Err(failures);
                     }
@@ -70,7 +70,7 @@ impl Feed {
         }
     }
 
-    /// Asks how far the slot is.
+    /// Polls the slot's position and updates whether the feed is caught up.
     pub(super) async fn note_progress(
         &self,
         observer: &Observer,
@@ -95,7 +95,7 @@ impl Feed {
         if faults.is_empty() { Ok(()) } else { Err(Failures(faults)) }
     }
 
-    /// Why the database does not send all changes. Notes what else is wrong there.
+    /// Returns the errors that keep the database from publishing all changes. If there are none, records the warnings.
     async fn faults(&self, observer: &Observer) -> Result<Vec<String>, Failures> {
         let Findings { faults, mut advice } = check(observer, &self.settings, &self.own_slots).await?;
         if faults.is_empty() {
@@ -105,7 +105,7 @@ impl Feed {
         Ok(faults)
     }
 
-    /// Begins to read the changes: at the position of the slot, or with a new one.
+    /// Starts reading, either from the slot's position or from a new slot.
     async fn begin(
         &self,
         observer: &Observer,
@@ -124,14 +124,14 @@ impl Feed {
         }
         self.state.set_whole(false);
         if !self.is_emptied.load(Ordering::Relaxed) {
-            // Each node does this, because it could keep what it loaded until now for long.
+            // Every node does this, because values that it has loaded so far may have long TTLs.
             empty_groups(self, groups).await?;
             self.is_emptied.store(true, Ordering::Relaxed);
         }
         Err(Failures(faults))
     }
 
-    /// Begins with a new slot. Changes from before are never sent.
+    /// Starts from a new slot. Earlier changes are never sent.
     async fn begin_anew(
         &self,
         observer: &Observer,
@@ -140,7 +140,7 @@ impl Feed {
     ) -> Result<Reader, Failures> {
         let mut creating = Box::pin(async {
             let new = NewSlot::create(&*self.server, &self.slot).await?;
-            // Queries may not see all changes from before yet. A Get would load the old row and keep it.
+            // Earlier changes may not be visible yet, so a Get could load and cache the old row.
             observer.running_ended().await.map(|()| new)
         });
         let new = loop {
@@ -148,7 +148,7 @@ impl Feed {
                 break new?;
             }
             self.state.set_findings(vec![WAITS.to_owned()]);
-            // It fails if the server has gone.
+            // Check that the server is still reachable.
             observer.slot(&self.slot).await?;
         };
         empty_groups(self, groups).await?;
@@ -157,8 +157,8 @@ impl Feed {
         Ok(reader)
     }
 
-    /// Drops the slots of a feed that is not in the settings any more. All nodes do it, each as soon as it has the new
-    /// settings: the last one finds no reader.
+    /// Drops the slots of a feed that was removed from the settings. Every node does this when it applies the new
+    /// settings, so the last one finds no active reader.
     pub(super) async fn retire(self: Arc<Self>) {
         for _ in 0..DROP_ATTEMPTS {
             if let Ok(observer) = Observer::open(&*self.server).await {

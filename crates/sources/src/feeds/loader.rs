@@ -8,11 +8,10 @@ use groupcache_group::loader::{Admission, LoadError, LoadManyRequest, LoadReques
 
 use crate::feeds::Feed;
 
-/// How long values are kept while a feed is not whole.
+/// The maximum TTL while a feed is not caught up.
 const SHORT_TTL: Duration = Duration::from_secs(5);
 
-/// A loader whose values are kept for a short time only while one of these feeds is not whole: changes may not be
-/// removed then.
+/// Caps the TTL of loaded values while any of these feeds is not caught up, because invalidations may be missed.
 pub(super) struct FedLoader {
     pub(super) loader: Arc<dyn Loader>,
     pub(super) feeds: Vec<Arc<Feed>>,

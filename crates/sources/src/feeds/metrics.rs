@@ -11,17 +11,17 @@ groupcache_process::metrics! {
         whole: Gauge(
             "groupcache_feed_whole",
             &[DATABASE],
-            "1 while every change that committed more than 5 s ago is removed from the groups, else 0",
+            "1 if the feed is caught up (all changes committed more than 5 s ago are invalidated), else 0",
         ),
         keys: Counter(
             "groupcache_feed_keys_total",
             &[DATABASE],
-            "Keys that this node has removed from all nodes because their rows were changed",
+            "Keys that this node invalidated cluster-wide because their rows changed",
         ),
         flushes: Counter(
             "groupcache_feed_flushes_total",
             &[DATABASE],
-            "Groups that this node has emptied at all nodes because of changes in the database, or because some were missed",
+            "Cluster-wide group flushes by this node, caused by database changes or by missed changes",
         ),
     }
 }

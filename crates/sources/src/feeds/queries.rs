@@ -1,4 +1,4 @@
-//! The queries of the groups that a feed removes entries from.
+//! Checks the queries of the groups that a feed invalidates.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 /// The queries of one configuration.
 #[derive(Debug, Default)]
 pub(super) struct Queries {
-    /// Each with the name of its group first.
+    /// Pairs of group name and query.
     of_groups: Vec<(Arc<str>, Arc<str>)>,
     advice: OnceCell<Vec<String>>,
 }
@@ -21,8 +21,8 @@ impl Queries {
         Queries { of_groups, advice: OnceCell::new() }
     }
 
-    /// Advice about the queries whose keys the feed does not remove. The database is asked only once, because Removes
-    /// wait meanwhile.
+    /// Returns warnings about queries whose keys the feed does not invalidate. The result is cached, because Removes
+    /// wait while the database is queried.
     pub(super) async fn advice(&self, observer: &Observer, feed: &ChangeFeed) -> Result<Vec<String>, Error> {
         let compare_all = || async {
             let mut advice = Vec::new();

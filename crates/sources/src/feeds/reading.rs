@@ -1,4 +1,4 @@
-//! From received transactions to Removes, and back to what the database may forget.
+//! Turns received transactions into Removes, and confirms them to the database.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -23,18 +23,18 @@ use crate::feeds::state::{Failures, POLL_INTERVAL, Progress};
 /// How many polls of the slot pass between two checks of the database's settings.
 const POLLS_PER_CHECK: u32 = 10;
 
-/// No more transactions are received while so many, or keys of so many bytes, wait for their Removes.
+/// Backpressure limits: reading pauses while this many transactions, or key bytes, await invalidation.
 const MAX_WAITING: usize = 10_000;
 const MAX_WAITING_BYTES: usize = 8 << 20;
 
-/// The shortest and the longest pause before the server is asked again whether queries see a transaction.
+/// The minimum and maximum backoff while waiting for a transaction to become visible.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 
-/// Transactions whose changes are not removed yet, in the order of their commits.
+/// Transactions that await invalidation, in commit order.
 #[derive(Default)]
 struct Waiting {
-    /// Each with whether its changes are removed. An earlier transaction may still be left.
+    /// Each transaction, and whether it is done. They can complete out of order.
     transactions: VecDeque<(Arc<Transaction>, bool)>,
     bytes: usize,
 }
@@ -54,8 +54,7 @@ impl Waiting {
         left.map(|(transaction, _)| Arc::clone(transaction)).collect()
     }
 
-    /// Marks transactions by their ends, which are in order. Returns the end of the last one before which nothing is
-    /// left.
+    /// Marks the transactions with these sorted end LSNs as done. Returns the end of the completed prefix, if any.
     fn finish(&mut self, ends: &[u64]) -> Option<u64> {
         for (transaction, is_done) in &mut self.transactions {
             *is_done |= ends.binary_search(&transaction.end).is_ok();
@@ -69,9 +68,8 @@ impl Waiting {
     }
 }
 
-/// Removes what transactions change, until the connection ends, a Remove fails or the database does not send all
-/// changes. A transaction is confirmed to the database only when its Removes have succeeded. Otherwise the next reader
-/// receives it again.
+/// Invalidates changed entries until the connection closes, a Remove fails or the database stops publishing all
+/// changes. Delivery is at least once: a transaction is confirmed only after its Removes have succeeded.
 pub(super) async fn read(
     feed: &Feed,
     reader: Reader,
@@ -80,7 +78,7 @@ pub(super) async fn read(
     progress: Progress,
 ) -> Result<Infallible, Failures> {
     let flushes = PendingFlushes::default();
-    // Side by side, because a check has several queries for each table, and changes must not wait for all of them.
+    // Run concurrently, because a check takes several queries per table and must not delay invalidations.
     tokio::select! {
         failed = remove_changes(feed, reader, observer, groups, &flushes) => failed,
         failed = empty_ahead(&flushes, observer, groups) => failed,
@@ -94,7 +92,7 @@ fn ticks() -> Interval {
     ticks
 }
 
-/// Asks how far the slot is, and now and then whether the database still sends all changes.
+/// Polls the slot's position, and periodically checks that the database still publishes all changes.
 async fn check_regularly(
     feed: &Feed,
     observer: &Observer,
@@ -106,12 +104,12 @@ async fn check_regularly(
             ticks.tick().await;
             let slot = feed.note_progress(observer, &mut progress).await?;
             if feed.failover(slot).is_some_and(|wanted| wanted != slot.fails_over) {
-                // A slot cannot be changed while it is read. The next reader changes it first.
+                // An active slot cannot be altered. Disconnect so that the next reader alters it first.
                 return Err(Failures(Vec::new()));
             }
         }
         feed.check(observer).await?;
-        // A node that got new settings late can have left the slot of the former ones.
+        // A node that received the new settings late may have left a slot for the old ones.
         observer.drop_slots(&feed.own_slots, &feed.slot).await?;
     }
 }
@@ -140,7 +138,7 @@ async fn remove_changes(
                 let is_refused = matches!(transaction, Err(Error::Query(_)));
                 feed.cannot_continue.fetch_or(is_refused, Ordering::Relaxed);
                 waiting.add(transaction?);
-                // So that no Flush ahead follows the one for the commit.
+                // Update now, so that no early Flush follows the one for the commit.
                 *flushes.lock() = reader.pending_flushes();
             }
             _ = ticks.tick() => *flushes.lock() = reader.pending_flushes(),
@@ -152,8 +150,8 @@ async fn remove_changes(
     }
 }
 
-/// Removes what these transactions change, except those that queries do not see yet: a Get would load the old row and
-/// keep it. Returns the ends of the others.
+/// Invalidates the changes of the visible transactions and returns their end LSNs. The others must wait, because a Get
+/// could still load and cache the old row.
 async fn remove_seen(
     feed: &Feed,
     observer: &Observer,

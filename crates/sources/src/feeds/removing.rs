@@ -1,4 +1,4 @@
-//! Removes outdated entries from all nodes.
+//! Invalidates stale entries on all nodes.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use crate::feeds::Feed;
 use crate::feeds::state::Failures;
 
-/// Removes that run at the same time.
+/// The maximum number of concurrent Removes.
 const CONCURRENT_REMOVES: usize = 16;
 
-/// Empties all groups of a feed, at all nodes.
+/// Flushes all groups of a feed on all nodes.
 pub(super) async fn empty_groups(feed: &Feed, groups: &Arc<Groups>) -> Result<(), Failures> {
     let all = feed.settings.groups().into_iter().map(|group| (Arc::from(group), Outdated::All)).collect();
     remove(feed, groups, all).await
@@ -29,7 +29,7 @@ pub(super) async fn remove(
     groups: &Arc<Groups>,
     outdated: Vec<(Arc<str>, Outdated)>,
 ) -> Result<(), Failures> {
-    // Each with its keys; `None`: all.
+    // The keys per call, or `None` for a Flush.
     let mut calls: Vec<(Arc<Group>, Option<Vec<Key>>)> = Vec::new();
     for (name, outdated) in outdated {
         // It is missing only while the configuration is being applied.
@@ -38,7 +38,7 @@ pub(super) async fn remove(
         match outdated {
             Outdated::All => calls.push((group, None)),
             Outdated::Keys(keys) => {
-                // A key that no group allows is in no cache.
+                // A key that exceeds every group's limit cannot be cached.
                 let keys = keys.into_iter().filter_map(|key| Key::new(key, MAX_KEY_BYTES as usize).ok());
                 let keys: Vec<Key> = keys.collect();
                 calls.extend(keys.chunks(MAX_KEYS).map(|keys| (Arc::clone(&group), Some(keys.to_vec()))));
@@ -57,14 +57,14 @@ pub(super) async fn remove(
     stream::iter(calls).buffer_unordered(CONCURRENT_REMOVES).try_collect().await
 }
 
-/// Removes keys of one group, or all without any, and counts nothing.
+/// Removes keys from one group, or flushes it if `keys` is `None`. Does not update the metrics.
 pub(super) async fn remove_from(
     groups: &Groups,
     group: &Arc<Group>,
     keys: Option<Vec<Key>>,
 ) -> Result<(), Failures> {
     let settings = group.settings();
-    // Enough time for the grants of an unreachable node to run out.
+    // Allow time for the read lease of an unreachable node to expire.
     let deadline = Instant::now() + groups.leases().bound() + settings.purge_timeout * 4;
     let removed = match keys {
         Some(keys) => group.remove(keys, None, deadline).await,

@@ -12,16 +12,16 @@ use tokio::time::Instant;
 
 use crate::feeds::metrics::FeedMetrics;
 
-/// A feed is whole if all changes that are older than this are removed.
+/// A feed is caught up if all changes older than this have been invalidated.
 pub(super) const MAX_LAG: Duration = Duration::from_secs(5);
 
-/// How often a node asks how far the slot is, and whether another node reads it.
+/// How often a node polls the slot's position and whether it has a reader.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Most findings that the operator gets.
+/// The maximum number of findings reported to the operator.
 const MAX_FINDINGS: usize = 8;
 
-/// Why a feed cannot be followed at present, and what to type.
+/// Why a feed cannot currently be followed, with suggested fixes.
 #[derive(Debug)]
 pub(super) struct Failures(pub(super) Vec<String>);
 
@@ -54,19 +54,19 @@ impl State {
         }
     }
 
-    /// True if every change that committed some seconds ago is removed from the groups.
+    /// True if all changes older than [`MAX_LAG`] have been invalidated.
     pub(super) fn is_whole(&self) -> bool {
         self.whole.load(Ordering::Relaxed)
     }
 
     pub(super) fn set_whole(&self, whole: bool) {
         if self.whole.swap(whole, Ordering::Relaxed) != whole {
-            tracing::info!(database = self.database, whole, "the state of a change feed has changed");
+            tracing::info!(database = self.database, whole, "change feed state changed");
         }
         self.whole_metric.set(whole.into());
     }
 
-    /// What is wrong, and what to type.
+    /// The current problems, with suggested fixes.
     pub(super) fn findings(&self) -> Vec<String> {
         self.findings.lock().clone()
     }
@@ -76,17 +76,17 @@ impl State {
         findings.truncate(MAX_FINDINGS);
         let mut former = self.findings.lock();
         for finding in findings.iter().filter(|finding| !former.contains(finding)) {
-            // An error, because the user has to do something about most of them.
+            // Log as an error, because most findings require user action.
             tracing::error!(database = self.database, "change feed: {finding}");
         }
         *former = findings;
     }
 }
 
-/// Compares the position of the slot with earlier ends of the log.
+/// Measures lag by comparing the slot's position with earlier ends of the WAL.
 #[derive(Debug)]
 pub(super) struct Progress {
-    /// An end of the log that was not reached yet, and when it was read.
+    /// A WAL position that the slot has not reached yet, and when it was sampled.
     end: u64,
     at: Instant,
 }
@@ -96,7 +96,7 @@ impl Progress {
         Progress { end: u64::MAX, at: Instant::now() }
     }
 
-    /// Returns whether the feed is whole; `None`: as before.
+    /// Returns whether the feed is caught up, or `None` if that is unchanged.
     pub(super) fn note(&mut self, slot: SlotState) -> Option<bool> {
         if !slot.exists {
             // Changes are missed from now on.
@@ -118,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    /// Catches: a reader that receives changes and cannot remove them, which counts as whole.
+    /// Catches: a feed that counts as caught up although its reader cannot invalidate the changes that it receives.
     #[tokio::test(start_paused = true)]
     async fn a_feed_is_whole_while_its_slot_follows_the_log() {
         let mut progress = Progress::new();

@@ -1,4 +1,4 @@
-//! Tracks what arrives on an HTTP/2 connection. An open connection on which nothing arrives may lead to a dead process.
+//! Tracks inbound traffic on an HTTP/2 connection, to detect a peer that is connected but unresponsive.
 
 use std::io;
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 
-/// What has arrived on one connection.
+/// The inbound activity of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     reads: AtomicU64,
@@ -23,7 +23,7 @@ impl Activity {
         self.reads.load(Ordering::Relaxed)
     }
 
-    /// True once the other end has announced a regular end of the connection.
+    /// True once the peer has announced a graceful shutdown with GOAWAY.
     pub(crate) fn has_goaway(&self) -> bool {
         self.has_goaway.load(Ordering::Relaxed)
     }

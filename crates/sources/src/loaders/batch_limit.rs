@@ -1,4 +1,4 @@
-//! Learns how many keys a loader accepts in one call.
+//! Adapts the batch size to what a loader accepts.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use tokio::time::Instant;
 /// stays below the usual limit of gRPC servers (4 MiB).
 pub(crate) const MAX_KEYS: usize = 256;
 
-/// Number of keys until the loader has answered such a call. If it has none, these keys are loaded by single calls, all
-/// at once and within the time of one.
+/// The batch size until the loader has served a batch. If it does not support batches, this many keys can still be
+/// loaded concurrently, in the time of one call.
 pub(crate) const UNTRIED_KEYS: usize = 8;
 
-/// How long a limit applies. Afterwards more keys are tried again, because loaders get updated.
+/// How long a reduced limit applies. Larger batches are then tried again, because the loader may have been upgraded.
 const LIMIT_DURATION: Duration = Duration::from_secs(300);
 
 /// The number of keys that a loader accepts in one call.
@@ -22,7 +22,7 @@ pub(crate) struct BatchLimit(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The loader has answered a call for several keys.
+    /// The loader has served a batch.
     has_answered: bool,
     /// A lower limit, and when it ends.
     limit: Option<(usize, Instant)>,
@@ -36,12 +36,12 @@ impl BatchLimit {
         limit.unwrap_or(if state.has_answered { MAX_KEYS } else { UNTRIED_KEYS })
     }
 
-    /// The loader has answered a call for several keys.
+    /// Records that the loader has served a batch.
     pub(crate) fn note_support(&self) {
         self.0.lock().has_answered = true;
     }
 
-    /// The loader has no call for several keys.
+    /// Records that the loader does not support batches.
     pub(crate) fn note_unsupported(&self) {
         *self.0.lock() = State { has_answered: false, limit: Some((1, Instant::now() + LIMIT_DURATION)) };
     }

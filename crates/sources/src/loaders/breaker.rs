@@ -1,9 +1,8 @@
-//! The circuit breaker of a loader, for one group: when most loads fail, it stops sending them, and later tries a
-//! single one.
+//! The circuit breaker for one loader and group: it opens when most loads fail, and later sends a single probe.
 //!
-//! So callers get an error at once, and not after a timeout. The breaker closes with the first successful load. The
-//! first try follows soon, so that a short fault has a short effect; each failed try doubles the delay, up to the
-//! configured time.
+//! While it is open, callers fail fast instead of timing out. The first successful load closes it. The first probe is
+//! sent soon, so that a brief outage has a brief effect; each failed probe doubles the delay, up to the configured
+//! maximum.
 
 use std::time::Duration;
 
@@ -11,17 +10,16 @@ use groupcache_member::configuration::BreakerSettings;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The breaker opens only if there were at least this many loads in the window: two failures out of three may be
-/// chance.
+/// The minimum number of loads in the window before the breaker can open. Two failures out of three may be chance.
 const MIN_LOADS: u32 = 20;
 
-/// The window consists of this many slots, and moves by one of them.
+/// The number of buckets in the sliding window.
 const SLOTS: usize = 10;
 
 /// How long the breaker is open at first, unless the configured time is shorter.
 const INITIAL_OPEN_TIME: Duration = Duration::from_millis(250);
 
-/// A random addition to the open time, as a fraction of it, so that the nodes of a cluster do not all try at once.
+/// The jitter added to the open time, as a fraction of it, so that the nodes do not all probe at once.
 const JITTER: f64 = 0.1;
 
 /// The state of a circuit breaker.
@@ -35,19 +33,19 @@ pub enum Circuit {
     Open,
 }
 
-/// The breaker does not allow a load.
+/// The breaker rejected a load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BreakerOpen {
-    /// The time until the next try; `None`: a try is in flight.
+    /// The time until the next probe, or `None` if one is in flight.
     pub retry_after: Option<Duration>,
 }
 
-/// What the result of a load means for the source.
+/// What the result of a load says about the source's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The source has answered.
     Answered,
-    /// The source has refused the request, so it is available.
+    /// The source rejected the request, so it is available.
     Refused,
     /// The source has failed or not answered.
     Failed,
@@ -66,7 +64,7 @@ pub struct Breaker {
 #[derive(Debug)]
 struct State {
     phase: Phase,
-    /// The last open time, without the random addition.
+    /// The last open time, without jitter.
     open_time: Duration,
     /// Counts the changes of phase. The result of a load is ignored if the phase has changed since it was sent.
     phase_number: u64,
@@ -99,7 +97,7 @@ impl Breaker {
         }
     }
 
-    /// The present state.
+    /// The current state.
     #[must_use]
     pub fn circuit(&self) -> Circuit {
         match self.state.lock().phase {
@@ -112,7 +110,7 @@ impl Breaker {
     /// Checks whether a load would be allowed now, without starting it.
     ///
     /// # Errors
-    /// If it would be refused.
+    /// Fails if the load would be rejected.
     pub fn check(&self) -> Result<(), BreakerOpen> {
         self.state.lock().phase.check()
     }
@@ -149,7 +147,7 @@ impl Breaker {
                 state.phase_number += 1;
                 state.phase = Phase::Closed(Window::new(self.settings.window).into());
                 drop(state);
-                tracing::info!(loader = self.name, "the loader answers again: the circuit breaker is closed");
+                tracing::info!(loader = self.name, "the loader has recovered: the circuit breaker is closed");
                 return;
             }
             (Phase::HalfOpen { .. }, Verdict::Failed) => true,
@@ -174,8 +172,8 @@ impl Breaker {
 }
 
 impl State {
-    /// The next open time. It starts at the minimum again only if the breaker was closed for longer than it was open
-    /// before. So a source that answers only now and then is not flooded after each success.
+    /// Returns the next open time. It resets to the minimum only if the breaker stayed closed for longer than it was
+    /// last open, so that a flapping source is not flooded after each success.
     fn next_open_time(&self) -> Duration {
         match &self.phase {
             Phase::Closed(window) if window.start.elapsed() >= self.open_time => INITIAL_OPEN_TIME,
@@ -280,7 +278,7 @@ mod tests {
         }
     }
 
-    /// True if `time` is the expected one with the random addition.
+    /// True if `time` equals `expected` plus jitter.
     fn is_about(time: Duration, expected: Duration) -> bool {
         time >= expected && time <= expected.mul_f64(1.0 + JITTER)
     }

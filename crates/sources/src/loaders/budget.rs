@@ -1,12 +1,12 @@
-//! The memory budget for responses of loaders: limited for the node, and shared so that no group can take all of it.
+//! The node's memory budget for loader responses, shared fairly between groups.
 //!
-//! A group may take more if it then holds no more than what remains free. So one group can take half of the budget, two
-//! a third each, and however many groups stall, the next one still finds some. Fixed shares would not work: with 64
-//! groups each would be smaller than one value. A group that holds nothing may take one value whenever it fits, so that
-//! the traffic of others cannot block a large value forever.
+//! A group may reserve more only if its total then does not exceed what remains free. One group can thus take half of
+//! the budget and two a third each, and some is always left however many groups stall. Fixed quotas would not work:
+//! with 64 groups, each would be smaller than one value. A group with no reservations may take one value whenever it
+//! fits, so that other traffic cannot starve a large value.
 //!
-//! There are no deadlocks, because no reader waits while it holds a reservation: it reserves once, or returns the
-//! reservation before it asks for a larger one.
+//! Deadlock is impossible because no reader waits while holding a reservation: it either reserves once, or releases its
+//! reservation before requesting a larger one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,14 +25,14 @@ pub struct MemoryBudget {
     shared: Arc<Shared>,
 }
 
-/// The budget from one group's point of view. Cheap to clone; clones count for the same group.
+/// One group's handle to the budget. Cheap to clone; clones are charged to the same group.
 #[derive(Clone, Debug)]
 pub struct GroupBudget {
     shared: Arc<Shared>,
     account: Arc<Account>,
 }
 
-/// Bytes taken from the budget; returned when dropped.
+/// A reservation, which is released when dropped.
 #[derive(Debug)]
 pub struct Reserved {
     shared: Arc<Shared>,
@@ -50,7 +50,7 @@ struct Shared {
 #[derive(Debug)]
 struct State {
     free: u64,
-    /// In order of arrival. At most one per load in flight, whose number the guards limit.
+    /// In arrival order. There is at most one per in-flight load, which the guards limit.
     waiting: VecDeque<Waiter>,
 }
 
@@ -91,8 +91,8 @@ impl MemoryBudget {
 }
 
 impl GroupBudget {
-    /// Takes `bytes`, and waits if necessary; the loads of a group are served in order. A caller that already holds a
-    /// reservation must drop it first.
+    /// Reserves `bytes`, waiting if necessary. A group's loads are served in FIFO order. The caller must not already
+    /// hold a reservation.
     pub async fn reserve(&self, bytes: u64) -> Reserved {
         let bytes = bytes.min((self.shared.total / MAX_SHARE_DIVISOR).max(1));
         let receiver = {
@@ -105,8 +105,7 @@ impl GroupBudget {
             state.waiting.push_back(Waiter { account: Arc::clone(&self.account), bytes, sender });
             receiver
         };
-        // Dropped after `receiver`: if this load is cancelled while waiting, those behind it must not count it any
-        // more.
+        // Dropped after `receiver`, so that the waiters behind a canceled load are no longer blocked by it.
         let _serve = ServeOnDrop(&self.shared);
         let receiver = receiver;
         // The sender of a waiting load is never dropped unused.
@@ -138,7 +137,7 @@ impl Drop for ServeOnDrop<'_> {
 }
 
 impl Shared {
-    /// Gives reservations to all waiters that may have theirs now.
+    /// Sends reservations to all waiters that can now be served.
     fn serve_waiters(self: &Arc<Self>) {
         let granted = self.state.lock().lease();
         for Waiter { account, bytes, sender } in granted {
@@ -160,8 +159,7 @@ impl State {
         taken
     }
 
-    /// Removes and returns the waiters that may have their bytes now, in order. No load overtakes another one of the
-    /// same group.
+    /// Removes and returns the waiters that can now be served, preserving FIFO order within each group.
     fn lease(&mut self) -> Vec<Waiter> {
         let (mut granted, mut remaining) = (Vec::new(), VecDeque::new());
         for waiter in std::mem::take(&mut self.waiting) {
@@ -226,11 +224,11 @@ mod tests {
         assert!((&mut large).now_or_never().is_none());
         assert!((&mut small).now_or_never().is_none(), "it must not overtake the one before it");
         held.clear();
-        let first = timeout(Duration::from_secs(1), large).await.expect("room for the large one");
+        let first = timeout(Duration::from_secs(1), large).await.expect("budget for the large one");
         assert_eq!(room.taken(), 2 * MIB);
         assert!((&mut small).now_or_never().is_none(), "it would hold more than what remains free");
         drop(first);
-        timeout(Duration::from_secs(1), small).await.expect("room for the small one");
+        timeout(Duration::from_secs(1), small).await.expect("budget for the small one");
         assert_eq!(room.taken(), 0);
     }
 

@@ -8,11 +8,11 @@ use tonic::Status;
 pub(crate) enum CallLoss {
     /// The loader has not processed the call, and never will: a retry causes no second load.
     Unprocessed,
-    /// The connection broke, or the other end gave it up: the call may have been processed.
+    /// The connection broke or the peer aborted the call, which may have been processed.
     Broken,
 }
 
-/// Tells how the call with this status was lost; `None`: it was not lost, the status is the loader's response.
+/// Returns how the call was lost, or `None` if the status is the loader's own response.
 pub(crate) fn call_loss(status: &Status) -> Option<CallLoss> {
     let hyper = find_cause::<hyper::Error>(status)?;
     // The connection ended before the call was sent.

@@ -1,7 +1,7 @@
-//! Connections to a gRPC loader: one to each of its addresses, opened in the background and used in rotation.
+//! Connections to a gRPC loader: one per address, opened in the background and used round-robin.
 //!
-//! An address counts as connected once something has arrived from it: for a frozen process, the system still accepts
-//! connections.
+//! An address counts as connected only after it has sent data, because the kernel still accepts connections for a
+//! frozen process.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ pub(crate) struct Connection {
     pub(crate) calls: SendRequest<Body>,
     activity: Arc<Activity>,
     has_answered: Arc<AtomicBool>,
-    /// The certificate of this node that the loader knows from this connection.
+    /// The client certificate presented on this connection.
     identity: Option<Arc<Identity>>,
 }
 
@@ -139,7 +139,7 @@ impl Connections {
         }
     }
 
-    /// Uses this connection for no further calls. Those in flight continue on it.
+    /// Stops using this connection for new calls. In-flight calls continue.
     pub(crate) fn retire(&self, connection: &Connection) {
         let mut endpoints = self.shared.endpoints.lock();
         for endpoint in &mut *endpoints {
@@ -152,8 +152,8 @@ impl Connections {
 }
 
 impl Shared {
-    /// Selects a connection for a load that arrived at `start`, and begins to connect where necessary. Connections with
-    /// another certificate of this node are not used any more.
+    /// Selects a connection for a load that arrived at `start`, and starts connecting where needed. Connections with an
+    /// outdated client certificate are retired.
     fn select(
         self: &Arc<Self>,
         addresses: &[SocketAddr],
@@ -244,7 +244,7 @@ impl Shared {
         tokio::select! {
             biased;
             result = &mut connection => {
-                return Err(result.map_or_else(|error| causes(&error), |()| "it closes connections at once".into()));
+                return Err(result.map_or_else(|error| causes(&error), |()| "it closes connections immediately".into()));
             }
             () = activity.wait_for_first_read() => {}
             () = sleep(CONNECT_TIMEOUT) => {
@@ -259,8 +259,8 @@ impl Shared {
         Ok(Connection { calls, activity, has_answered: Arc::default(), identity })
     }
 
-    /// The window of a connection has space for the windows of all calls, so that responses that wait for memory do not
-    /// block others.
+    /// Sizes the connection's flow-control window to fit the windows of all calls, so that responses waiting for memory
+    /// do not block others.
     fn connection_window(&self) -> u32 {
         let calls = u32::try_from(self.calls).unwrap_or(u32::MAX).saturating_add(1);
         CALL_WINDOW_BYTES.saturating_mul(calls).min(MAX_WINDOW_BYTES)

@@ -1,4 +1,5 @@
-//! What this node presents to one loader: headers, a token and a certificate. They follow their Secrets.
+//! The credentials that this node presents to a loader: headers, a token and a client certificate, reloaded from
+//! Secrets.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -19,10 +20,10 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::secrets::Secrets;
 
-/// What stands before a token.
+/// The prefix of a bearer token.
 const BEARER: &[u8] = b"Bearer ";
 
-/// What replaces a secret in a text.
+/// The placeholder for a redacted secret.
 const HIDDEN: &str = "[hidden]";
 
 /// What this node presents to one loader.
@@ -37,10 +38,10 @@ impl Credentials {
         Credentials { settings, secrets }
     }
 
-    /// The headers of the next request, with its place in the current trace.
+    /// Returns the headers for the next request, including the trace context.
     ///
     /// # Errors
-    /// If a Secret is missing, or its value cannot be a header.
+    /// Fails if a Secret is missing or is not a valid header value.
     pub(crate) fn headers(&self) -> Result<HeaderMap, String> {
         let mut headers = HeaderMap::new();
         for header in &self.settings.headers {
@@ -76,7 +77,7 @@ impl Credentials {
         Ok(value)
     }
 
-    /// The certificate, if the loader gets one.
+    /// The client certificate, if one is configured.
     pub(crate) fn certificate(&self) -> Option<ClientCertificate> {
         let settings = self.settings.client_certificate.as_ref()?;
         let (secrets, secret) = (self.secrets.clone(), settings.secret_name.clone());
@@ -84,13 +85,13 @@ impl Credentials {
     }
 }
 
-/// A text of a loader without the secrets in the headers that it was sent: it may quote them, and callers and the
-/// status get the text.
+/// Redacts the secrets in `sent` from a loader's message. The loader may echo them, and the message reaches callers and
+/// the status.
 pub(crate) fn hide_secrets(text: String, sent: &HeaderMap) -> String {
     let secrets = sent.values().filter(|value| value.is_sensitive());
     let secrets = secrets.map(|value| value.as_bytes().strip_prefix(BEARER).unwrap_or(value.as_bytes()));
     let mut secrets: Vec<&str> = secrets.filter_map(|secret| str::from_utf8(secret).ok()).collect();
-    // One may be a part of another.
+    // Longest first, because one secret may contain another.
     secrets.sort_by_key(|secret| Reverse(secret.len()));
     secrets.into_iter().fold(text, |text, secret| text.replace(secret, HIDDEN))
 }
@@ -110,11 +111,11 @@ pub(crate) struct Identity {
 }
 
 impl ClientCertificate {
-    /// The certificate for new connections. While its files are missing or do not belong together, as when they are
-    /// replaced one after the other, the former one stays in use.
+    /// Returns the certificate for new connections. The previous one stays in use while the files are missing or
+    /// mismatched, as during a rotation.
     ///
     /// # Errors
-    /// If there was no valid one yet.
+    /// Fails if there has never been a valid certificate.
     pub(crate) fn current(&self) -> Result<Arc<Identity>, String> {
         let [chain, key] = [CHAIN_FILE, KEY_FILE].map(|file| self.secrets.get(&self.secret, file));
         let files = chain.and_then(|chain| Ok([chain, key?]));

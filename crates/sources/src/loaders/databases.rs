@@ -17,8 +17,7 @@ use crate::loaders::dialer::{Dialer, client_config};
 use crate::loaders::resolver::Resolver;
 use crate::secrets::Secrets;
 
-/// The longest time without an acknowledgement from the server: the longest of [`Dialer`], because loaders with
-/// different time limits share a connection.
+/// Selects the longest TCP user timeout of [`Dialer`], because loaders with different timeouts share a connection.
 const SILENCE: Duration = Duration::from_secs(20);
 
 /// The databases by their names in the settings.
@@ -29,7 +28,7 @@ pub(crate) struct Databases {
 }
 
 impl Databases {
-    /// No databases yet. `secrets` has their logins.
+    /// Creates an empty set. `secrets` provides the credentials.
     pub(crate) fn new(secrets: Secrets) -> Self {
         Databases { secrets, by_name: Mutex::default() }
     }
@@ -52,7 +51,7 @@ impl Databases {
         Box::new(PostgresServer::new(settings, self.secrets.clone()))
     }
 
-    /// Forgets all databases except these.
+    /// Drops the databases that are no longer used.
     pub(crate) fn retain(&self, is_used: impl Fn(&Settings) -> bool) {
         self.by_name.lock().retain(|_, (settings, _)| is_used(settings));
     }
@@ -100,7 +99,7 @@ impl Server for PostgresServer {
     }
 
     fn login(&self) -> Result<Login, String> {
-        // Read again, because connections are opened seldom, and the server may refuse the former password already.
+        // Reload the Secret: connections are opened rarely, and the server may already reject the old password.
         let values = self.secrets.latest();
         let [user, password] = ["username", "password"].map(|key| values.get(&self.secret, key));
         let user = String::from_utf8(user?.into())

@@ -1,4 +1,4 @@
-//! Connects to a loader's addresses, with TLS if a certificate is expected.
+//! Opens TCP and TLS connections to a loader.
 
 use std::error::Error;
 use std::io;
@@ -22,7 +22,7 @@ use crate::loaders::credentials::{ClientCertificate, Identity};
 /// The ALPN name of HTTP/2.
 const HTTP2: &[u8] = b"h2";
 
-/// Time limit for a connection, including the TLS handshake.
+/// The connect timeout, including the TLS handshake.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum and maximum of TCP_USER_TIMEOUT, after which the system closes a connection without acknowledgements. The
@@ -45,13 +45,13 @@ pub struct Dialer {
 #[derive(Clone, Debug)]
 struct Tls {
     expected: ServerRequirements,
-    /// Without a certificate of this node. Clones share the TLS sessions.
+    /// The connector without a client certificate. Clones share the TLS session cache.
     connector: HttpsConnector<HttpConnector>,
     certificate: Option<ClientCertificate>,
 }
 
 impl Dialer {
-    /// A dialer for HTTP/1.1. `load_timeout` is the time limit of a load.
+    /// Creates a dialer for HTTP/1.1.
     pub fn http(expected: Option<&ServerRequirements>, load_timeout: Duration) -> Self {
         Dialer::new(expected, load_timeout, false)
     }
@@ -70,7 +70,7 @@ impl Dialer {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
-        // Half of the time: if the machine is gone, another address can still be tried.
+        // Use half of the load timeout, to leave time for another address if the host is down.
         tcp.set_tcp_user_timeout(Some((load_timeout / 2).clamp(USER_TIMEOUT_RANGE.0, USER_TIMEOUT_RANGE.1)));
         let tls = expected.map(|expected| Tls {
             expected: expected.clone(),
@@ -80,7 +80,7 @@ impl Dialer {
         Dialer { tcp, tls, is_http2 }
     }
 
-    /// The same with a certificate of this node for connections with TLS.
+    /// Sets the client certificate for TLS connections.
     pub(crate) fn with_certificate(mut self, certificate: Option<ClientCertificate>) -> Self {
         if let Some(tls) = &mut self.tls {
             tls.certificate = certificate;
@@ -88,11 +88,11 @@ impl Dialer {
         self
     }
 
-    /// The certificate that new connections present; `None`: none. Connections with another one are not used for
-    /// further loads.
+    /// Returns the client certificate for new connections, if any. Connections that presented a different one are
+    /// retired.
     ///
     /// # Errors
-    /// If its Secret is missing or invalid.
+    /// Fails if its Secret is missing or invalid.
     pub(crate) fn identity(&self) -> Result<Option<Arc<Identity>>, String> {
         let certificate = self.tls.as_ref().and_then(|tls| tls.certificate.as_ref());
         certificate.map(ClientCertificate::current).transpose()
@@ -110,10 +110,10 @@ impl Dialer {
         result.map_err(|error| causes(&*error))
     }
 
-    /// Connects to one address without TLS, for protocols that begin so.
+    /// Connects to one address without TLS, for protocols that start in plaintext.
     ///
     /// # Errors
-    /// The reason why there is no connection.
+    /// Returns the reason if the connection fails.
     pub(crate) async fn dial_tcp(&self, address: SocketAddr) -> Result<TcpStream, String> {
         let plain = Dialer { tls: None, ..self.clone() };
         match plain.dial(address).await? {
@@ -129,7 +129,7 @@ impl Dialer {
             return Ok(MaybeHttpsStream::Http(self.tcp.call(url).await?));
         };
         let mut connector = match identity {
-            // Not shared: a resumed session would still stand for the former certificate.
+            // Use a new connector, because a resumed session would still authenticate with the old certificate.
             Some(identity) => tls_connector(self.tcp, &tls.expected, self.is_http2, Some(&identity)),
             None => tls.connector,
         };
@@ -159,13 +159,13 @@ fn tls_connector(
     HttpsConnector::new(tcp, config, true, Arc::new(FixedServerNameResolver::new(expected.name().clone())))
 }
 
-/// The TLS settings for a server that must have this certificate, and gets none of this node.
+/// Builds a TLS configuration that verifies the server and presents no client certificate.
 #[must_use]
 pub fn anonymous_config(expected: &ServerRequirements) -> ClientConfig {
     client_config(expected, None)
 }
 
-/// The same for a server that may get the certificate of this node.
+/// Builds a TLS configuration that verifies the server and presents `identity`, if any.
 pub(crate) fn client_config(expected: &ServerRequirements, identity: Option<&Identity>) -> ClientConfig {
     let config = ClientConfig::builder();
     let config = match expected.roots() {

@@ -1,4 +1,4 @@
-//! Failures of loads: a gRPC code, a message that begins with the loader's name, and a verdict about the source.
+//! Load failures: a gRPC code, a message prefixed with the loader's name, and a classification for the circuit breaker.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) const UNIMPLEMENTED: i32 = 12;
 /// gRPC code of a temporary failure.
 pub(crate) const UNAVAILABLE: i32 = 14;
 
-/// Further codes that blame the request: NOT_FOUND, ALREADY_EXISTS, PERMISSION_DENIED, ABORTED, UNAUTHENTICATED.
+/// Other client error codes: NOT_FOUND, ALREADY_EXISTS, PERMISSION_DENIED, ABORTED, UNAUTHENTICATED.
 const OTHER_REQUEST_FAULTS: [i32; 5] = [5, 6, 7, 10, 16];
 
 /// The reason why a load has no result.
@@ -52,7 +52,7 @@ impl From<LoadError> for Failure {
     }
 }
 
-/// The verdict for a gRPC code. A source that blames the request is available.
+/// Classifies a gRPC code. A client error shows that the source is available.
 pub(crate) fn verdict(code: i32) -> Verdict {
     match code {
         INVALID_ARGUMENT | FAILED_PRECONDITION | OUT_OF_RANGE | UNIMPLEMENTED => Verdict::Refused,

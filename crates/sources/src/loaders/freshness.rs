@@ -1,11 +1,11 @@
-//! Derives the ttl of an HTTP response from its headers, with the rules for shared caches (RFC 9111).
+//! Derives the TTL of an HTTP response from its headers, with the rules for shared caches (RFC 9111).
 
 use std::time::{Duration, SystemTime};
 
 use http::HeaderMap;
 use http::header::{AGE, AsHeaderName, CACHE_CONTROL, DATE, EXPIRES, VARY};
 
-/// The remaining ttl of a response; zero: it must not be cached; `None`: unlimited. `default` applies to responses
+/// The remaining TTL of a response; zero: it must not be cached; `None`: unlimited. `default` applies to responses
 /// without their own lifetime.
 ///
 /// The time that the response has spent in other caches (the header Age) is subtracted, because its value may be older
@@ -73,7 +73,7 @@ mod tests {
 
     const MINUTE: Option<Duration> = Some(Duration::from_secs(60));
 
-    /// The ttl in seconds for the headers in a text, one per line.
+    /// The TTL in seconds for the headers in a text, one per line.
     fn ttl_of(headers: &str, default: Option<Duration>) -> Option<u64> {
         let headers: HeaderMap = headers
             .lines()

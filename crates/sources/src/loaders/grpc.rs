@@ -36,8 +36,7 @@ const FRAMING_BYTES: usize = 64 << 10;
 /// Size limit of a response, to one key or to several: it fits the largest possible value.
 const MAX_RESPONSE_BYTES: usize = MAX_VALUE_BYTES as usize + FRAMING_BYTES;
 
-/// How often a call that was not processed is sent again. Servers close connections regularly, so the next one may be
-/// closing, too.
+/// How many times an unprocessed call is resent. Servers recycle connections, so the next one may be closing too.
 const MAX_RESENDS: usize = 3;
 
 /// Maximum length of the text that is quoted from a failure.
@@ -60,7 +59,7 @@ pub struct GrpcLoader {
 }
 
 impl GrpcLoader {
-    /// Creates a loader for `target`. At most `calls` run at the same time; `room` is the budget for their responses.
+    /// Creates a loader for `target` with at most `calls` concurrent calls, whose responses are charged to `budget`.
     #[must_use]
     pub(crate) fn new(
         name: String,
@@ -140,7 +139,7 @@ impl GrpcLoader {
         self.credentials.headers().map_err(|reason| failure(&self.name, UNAVAILABLE, reason))
     }
 
-    /// Calls the loader, and again if it has certainly not processed the call. A failure is returned with its code.
+    /// Calls the loader, resending the call if it was definitely not processed. Errors include their gRPC code.
     async fn call<Q, A>(&self, head: Head<'_>, message: Q, deadline: Instant) -> Result<A, (i32, Failure)>
     where
         Q: Message + Clone + Send + Sync + 'static,
@@ -181,7 +180,7 @@ impl GrpcLoader {
             }
             Ok(Err(status)) => status,
             Err(_) => {
-                // Either the key is slow or the loader is frozen: a new connection will show.
+                // Either the key is slow or the loader is frozen. A new connection will tell.
                 if is_silent {
                     self.connections.retire(&connection);
                 }
@@ -200,9 +199,8 @@ impl GrpcLoader {
             return Err(CallError { code, reason, verdict, is_unprocessed: false });
         };
         self.connections.retire(&connection);
-        // If a connection that worked before was silent during the call, it broke before the call, so the loader has
-        // not received it. A server that announces the end of a connection first answers the calls that it has
-        // accepted.
+        // If a previously working connection received nothing during the call, it was already broken and the loader
+        // never saw the call. A server that sends GOAWAY first completes the calls that it has accepted.
         let is_unprocessed = loss == CallLoss::Unprocessed
             || connection.has_goaway()
             || (connection.has_answered() && is_silent);
@@ -263,7 +261,7 @@ impl Source for GrpcLoader {
     }
 }
 
-/// A text of the loader as callers get it, without the secrets in the headers that were sent.
+/// Redacts and truncates a loader's message for callers.
 fn quoted(text: String, sent: &HeaderMap) -> String {
     hide_secrets(text, sent).chars().take(MAX_QUOTE_CHARS).collect()
 }

@@ -1,13 +1,13 @@
-//! The guard of a loader: a timeout, limits for loads in flight and in the queue, retries within a budget, and a
-//! circuit breaker.
+//! Protects a loader with a timeout, a concurrency limit, a bounded queue, a retry budget and a circuit breaker.
 //!
-//! Each group has its own guard, so that a slow or failing loader affects only its own group. The steps of a load:
+//! Each group has its own guard (a bulkhead), so that a slow or failing loader affects only that group. A load takes
+//! these steps:
 //!
-//! 1. [`Guard::admit`](Loader::admit) checks the breaker, and waits in a short queue for a place.
-//! 2. [`Guard::load`](Loader::load) checks the breaker again, because it may have opened meanwhile, and passes the
-//!    remaining time on, less a margin.
-//! 3. Temporary failures are retried, within the time limit and the retry budget.
-//! 4. The breaker records the result. A call for several keys counts once.
+//! * [`Guard::admit`](Loader::admit) checks the breaker, and waits in a short queue for a permit.
+//! * [`Guard::load`](Loader::load) checks the breaker again, because it may have opened in the meantime, and propagates
+//!   the deadline minus a margin.
+//! * Transient failures are retried, within the timeout and the retry budget.
+//! * The breaker records the result. A batch counts as one load.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,14 +34,14 @@ use crate::loaders::source::{KeyResults, PlainLoader, Source};
 /// With less time left, a load is not sent: the response could not arrive in time.
 const MIN_TIME: Duration = Duration::from_millis(1);
 
-/// The loader gets a deadline that is earlier by the remaining time divided by this, so that its own timeout error
-/// still arrives.
+/// The loader's deadline is shortened by the remaining time divided by this, so that its own timeout error can still
+/// arrive.
 const MARGIN_DIVISOR: u32 = 10;
 
 /// Upper limit of that margin: enough for a response within a cluster.
 const MAX_MARGIN: Duration = Duration::from_millis(10);
 
-/// A loader that cannot be overloaded, and always responds in time.
+/// A loader wrapper that enforces the concurrency limit and the timeout.
 pub struct Guard {
     source: Box<dyn Source>,
     group: Arc<str>,
@@ -144,7 +144,7 @@ impl Guard {
         };
         let place = timeout(self.queue_timeout, Arc::clone(&self.places).acquire_owned()).await;
         // The semaphore is never closed.
-        place.ok().and_then(Result::ok).ok_or_else(|| self.overloaded("no place became free in time"))
+        place.ok().and_then(Result::ok).ok_or_else(|| self.overloaded("the load timed out in the load queue"))
     }
 
     fn overloaded(&self, reason: &str) -> LoadError {
@@ -233,7 +233,7 @@ impl Guard {
         if self.source.max_keys() > 1 {
             let call = |deadline| self.source.load_many(LoadManyRequest { deadline, ..request.clone() });
             match self.call_with_retries(deadline, call).await {
-                // The loader has no such call, or its response is too large: load the keys one by one.
+                // The loader does not support batches, or the response is too large. Load the keys individually.
                 Err(Failure {
                     error: LoadError::Failed { code: UNIMPLEMENTED | OUT_OF_RANGE, .. }, ..
                 }) => {}
@@ -243,8 +243,8 @@ impl Guard {
         Ok(self.load_one_by_one(request, deadline).await)
     }
 
-    /// Loads the keys by single calls. They run in parallel as far as places are free, but only a few at a time, so
-    /// that one caller cannot flood the source.
+    /// Loads the keys with individual calls. They run concurrently while permits are available, but only a few at a
+    /// time, so that one caller cannot flood the source.
     async fn load_one_by_one(
         &self,
         LoadManyRequest { group, keys, .. }: LoadManyRequest,
@@ -315,7 +315,7 @@ impl Loader for Guard {
     }
 }
 
-/// If every key has failed, the failure that describes the source best. One refused key shows that the source is
+/// If every key failed, returns the failure that best describes the source. One rejected key shows that the source is
 /// available.
 fn common_failure(results: &[Result<Loaded, Failure>]) -> Option<&Failure> {
     let failures = results.iter().map(|result| result.as_ref().err()).collect::<Option<Vec<_>>>()?;

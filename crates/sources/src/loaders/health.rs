@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 
 use crate::loaders::breaker::{Circuit, Verdict};
 
-/// After this many consecutive failures a loader that has answered before counts as failing. Fewer may be due to single
-/// bad keys.
+/// The number of consecutive failures after which a previously healthy loader counts as failing. Fewer may be caused by
+/// individual bad keys.
 const MIN_FAILURES: u32 = 3;
 
 /// Maximum length of a reported failure.
@@ -49,8 +49,7 @@ impl LoadHistory {
                 state.failures = 0;
             }
             Verdict::Refused if state.has_answered => state.failures = 0,
-            // A loader that has refused every request so far is probably called in a wrong way, for example at a wrong
-            // path.
+            // A loader that has rejected every request is probably misconfigured, for example with the wrong path.
             Verdict::Refused | Verdict::Failed => {
                 state.failures = state.failures.saturating_add(1);
                 if let Some(LoadError::Failed { message, .. }) = error {
@@ -65,7 +64,7 @@ impl LoadHistory {
         Arc::clone(&self.state.lock().failure)
     }
 
-    /// The present health, given the state of the circuit breaker.
+    /// Returns the current health, given the state of the circuit breaker.
     pub(crate) fn health(&self, circuit: Circuit) -> Health {
         let state = self.state.lock();
         // If the first load fails, the loader's address is probably wrong.

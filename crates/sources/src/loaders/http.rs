@@ -32,7 +32,7 @@ use groupcache_settings::url::UrlTemplate;
 /// Maximum length of the text that is quoted from an error response.
 const MAX_QUOTE_BYTES: usize = 256;
 
-/// How much of an error response is read: more than is quoted, so that a secret in it is found whole.
+/// How much of an error response is read. It is more than is quoted, so that secrets are complete and can be redacted.
 const MAX_ERROR_BYTES: usize = 2 * MAX_HEADER_BYTES;
 
 /// The request header with the remaining time in milliseconds. Clients send the same header to nodes.
@@ -51,8 +51,7 @@ pub struct HttpLoader {
 }
 
 impl HttpLoader {
-    /// Creates a loader for the URLs of `template`, at the addresses of `resolver`. `room` is the budget for its
-    /// answers.
+    /// Creates a loader for the URLs of `template` at the addresses of `resolver`. Responses are charged to `budget`.
     pub(crate) fn new(
         settings: &LoaderSettings,
         template: UrlTemplate,
@@ -130,7 +129,7 @@ impl HttpLoader {
         let limit = MAX_VALUE_BYTES as usize;
         let declared = body.size_hint().exact().map(|len| usize::try_from(len).unwrap_or(usize::MAX));
         let too_large = || {
-            let reason = format!("the value is larger than {limit} bytes, the most a group may hold");
+            let reason = format!("the value is larger than {limit} bytes, the maximum value size");
             failure(&self.name, UNKNOWN, reason).with_verdict(Verdict::Refused)
         };
         if declared.is_some_and(|len| len > limit) {
@@ -195,7 +194,7 @@ fn grpc_code(status: StatusCode) -> i32 {
     }
 }
 
-/// The verdict for a status: the source fails or is overloaded, or it refuses the request.
+/// Classifies an HTTP status as a failure or overload of the source, or as a rejected request.
 fn verdict(status: StatusCode) -> Verdict {
     match status {
         StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => Verdict::Failed,
@@ -216,7 +215,7 @@ async fn read_quote(mut body: Incoming, sent: &HeaderMap) -> String {
     let is_cut = text.len() >= MAX_ERROR_BYTES;
     text.truncate(MAX_ERROR_BYTES);
     let text = hide_secrets(String::from_utf8_lossy(&text).into_owned(), sent);
-    // A secret at the end may be incomplete, and so still there.
+    // Drop the tail, which may hold a truncated secret that was not redacted.
     let length = text.len() - if is_cut { MAX_HEADER_BYTES.min(text.len()) } else { 0 };
     one_line(&text.as_bytes()[..length.min(MAX_QUOTE_BYTES)])
 }

@@ -1,6 +1,6 @@
-//! Reserves memory for a gRPC response after its length has arrived, and before the message itself is read.
+//! Reserves memory for a gRPC response after its length prefix has arrived and before the message is read.
 //!
-//! So each reservation has the size of the message, and not that of the largest possible one.
+//! Each reservation thus has the actual size of the message rather than the maximum.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

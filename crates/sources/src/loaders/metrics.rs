@@ -18,14 +18,14 @@ groupcache_process::metrics! {
         duration: Histogram(
             "groupcache_load_duration_seconds",
             &[GROUP, ("outcome", &["value", "not_found", "error"])],
-            "Time a load took at the loader",
+            "Latency of loader calls",
             seconds,
         ),
         queue_wait: Histogram("groupcache_load_queue_wait_seconds", &[GROUP], "Time that a load waited in the queue", seconds),
         shed: Counter(
             "groupcache_loads_shed_total",
             &[GROUP],
-            "Loads refused because too many were in flight or queued",
+            "Loads rejected because too many were in flight or queued",
         ),
         retries: Counter("groupcache_load_retries_total", &[GROUP], "Retries of failed loads"),
         refused: Counter(

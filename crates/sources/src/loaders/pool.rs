@@ -1,4 +1,4 @@
-//! Connections to an HTTP loader: idle ones are reused, and new ones are opened to the address that responds first.
+//! The connection pool for an HTTP loader. It reuses idle connections, and races addresses when it opens new ones.
 
 use std::collections::HashMap;
 use std::io;
@@ -30,7 +30,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before the next address is tried in parallel, as in RFC 8305.
 const HEAD_START: Duration = Duration::from_millis(250);
 
-/// How long other addresses are preferred to one that did not respond; it doubles each further time.
+/// How long an unresponsive address is deprioritized at first. The time doubles with each failure.
 const MIN_AVOIDANCE: Duration = Duration::from_secs(2);
 
 /// The limit for doubling that time.
@@ -74,7 +74,7 @@ struct Avoidance {
 pub struct Connection {
     requests: SendRequest<Full<Bytes>>,
     address: SocketAddr,
-    /// The certificate of this node that the loader knows from this connection.
+    /// The client certificate presented on this connection.
     identity: Option<Arc<Identity>>,
 }
 
@@ -183,7 +183,7 @@ impl Pool {
         request.headers_mut().insert(HOST, self.host.clone());
         let mut attempt = Attempt { pool: self, address: connection.address, has_ended: false };
         let response = connection.requests.send_request(request).await;
-        // A machine that acknowledges nothing is avoided, including the idle connections to it.
+        // Avoid a host that does not acknowledge packets, and drop the idle connections to it.
         attempt.has_ended = !response.as_ref().is_err_and(is_tcp_timeout);
         if response.is_ok() {
             self.state.lock().avoided.remove(&connection.address);
@@ -225,7 +225,7 @@ impl Pool {
         Ok(Connection { requests, address, identity })
     }
 
-    /// The addresses in the order of attempts: each load starts with another one, and avoided ones come last.
+    /// Orders the addresses round-robin, with the avoided ones last.
     fn ordered(self: &Arc<Self>, addresses: &[SocketAddr]) -> Vec<SocketAddr> {
         let first = self.next.fetch_add(1, Ordering::Relaxed) % addresses.len().max(1);
         let (before, from) = addresses.split_at(first);
@@ -243,7 +243,7 @@ impl Pool {
         [others, avoided].concat()
     }
 
-    /// Checks whether an avoided address responds again, so that no load is lost to find out.
+    /// Probes an avoided address, so that no load has to be risked on it.
     async fn probe(self: Arc<Self>, address: SocketAddr) {
         let Ok(mut connection) = self.connect(address).await else { return };
         let mut request = Request::new(Full::default());
@@ -262,7 +262,7 @@ impl Pool {
     }
 }
 
-/// Whether the system has closed the connection because the other end acknowledged nothing.
+/// Whether the kernel closed the connection because the peer stopped acknowledging packets.
 fn is_tcp_timeout(error: &hyper::Error) -> bool {
     find_cause::<io::Error>(error).is_some_and(|error| error.kind() == io::ErrorKind::TimedOut)
 }

@@ -15,10 +15,10 @@ use groupcache_settings::address::is_forbidden;
 /// How long addresses are used before the next look-up: pods come and go within seconds, and a look-up is cheap.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The same after a connection to one of them has failed.
+/// The refresh interval after a connection failure.
 const SUSPECT_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Time limit of a look-up.
+/// The timeout for a lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum number of addresses that are used for one loader.
@@ -142,7 +142,7 @@ impl Shared {
     }
 }
 
-/// Removes forbidden addresses: no loader may have a link-local address, where clouds provide credentials.
+/// Filters out link-local addresses, where cloud metadata services expose credentials.
 fn allowed(found: Vec<SocketAddr>) -> io::Result<Arc<[SocketAddr]>> {
     let (refused, mut allowed): (Vec<_>, Vec<_>) =
         found.into_iter().partition(|address| is_forbidden(address.ip()));

@@ -1,6 +1,6 @@
-//! Retries of failed loads: which failures are retried, after which delay, and how many retries are allowed.
+//! The retry policy for loads: retryable errors, exponential backoff and the retry budget.
 //!
-//! Retries add at most a fifth to the loads of a failing source. That bridges short faults without overloading a source
+//! Retries add at most 20% to the loads of a failing source. That rides out brief failures without overloading a source
 //! that is down.
 
 use std::time::Duration;
@@ -17,13 +17,13 @@ const MIN_BACKOFF: Duration = Duration::from_millis(25);
 /// The longest delay.
 const MAX_BACKOFF: Duration = Duration::from_millis(250);
 
-/// This many loads pay for one retry.
+/// The number of loads that earn one retry.
 const LOADS_PER_RETRY: u32 = 5;
 
-/// Retries that are available at the start, before any load has paid for one.
+/// The initial balance of retries.
 const INITIAL_RETRIES: u32 = 3;
 
-/// Maximum number of retries that loads can save up.
+/// The maximum balance of retries.
 const MAX_SAVED_RETRIES: u32 = 10;
 
 /// With few loads, one retry per interval is free.
@@ -35,14 +35,14 @@ pub(crate) fn is_retryable(error: &LoadError) -> bool {
     matches!(error, LoadError::Failed { code: UNAVAILABLE | DEADLINE_EXCEEDED, .. })
 }
 
-/// The delay after this number of attempts. It grows each time, and is random, so that loads do not retry at the same
-/// moment.
+/// Returns the exponential backoff after this many attempts, with jitter so that loads do not retry in lockstep.
 pub(crate) fn backoff(attempts: u32) -> Duration {
     let doubled = MIN_BACKOFF.saturating_mul(1 << attempts.saturating_sub(1).min(16));
     doubled.min(MAX_BACKOFF).mul_f64(rand::random_range(0.5..=1.0))
 }
 
-/// Limits retries to a fraction of the loads: each load pays in, each retry costs [`LOADS_PER_RETRY`].
+/// A token bucket that limits retries to a fraction of the loads. Each load deposits one token, and each retry costs
+/// [`LOADS_PER_RETRY`].
 #[derive(Debug)]
 pub(crate) struct RetryBudget(Mutex<Account>);
 
@@ -64,7 +64,7 @@ impl RetryBudget {
         account.saved_loads = (account.saved_loads + 1).min(MAX_SAVED_RETRIES * LOADS_PER_RETRY);
     }
 
-    /// True if a retry is allowed; this also pays for it.
+    /// Withdraws the cost of a retry, and returns whether the retry is allowed.
     pub(crate) fn try_retry(&self) -> bool {
         let mut account = self.0.lock();
         if let Some(rest) = account.saved_loads.checked_sub(LOADS_PER_RETRY) {

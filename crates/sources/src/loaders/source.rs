@@ -1,4 +1,4 @@
-//! The trait of loaders inside a guard. Unlike the group's `Loader`, its failures include a verdict about the source.
+//! The trait for loaders inside a guard. Unlike the group's `Loader`, it classifies failures for the circuit breaker.
 
 use futures::future::BoxFuture;
 use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded, Loader};

@@ -1,4 +1,4 @@
-//! The SQL loader: one query of a PostgreSQL database for one key and for many.
+//! The SQL loader, which loads one key or a batch with a single PostgreSQL query.
 
 use std::sync::Arc;
 
@@ -18,11 +18,11 @@ use crate::loaders::failure::{
 };
 use crate::loaders::source::{KeyResults, Source};
 
-/// Size limit of an answer, to one key or to several. The memory is reserved before the size is known, so this is the
-/// size that few answers exceed. A larger value is read with a second query.
+/// The size limit of a query result. Memory is reserved before the size is known, so this is a size that few results
+/// exceed. A larger value is read with a second query.
 const ANSWER_BYTES: usize = 1 << 20;
 
-/// Size limit of an answer with one large value.
+/// The size limit of a result with one large value.
 const LARGE_ANSWER_BYTES: usize = MAX_VALUE_BYTES as usize;
 
 /// Loads values with a query.
@@ -36,7 +36,7 @@ pub(crate) struct SqlLoader {
 }
 
 impl SqlLoader {
-    /// Creates a loader for `query`. `room` is the budget for its answers.
+    /// Creates a loader for `query`. Results are charged to `budget`.
     pub(crate) fn new(name: String, database: Database, query: Arc<str>, room: GroupBudget) -> Self {
         let batch_limit = BatchLimit::default();
         // Every database can load several keys.
@@ -85,7 +85,7 @@ impl SqlLoader {
             Error::Unavailable(_) | Error::Disconnected(_) => {
                 failure(&self.name, UNAVAILABLE, format!("the database: {error}"))
             }
-            // A code that blames the request, but the query is the same for every key.
+            // The code is a client error, but the query fails for every key, so the source counts as failing.
             Error::Query(_) => failure(&self.name, FAILED_PRECONDITION, format!("its query fails: {error}"))
                 .with_verdict(Verdict::Failed),
             // The guard then loads the keys one by one.

@@ -1,4 +1,4 @@
-//! A gRPC loader with addresses that are dead, silent, new or removed.
+//! Tests a gRPC loader whose addresses are dead, unresponsive, new or removed.
 
 use std::io;
 

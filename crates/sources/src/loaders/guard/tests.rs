@@ -1,4 +1,4 @@
-//! Guards of loaders that hang, fail and recover, on a paused clock.
+//! Tests guards around loaders that hang, fail and recover, with a paused clock.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -102,7 +102,7 @@ async fn a_load_is_refused_at_once_if_places_and_queue_are_full() {
     assert!(refused.to_string().contains("its queue is full"), "{refused}");
     assert_eq!(start.elapsed(), Duration::ZERO);
     let late = queued.await.unwrap().unwrap_err();
-    assert!(late.to_string().contains("no place became free in time"), "{late}");
+    assert!(late.to_string().contains("timed out in the load queue"), "{late}");
     assert_eq!(start.elapsed(), Duration::from_millis(250));
     for place in places {
         assert!(matches!(place.await.unwrap(), Err(LoadError::Failed { .. })));
@@ -335,7 +335,7 @@ async fn a_call_for_several_keys_counts_once_for_the_breaker() {
     }
     assert_eq!((guard.circuit(), most.load(Ordering::Relaxed)), (Circuit::Closed, 0));
 
-    // One refused key shows that the source is available.
+    // One rejected key shows that the source is available.
     let (guard, _) = batch_guard(4, |request| {
         let mut answers: LoadResults = vec![Err(failure("several", UNKNOWN, "bad row")); request.keys.len()];
         answers[1] = Err(failure("several", 9, "not this key"));

@@ -1,4 +1,4 @@
-//! An HTTP loader with addresses that are dead or silent, or that change.
+//! Tests an HTTP loader whose addresses are dead, unresponsive or changing.
 
 use std::io;
 use std::path::PathBuf;
