@@ -33,15 +33,15 @@ pub(crate) const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 /// The delay before retrying a stream that the node rejected. The node may not have been ready, or may not have known
 /// the token yet.
-const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The retry delay for a node whose release does not support the stream. A newer node may replace it at the same
 /// address.
-const UNIMPLEMENTED_PAUSE: Duration = Duration::from_secs(60);
+const UNIMPLEMENTED_BACKOFF: Duration = Duration::from_secs(60);
 
 /// How long a call waits for a slot before another stream is opened. Cache hits complete faster than this, so the calls
 /// holding the slots must be waiting for loads.
-const PATIENCE: Duration = Duration::from_millis(20);
+const SLOT_WAIT_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Batches the calls to one node.
 #[derive(Debug, Default)]
@@ -77,9 +77,7 @@ impl Batcher {
             return Err(CallError::Failed(Failure::Deadline));
         };
         guard.is_answered = true;
-        answer.unwrap_or_else(|_| {
-            Err(CallError::Failed(Failure::ConnectionLost("stream closed".to_owned())))
-        })
+        answer.unwrap_or_else(|_| Err(CallError::Failed(Failure::ConnectionLost("stream closed".to_owned()))))
     }
 
     /// Subscribes to the owners that the node reports.
@@ -103,7 +101,7 @@ impl Batcher {
             self.full.notified().await;
             if !self.calls.lock().is_blocked(*overdue) {
                 let last = self.calls.lock().last_id;
-                sleep(PATIENCE).await;
+                sleep(SLOT_WAIT_TIMEOUT).await;
                 *overdue = last;
             }
             if self.calls.lock().is_blocked(*overdue) {
@@ -136,16 +134,16 @@ impl Batcher {
         }
         let lost = calls.remove_lost(stream);
         drop(calls);
-        for (place, caller) in lost.into_iter().enumerate() {
+        for (index, caller) in lost.into_iter().enumerate() {
             let reason = reason.to_owned();
             let failure =
-                if place == 0 { Failure::ConnectionLost(reason) } else { Failure::LostWithOthers(reason) };
+                if index == 0 { Failure::ConnectionLost(reason) } else { Failure::LostWithOthers(reason) };
             let _ = caller.send(Err(CallError::Failed(failure)));
         }
     }
 
     /// Falls back to unary calls, for both pending and future calls.
-    fn use_separate_calls(&self) {
+    fn use_unary_calls(&self) {
         let mut calls = self.calls.lock();
         calls.is_open = false;
         let stream = calls.stream;
@@ -273,9 +271,9 @@ pub(crate) async fn run(batcher: Arc<Batcher>, channel: Channel, token: Option<T
             }
             Err(status) => {
                 // The unary calls will return the node's own error to the application.
-                batcher.use_separate_calls();
+                batcher.use_unary_calls();
                 let is_old_release = status.code() == Code::Unimplemented;
-                sleep(if is_old_release { UNIMPLEMENTED_PAUSE } else { REFUSED_PAUSE }).await;
+                sleep(if is_old_release { UNIMPLEMENTED_BACKOFF } else { REJECTED_BACKOFF }).await;
             }
         }
     }

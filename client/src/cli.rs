@@ -7,17 +7,17 @@
 
 pub mod args;
 mod call;
-mod change;
 pub mod check_list;
 mod describe;
+mod fanout;
 mod fill;
 pub mod found;
 pub mod inspect;
 mod load;
 pub mod output;
 mod screen;
-mod survey;
 mod update;
+mod writes;
 
 use std::io::{self, ErrorKind, Write, stderr};
 use std::process::ExitCode;
@@ -38,16 +38,16 @@ pub async fn run(shared: &SharedArgs, command: &Command) -> anyhow::Result<Outco
             update::remove_if(shared, group, keys, *etag).await
         }
         Command::Remove { group, keys, source_version, if_match: None } => {
-            change::remove(shared, group, keys, *source_version).await
+            writes::remove(shared, group, keys, *source_version).await
         }
         Command::Set { of, value, ttl, condition: Some(condition), .. } => {
             update::set_if(shared, of, value.as_deref(), *ttl, condition).await
         }
         Command::Set { of, value, ttl, source_version, condition: None } => {
-            change::set(shared, &of.group, &of.key, value.as_deref(), *ttl, *source_version).await
+            writes::set(shared, &of.group, &of.key, value.as_deref(), *ttl, *source_version).await
         }
         Command::Update(command) => update::run(shared, command).await,
-        Command::Flush { group, yes } => change::flush(shared, group, *yes).await,
+        Command::Flush { group, yes } => writes::flush(shared, group, *yes).await,
         Command::Describe => describe::describe(shared).await,
         Command::Inspect(command) => inspect::run(shared, command).await,
         Command::Load(load) => load::load(shared, load).await,
@@ -62,7 +62,7 @@ pub fn exit_code(program: &str, shared: &SharedArgs, result: anyhow::Result<Outc
         Ok(Outcome::Failed) => ExitCode::FAILURE,
         Ok(Outcome::NoSuchKey) => ExitCode::from(output::NO_SUCH_KEY),
         Ok(Outcome::ConditionFailed) => ExitCode::from(output::CONDITION_FAILED),
-        Err(error) if is_reader_gone(&error) => ExitCode::from(output::READER_GONE),
+        Err(error) if is_broken_pipe(&error) => ExitCode::from(output::BROKEN_PIPE),
         Err(error) => {
             let hint = shared.hint(&format!("{error:#}")).unwrap_or_default();
             // If stderr is closed, only the exit code remains.
@@ -73,6 +73,6 @@ pub fn exit_code(program: &str, shared: &SharedArgs, result: anyhow::Result<Outc
 }
 
 /// True if the output pipe was closed. Network errors have a different type and do not match.
-fn is_reader_gone(error: &anyhow::Error) -> bool {
+fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::BrokenPipe)
 }

@@ -13,7 +13,7 @@ use tonic::{Code, Request, Response, Status};
 
 pub use crate::answer::{Answer, Source, Value};
 use crate::batcher::MAX_ANSWER_BYTES;
-use crate::client::filling::MissingValues;
+use crate::client::filling::InFlightFills;
 use crate::config::{Builder, MAX_ATTEMPTS};
 use crate::error::{ConnectError, Failure, RemoveError, is_loader_failure, root_cause};
 use crate::near::NearCache;
@@ -55,7 +55,7 @@ struct Inner {
     throttle: RetryThrottle,
     token: Option<Token>,
     near: Option<NearCache>,
-    missing: MissingValues,
+    missing: InFlightFills,
     attempts: AtomicU64,
     failed: AtomicU64,
     retries: AtomicU64,
@@ -141,7 +141,7 @@ impl Client {
             throttle: RetryThrottle::default(),
             token: config.token.clone(),
             near: config.near.map(NearCache::new),
-            missing: MissingValues::default(),
+            missing: InFlightFills::default(),
             attempts: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             retries: AtomicU64::new(0),
@@ -173,7 +173,7 @@ impl Client {
         source_version: Option<u64>,
     ) -> Result<(), RemoveError> {
         let key = key.into();
-        let _change = self.inner.near.as_ref().map(|near| near.start_change(std::slice::from_ref(&key)));
+        let _write = self.inner.near.as_ref().map(|near| near.start_write(std::slice::from_ref(&key)));
         let request = cache::RemoveRequest { group: group.to_owned(), key, source_version };
         let call = |mut client: Service, request| async move { client.remove(request).await };
         self.call(self.inner.change_deadline, request, call).await?;
@@ -185,7 +185,7 @@ impl Client {
     /// # Errors
     /// Same as [`Client::remove`].
     pub async fn remove_many(&self, group: &str, keys: Vec<Bytes>) -> Result<(), RemoveError> {
-        let _change = self.inner.near.as_ref().map(|near| near.start_change(&keys));
+        let _write = self.inner.near.as_ref().map(|near| near.start_write(&keys));
         let request = cache::RemoveManyRequest { group: group.to_owned(), keys };
         let call = |mut client: Service, request| async move { client.remove_many(request).await };
         self.call(self.inner.change_deadline, request, call).await?;
@@ -208,7 +208,7 @@ impl Client {
         let SetOptions { ttl, source_version } = options;
         let ttl_ms = ttl.map(millis);
         let (key, value) = (key.into(), value.into());
-        let _change = self.inner.near.as_ref().map(|near| near.start_change(std::slice::from_ref(&key)));
+        let _write = self.inner.near.as_ref().map(|near| near.start_write(std::slice::from_ref(&key)));
         let request = cache::SetRequest { group: group.to_owned(), key, value, ttl_ms, source_version };
         let call = |mut client: Service, request| async move { client.set(request).await };
         self.call(self.inner.change_deadline, request, call).await?;
@@ -220,7 +220,7 @@ impl Client {
     /// # Errors
     /// Same as [`Client::remove`].
     pub async fn flush(&self, group: &str) -> Result<(), RemoveError> {
-        let _change = self.inner.near.as_ref().map(NearCache::start_flush);
+        let _write = self.inner.near.as_ref().map(NearCache::start_flush);
         let request = cache::FlushRequest { group: group.to_owned() };
         let call = |mut client: Service, request| async move { client.flush(request).await };
         self.call(self.inner.change_deadline, request, call).await?;

@@ -49,7 +49,7 @@ pub(crate) struct NearCache {
     groups: RwLock<BTreeSet<String>>,
     hasher: RandomState,
     /// The number of writes through this client, per partition.
-    change_counts: Box<[AtomicU64]>,
+    write_counts: Box<[AtomicU64]>,
 }
 
 #[derive(Clone)]
@@ -63,11 +63,11 @@ struct Entry {
 pub(crate) struct Miss {
     name: Vec<u8>,
     partition: usize,
-    change_count: u64,
+    write_count: u64,
 }
 
 /// Invalidates the written keys when dropped, whether or not the write succeeded.
-pub(crate) struct ForgetOnDrop<'a> {
+pub(crate) struct InvalidateOnDrop<'a> {
     near: &'a NearCache,
     /// `None`: all keys.
     keys: Option<Vec<Bytes>>,
@@ -87,7 +87,7 @@ impl NearCache {
             u32::try_from(name.len() + bytes + ENTRY_OVERHEAD).unwrap_or(u32::MAX)
         };
         let entries = Cache::builder().max_capacity(bounds.max_bytes).weigher(weight).time_to_live(max_age);
-        let change_counts = (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();
+        let write_counts = (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();
         NearCache {
             entries: entries.build(),
             max_age,
@@ -95,7 +95,7 @@ impl NearCache {
             large_bytes: bounds.max_bytes / MAX_UNCOUNTED / 10,
             groups: RwLock::default(),
             hasher: RandomState::new(),
-            change_counts,
+            write_counts,
         }
     }
 
@@ -107,7 +107,7 @@ impl NearCache {
         let name = entry_name(group, key);
         // Read the counter before the lookup, to detect a write that completes during it.
         let partition = self.partition(key);
-        let change_count = self.change_counts[partition].load(Ordering::Acquire);
+        let write_count = self.write_counts[partition].load(Ordering::Acquire);
         let now = Instant::now();
         match self.entries.get(&name).filter(|entry| now < entry.expires_at) {
             Some(Entry { mut answer, stored_at, .. }) => {
@@ -116,7 +116,7 @@ impl NearCache {
                 answer.ttl = answer.ttl.map(|ttl| ttl.saturating_sub(elapsed));
                 Ok(answer)
             }
-            None => Err(Miss { name, partition, change_count }),
+            None => Err(Miss { name, partition, write_count }),
         }
     }
 
@@ -125,7 +125,7 @@ impl NearCache {
         // Stale results are not cached, nor is "not found" without a TTL.
         let default_ttl = if answer.bytes.is_some() { self.max_age } else { Duration::ZERO };
         let ttl = answer.ttl.unwrap_or(default_ttl).min(self.max_age);
-        let is_unchanged = || self.change_counts[miss.partition].load(Ordering::Acquire) == miss.change_count;
+        let is_unchanged = || self.write_counts[miss.partition].load(Ordering::Acquire) == miss.write_count;
         if ttl.is_zero() || answer.source == Source::Stale || !is_unchanged() {
             return;
         }
@@ -148,13 +148,13 @@ impl NearCache {
     }
 
     /// Starts a write to these keys. Drop the guard when the write completes.
-    pub(crate) fn start_change(&self, keys: &[Bytes]) -> ForgetOnDrop<'_> {
-        ForgetOnDrop { near: self, keys: Some(keys.to_vec()) }
+    pub(crate) fn start_write(&self, keys: &[Bytes]) -> InvalidateOnDrop<'_> {
+        InvalidateOnDrop { near: self, keys: Some(keys.to_vec()) }
     }
 
     /// Starts a Flush. Drop the guard when it completes.
-    pub(crate) fn start_flush(&self) -> ForgetOnDrop<'_> {
-        ForgetOnDrop { near: self, keys: None }
+    pub(crate) fn start_flush(&self) -> InvalidateOnDrop<'_> {
+        InvalidateOnDrop { near: self, keys: None }
     }
 
     /// The partition of a key, the same in all groups.
@@ -163,19 +163,19 @@ impl NearCache {
     }
 }
 
-impl Drop for ForgetOnDrop<'_> {
+impl Drop for InvalidateOnDrop<'_> {
     fn drop(&mut self) {
         match &self.keys {
             Some(keys) => {
                 for key in keys {
-                    self.near.change_counts[self.near.partition(key)].fetch_add(1, Ordering::AcqRel);
+                    self.near.write_counts[self.near.partition(key)].fetch_add(1, Ordering::AcqRel);
                 }
                 for group in &*self.near.groups.read() {
                     keys.iter().for_each(|key| self.near.entries.invalidate(&entry_name(group, key)));
                 }
             }
             None => {
-                for count in &self.near.change_counts {
+                for count in &self.near.write_counts {
                     count.fetch_add(1, Ordering::AcqRel);
                 }
                 self.near.entries.invalidate_all();
@@ -228,15 +228,15 @@ mod tests {
 
     /// Catches: an answer that is stored although a Remove has ended since the Get was sent.
     #[test]
-    fn an_answer_to_a_get_from_before_a_change_is_not_stored() {
+    fn the_result_of_a_get_from_before_a_write_is_not_cached() {
         let near = near();
         put(&near, "g", "a", &answer(Some("old"), None));
         put(&near, "g", "b", &answer(Some("old"), None));
-        let change = near.start_change(&[Bytes::from("a")]);
+        let change = near.start_write(&[Bytes::from("a")]);
         assert!(near.look_up("g", b"a").is_ok(), "it has not succeeded yet");
         drop(change);
         let miss = near.look_up("g", b"a").expect_err("it is forgotten");
-        drop(near.start_change(&[Bytes::from("a")]));
+        drop(near.start_write(&[Bytes::from("a")]));
         near.store("g", &miss, &answer(Some("old"), None));
         assert!(near.look_up("g", b"a").is_err());
         assert!(near.look_up("g", b"b").is_ok());
@@ -247,13 +247,13 @@ mod tests {
     /// Fails if a write under one group name leaves the old value cached under an alias, or lets an in-flight Get under
     /// the alias cache it.
     #[test]
-    fn a_change_by_one_name_of_a_group_deletes_the_answers_under_all_names() {
+    fn a_write_invalidates_the_key_under_every_alias_of_its_group() {
         let near = near();
         put(&near, "users", "a", &answer(Some("old"), None));
         put(&near, "people", "a", &answer(Some("old"), None));
         put(&near, "people", "b", &answer(Some("other"), None));
         let miss = near.look_up("persons", b"a").expect_err("it is not there");
-        drop(near.start_change(&[Bytes::from("a")]));
+        drop(near.start_write(&[Bytes::from("a")]));
         near.store("persons", &miss, &answer(Some("old"), None));
         assert!(["users", "people", "persons"].iter().all(|name| near.look_up(name, b"a").is_err()));
         assert!(near.look_up("people", b"b").is_ok());

@@ -29,15 +29,15 @@ use crate::batcher::{self, Batcher};
 use crate::config::Builder;
 use crate::dial::{dial, dial_later};
 use crate::error::root_cause;
+use crate::hot_keys::HotKeys;
 use crate::owners::Owners;
-use crate::popular::PopularKeys;
 use crate::resolve::Resolve;
 
-/// The initial reconnect backoff. It doubles after each failure, up to [`LONGEST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// The initial reconnect backoff. It doubles after each failure, up to [`MAX_BACKOFF`].
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The maximum reconnect backoff, which bounds how long a recovered node stays unused.
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The minimum interval between address resolutions, even after failures.
 const MIN_RESOLVE_PAUSE: Duration = Duration::from_millis(250);
@@ -77,7 +77,7 @@ impl Connections {
 pub(crate) struct Nodes {
     shared: Arc<Shared>,
     next: AtomicUsize,
-    popular: PopularKeys,
+    hot_keys: HotKeys,
     connect_timeout: Duration,
     _watching: AbortOnDropHandle<()>,
 }
@@ -105,7 +105,7 @@ impl Nodes {
         Nodes {
             shared,
             next: AtomicUsize::new(0),
-            popular: PopularKeys::new(),
+            hot_keys: HotKeys::new(),
             connect_timeout: config.connect_timeout,
             _watching: AbortOnDropHandle::new(watching),
         }
@@ -117,14 +117,14 @@ impl Nodes {
         let Connections { open, owners } = &*self.shared.connections.borrow();
         let start = self.next.fetch_add(1, Ordering::Relaxed);
         if let Some(key) = key.filter(|_| except.is_none())
-            && !self.popular.record(start, key)
-            && let places @ [_, ..] = owners.of(key)
+            && !self.hot_keys.record(start, key)
+            && let indexes @ [_, ..] = owners.of(key)
         {
-            return Some(open[places[start % places.len()]].clone());
+            return Some(open[indexes[start % indexes.len()]].clone());
         }
-        let mut in_turn = (0..open.len()).map(|step| &open[start.wrapping_add(step) % open.len()]);
-        let first = in_turn.clone().next()?;
-        Some(in_turn.find(|node| Some(node.address) != except).unwrap_or(first).clone())
+        let mut round_robin = (0..open.len()).map(|step| &open[start.wrapping_add(step) % open.len()]);
+        let first = round_robin.clone().next()?;
+        Some(round_robin.find(|node| Some(node.address) != except).unwrap_or(first).clone())
     }
 
     /// Like `pick`, but waits for a connection until the deadline or the connect timeout, whichever comes first.
@@ -152,14 +152,14 @@ impl Nodes {
     pub(crate) fn split_by_owner(&self, keys: &[Bytes]) -> Vec<Vec<usize>> {
         let owners = &self.shared.connections.borrow().owners;
         let mut parts: Vec<(&[usize], Vec<usize>)> = Vec::new();
-        for (place, key) in keys.iter().enumerate() {
+        for (index, key) in keys.iter().enumerate() {
             let owner = owners.of(key);
             match parts.iter_mut().find(|(other, _)| *other == owner) {
-                Some((_, places)) => places.push(place),
-                None => parts.push((owner, vec![place])),
+                Some((_, indexes)) => indexes.push(index),
+                None => parts.push((owner, vec![index])),
             }
         }
-        parts.into_iter().map(|(_, places)| places).collect()
+        parts.into_iter().map(|(_, indexes)| indexes).collect()
     }
 
     /// Waits until all resolved addresses are connected; returns false if the deadline passes first.
@@ -261,7 +261,7 @@ async fn watch_addresses(shared: Arc<Shared>, resolver: Arc<dyn Resolve>, config
 
 /// Connects, adds the connection to the list, and reconnects whenever it breaks.
 async fn keep_connected(shared: Arc<Shared>, address: SocketAddr, number: usize, config: Builder) {
-    let mut pause = FIRST_PAUSE;
+    let mut pause = MIN_BACKOFF;
     loop {
         let dialed = async {
             Ok::<_, tonic::transport::Error>((dial(&config, address).await?, dial_later(&config, address)?))
@@ -274,14 +274,14 @@ async fn keep_connected(shared: Arc<Shared>, address: SocketAddr, number: usize,
                 if let Some(reason) = use_connection(&shared, node, &config).await {
                     shared.report_failure(format!("{address}: {reason}"));
                 }
-                if connected.elapsed() > LONGEST_PAUSE {
-                    pause = FIRST_PAUSE;
+                if connected.elapsed() > MAX_BACKOFF {
+                    pause = MIN_BACKOFF;
                 }
             }
             Err(error) => shared.report_failure(format!("{address}: {}", root_cause(&error))),
         }
         sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        pause = (pause * 2).min(MAX_BACKOFF);
     }
 }
 

@@ -22,9 +22,9 @@ impl Owners {
         };
         let members: Vec<_> = newest.owners.iter().map(|name| Member::active(name, "")).collect();
         let leads_to =
-            |name: &str, place: usize| reports[place].as_ref().is_some_and(|report| report.node == name);
-        let places = |name: &String| (0..reports.len()).filter(|place| leads_to(name, *place)).collect();
-        Owners { ring: Ring::new(&members), connections: newest.owners.iter().map(places).collect() }
+            |name: &str, index: usize| reports[index].as_ref().is_some_and(|report| report.node == name);
+        let indexes = |name: &String| (0..reports.len()).filter(|index| leads_to(name, *index)).collect();
+        Owners { ring: Ring::new(&members), connections: newest.owners.iter().map(indexes).collect() }
     }
 
     /// Returns the indexes of the connections to the key's owner, which are empty if it is unknown or not connected.

@@ -52,7 +52,8 @@ impl Tls {
         let found = rustls_native_certs::load_native_certs();
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(found.certs);
-        let reason = found.errors.first().map_or("the system trust store is empty".to_owned(), ToString::to_string);
+        let reason =
+            found.errors.first().map_or("the system trust store is empty".to_owned(), ToString::to_string);
         Self::trusting(roots, reason)
     }
 

@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_token_is_refused_and_not_repeated_in_the_error() {
+    fn an_invalid_token_is_rejected_and_not_included_in_the_error() {
         for text in ["", " \n", "two words", "line\nbreak", "\u{0}", "\u{1F980}"] {
             assert_eq!(Token::new(text).unwrap_err(), TokenError::Malformed);
         }

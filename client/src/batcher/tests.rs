@@ -11,8 +11,8 @@ use super::*;
 #[tokio::test]
 async fn calls_that_wait_for_a_stream_fail_when_the_connection_is_given_up() {
     // A port that accepts connections and never answers.
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = format!("http://{}", silent.local_addr().unwrap());
+    let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("http://{}", unresponsive.local_addr().unwrap());
     let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
     let batcher = Arc::new(Batcher::default());
     let running = tokio::spawn(run(batcher.clone(), channel, None));

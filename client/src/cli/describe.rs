@@ -7,12 +7,12 @@ use groupcache_proto::cluster::{DescribeRequest, DescribeResponse, MemberState};
 use serde_json::{Value, json};
 
 use crate::cli::args::SharedArgs;
+use crate::cli::fanout::{Fanout, Reply};
 use crate::cli::output::{Outcome, Output};
-use crate::cli::survey::{Reply, Survey};
 
 pub(crate) async fn describe(shared: &SharedArgs) -> anyhow::Result<Outcome> {
     let call = async |channel, request| ClusterServiceClient::new(channel).describe(request).await;
-    let replies = Survey::new(shared).await?.ask(DescribeRequest {}, call).await;
+    let replies = Fanout::new(shared).await?.ask(DescribeRequest {}, call).await;
     let failed = replies.iter().any(|reply| reply.answer.is_err());
     let mut reports = Vec::new();
     for Reply { address, answer } in replies {

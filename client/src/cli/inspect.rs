@@ -5,43 +5,43 @@ use groupcache_proto::inspection::from_printable;
 
 use crate::cli::args::SharedArgs;
 use crate::cli::check_list;
-use crate::cli::inspect::answers::Answers;
+use crate::cli::fanout::Fanout;
 use crate::cli::inspect::args::InspectCommand;
+use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::output::Outcome;
-use crate::cli::survey::Survey;
 
-mod answers;
 pub mod args;
 mod checks;
 mod explain;
-mod figures;
 mod hot;
+mod responses;
+mod stats;
 mod status;
 mod terminal;
 mod top;
 
 pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow::Result<Outcome> {
-    let (survey, output) = (Survey::new(shared).await?, shared.output);
+    let (fanout, output) = (Fanout::new(shared).await?, shared.output);
     match command {
         InspectCommand::Status | InspectCommand::Check => {
-            let nodes = Answers::statuses(&survey).await;
+            let nodes = NodeResponses::statuses(&fanout).await;
             let checks = [shared.found.checks.clone(), checks::of(&nodes)].concat();
             Ok(match command {
                 InspectCommand::Check => check_list::print(&checks, output)?,
                 _ => status::print(&nodes, &checks, output)?,
             })
         }
-        InspectCommand::Top(top) => top::top(&survey, *top, output).await,
+        InspectCommand::Top(top) => top::top(&fanout, *top, output).await,
         InspectCommand::Hot { group, by, limit } => {
-            hot::hot(&survey, group.as_deref(), *by, usize::from(*limit), output).await
+            hot::hot(&fanout, group.as_deref(), *by, usize::from(*limit), output).await
         }
         InspectCommand::Explain { group, key, escaped: false } => {
-            explain::explain(&survey, group, key.as_encoded_bytes(), output).await
+            explain::explain(&fanout, group, key.as_encoded_bytes(), output).await
         }
         InspectCommand::Explain { group, key, escaped: true } => {
             let key = key.to_str().and_then(from_printable);
             let key = key.context(r"the key has an invalid escape: write a backslash as \\")?;
-            explain::explain(&survey, group, &key, output).await
+            explain::explain(&fanout, group, &key, output).await
         }
     }
 }

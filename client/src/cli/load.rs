@@ -1,7 +1,7 @@
 //! The `load` command: a load generator with concurrent callers and a summary report.
 
 mod keys;
-mod pace;
+mod rate_limiter;
 mod record;
 mod summary;
 
@@ -18,7 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use crate::cli::args::{LoadArgs, SharedArgs};
 use crate::cli::load::keys::Keys;
-use crate::cli::load::pace::Pace;
+use crate::cli::load::rate_limiter::RateLimiter;
 use crate::cli::load::record::{LiveCounters, Record};
 use crate::cli::load::summary::{Second, Summary};
 use crate::cli::output::{Outcome, Output};
@@ -55,7 +55,7 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
         Some(_) => u64::from(load.concurrent),
         None => load.gets.unwrap_or(u64::MAX),
     }));
-    let pace = load.rate.map(|rate| Arc::new(Pace::new(rate)));
+    let rate_limiter = load.rate.map(|rate| Arc::new(RateLimiter::new(rate)));
     let barrier = Arc::new(Barrier::new(callers + 1));
     let mut tasks = JoinSet::new();
     for caller in 0..callers {
@@ -65,7 +65,7 @@ pub(crate) async fn load(shared: &SharedArgs, load: &LoadArgs) -> anyhow::Result
             group: load.group.clone(),
             keys: if load.in_turn { keys.in_turn() } else { keys.random(seed) },
             batch: u64::from(load.batch),
-            pace: pace.clone(),
+            rate_limiter: rate_limiter.clone(),
             live: live.clone(),
             budget: budget.clone(),
             stop: stop.clone(),
@@ -157,7 +157,7 @@ struct Caller {
     /// The number of Gets in one call.
     batch: u64,
     /// `None`: the caller runs at full speed.
-    pace: Option<Arc<Pace>>,
+    rate_limiter: Option<Arc<RateLimiter>>,
     live: Arc<LiveCounters>,
     budget: Arc<AtomicU64>,
     stop: watch::Receiver<bool>,
@@ -170,7 +170,7 @@ impl Caller {
     async fn run(mut self) -> Record {
         while !*self.stop.borrow() {
             let gets = self.take_from_budget();
-            if gets == 0 || !self.wait_for_turn(gets).await {
+            if gets == 0 || !self.wait_for_rate_limit(gets).await {
                 break;
             }
             let started = Instant::now();
@@ -200,10 +200,10 @@ impl Caller {
     }
 
     /// Waits for the rate limiter. Returns false if the run ends first.
-    async fn wait_for_turn(&mut self, gets: u64) -> bool {
-        let Some(pace) = &self.pace else { return true };
+    async fn wait_for_rate_limit(&mut self, gets: u64) -> bool {
+        let Some(rate_limiter) = &self.rate_limiter else { return true };
         tokio::select! {
-            () = pace.wait(gets) => true,
+            () = rate_limiter.wait(gets) => true,
             _ = self.stop.wait_for(|stop| *stop) => false,
         }
     }

@@ -13,7 +13,7 @@ pub(crate) const CONDITION_FAILED: u8 = 4;
 
 /// The exit code for a broken pipe, as if the process had been killed by SIGPIPE. The signal itself stays ignored,
 /// because a node closing its connection would also raise it.
-pub(crate) const READER_GONE: u8 = 141;
+pub(crate) const BROKEN_PIPE: u8 = 141;
 
 /// The result of a command that could run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

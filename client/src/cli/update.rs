@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::args::{ConditionArgs, KeyArgs, SharedArgs, UpdateCommand};
 use crate::cli::call::{connect, print_bytes};
-use crate::cli::change::read_value;
 use crate::cli::output::{Outcome, Output, bytes_field};
+use crate::cli::writes::read_value;
 use crate::client::{ETag, UpdateError};
 
 /// What an operation has returned.
@@ -105,10 +105,7 @@ fn report(
             writeln!(stdout(), "changed in group {group}: {key:?}")?;
         }
         Returned::Changed(false) => {
-            writeln!(
-                stderr(),
-                "nothing was changed: condition not met for {key:?} in group {group}"
-            )?;
+            writeln!(stderr(), "nothing was changed: condition not met for {key:?} in group {group}")?;
         }
         Returned::Found(false) | Returned::Former(None) => {
             writeln!(stderr(), "there was no such key: {key:?} in group {group}")?;

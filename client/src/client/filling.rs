@@ -23,8 +23,8 @@ const EXTENSIONS: u32 = 3;
 
 /// How often the leader sends a keepalive to the callers waiting for it, and their idle timeout. The timeout matches
 /// the one for a caller in another process.
-const SIGN_EVERY: Duration = Duration::from_secs(1);
-const PATIENCE: Duration = Duration::from_secs(5);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An error from [`Client::get_or_fill`].
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -49,33 +49,33 @@ pub struct Expiring {
 /// Coalesces this client's concurrent fills (singleflight). Only one caller per key, the leader, contacts the cluster,
 /// because a connection carries a limited number of concurrent calls.
 #[derive(Debug, Default)]
-pub(super) struct MissingValues(Mutex<HashMap<(String, Bytes), watch::Receiver<bool>>>);
+pub(super) struct InFlightFills(Mutex<HashMap<(String, Bytes), watch::Receiver<bool>>>);
 
 /// The caller that contacts the cluster for a key. Dropping it wakes the other callers.
-struct Asking<'a> {
-    all: &'a MissingValues,
+struct Leader<'a> {
+    all: &'a InFlightFills,
     id: (String, Bytes),
     /// True if the key does not exist. Also sent periodically as a keepalive.
     is_absent: watch::Sender<bool>,
 }
 
-impl MissingValues {
+impl InFlightFills {
     /// Makes this caller the leader for a key, or returns a receiver for the current leader's result.
-    fn begin(&self, group: &str, key: &Bytes) -> Result<Asking<'_>, watch::Receiver<bool>> {
+    fn begin(&self, group: &str, key: &Bytes) -> Result<Leader<'_>, watch::Receiver<bool>> {
         let (mut all, id) = (self.0.lock(), (group.to_owned(), key.clone()));
         if let Some(other) = all.get(&id) {
             return Err(other.clone());
         }
         let (is_absent, receiver) = watch::channel(false);
         all.insert(id.clone(), receiver);
-        Ok(Asking { all: self, id, is_absent })
+        Ok(Leader { all: self, id, is_absent })
     }
 }
 
-impl Asking<'_> {
-    async fn give_signs(&self) -> Infallible {
+impl Leader<'_> {
+    async fn send_keepalives(&self) -> Infallible {
         loop {
-            sleep(SIGN_EVERY).await;
+            sleep(KEEPALIVE_INTERVAL).await;
             self.is_absent.send_replace(false);
         }
     }
@@ -84,7 +84,7 @@ impl Asking<'_> {
 /// Waits for the leader to finish. Returns false if its keepalives stop.
 async fn has_ended(other: &mut watch::Receiver<bool>) -> bool {
     loop {
-        match timeout(PATIENCE, other.changed()).await {
+        match timeout(IDLE_TIMEOUT, other.changed()).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) => return true,
             Err(_) => return false,
@@ -92,7 +92,7 @@ async fn has_ended(other: &mut watch::Receiver<bool>) -> bool {
     }
 }
 
-impl Drop for Asking<'_> {
+impl Drop for Leader<'_> {
     fn drop(&mut self) {
         self.all.0.lock().remove(&self.id);
     }
@@ -158,9 +158,9 @@ impl Client {
         R: Future<Output = Result<Option<Expiring>, E>>,
     {
         let (key, deadline) = (key.into(), Instant::now() + self.inner.change_deadline);
-        let asking = loop {
+        let leader = loop {
             let mut other = match self.inner.missing.begin(group, &key) {
-                Ok(asking) => break asking,
+                Ok(leader) => break leader,
                 Err(other) => other,
             };
             let has_ended = timeout_at(deadline, has_ended(&mut other)).await;
@@ -175,9 +175,9 @@ impl Client {
         };
         let value = tokio::select! {
             value = self.ask_or_fill(group, key, fill) => value?,
-            never = asking.give_signs() => match never {},
+            never = leader.send_keepalives() => match never {},
         };
-        asking.is_absent.send_replace(value.is_none());
+        leader.is_absent.send_replace(value.is_none());
         Ok(value)
     }
 
@@ -199,16 +199,16 @@ impl Client {
         };
         let answer = self.try_nodes(self.inner.change_deadline, None, Failure::is_unavailable, attempt).await;
         let answer = answer.map_err(GetError::from)?;
-        let Some(get_response::Outcome::FillToken(turn)) = answer.outcome else {
+        let Some(get_response::Outcome::FillToken(fill_lock)) = answer.outcome else {
             return Ok(Answer::from_wire(answer)?.into_value());
         };
         let started = Instant::now();
-        let mut request = cache::FillRequest { group, key, token: turn.token, ..Default::default() };
+        let mut request = cache::FillRequest { group, key, token: fill_lock.token, ..Default::default() };
         let extension = cache::FillRequest { extend: true, ..request.clone() };
-        let pause = turn.can_extend.then(|| Duration::from_millis(turn.lapses_in_ms) / EXTENSIONS);
+        let pause = fill_lock.can_extend.then(|| Duration::from_millis(fill_lock.lapses_in_ms) / EXTENSIONS);
         let result = tokio::select! {
             result = fill() => result,
-            never = self.keep_turn(extension, pause) => match never {},
+            never = self.extend_fill_lock(extension, pause) => match never {},
         };
         request.outcome = result.as_ref().ok().map(|value| match value {
             Some(filled) => fill_request::Outcome::Value(filled.value.clone()),
@@ -228,7 +228,7 @@ impl Client {
     }
 
     /// Extends the fill lock after every `pause` until dropped. `None` means that the node does not support extensions.
-    async fn keep_turn(&self, extension: cache::FillRequest, pause: Option<Duration>) -> Infallible {
+    async fn extend_fill_lock(&self, extension: cache::FillRequest, pause: Option<Duration>) -> Infallible {
         let Some(pause) = pause else { return pending().await };
         loop {
             sleep(pause).await;

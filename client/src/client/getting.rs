@@ -125,8 +125,8 @@ impl Client {
         if parts.len() < 2 || keys.len() > MAX_KEYS {
             return self.ask_node(group, keys.iter().collect()).await;
         }
-        let calls = parts.iter().map(|places| {
-            let keys = places.iter().map(|place| &keys[*place]).collect();
+        let calls = parts.iter().map(|indexes| {
+            let keys = indexes.iter().map(|index| &keys[*index]).collect();
             self.ask_node(group, keys)
         });
         let results = join_all(calls).await;
@@ -136,10 +136,10 @@ impl Client {
             return Err(error.clone());
         }
         let mut answers: Vec<_> = keys.iter().map(|_| Err(GetError::DeadlineExceeded)).collect();
-        for (places, result) in parts.iter().zip(results) {
+        for (indexes, result) in parts.iter().zip(results) {
             match result {
-                Ok(found) => places.iter().zip(found).for_each(|(place, answer)| answers[*place] = answer),
-                Err(error) => places.iter().for_each(|place| answers[*place] = Err(error.clone())),
+                Ok(found) => indexes.iter().zip(found).for_each(|(index, answer)| answers[*index] = answer),
+                Err(error) => indexes.iter().for_each(|index| answers[*index] = Err(error.clone())),
             }
         }
         Ok(answers)
@@ -177,11 +177,7 @@ impl Client {
             .try_nodes(self.inner.deadline, keys.first().map(|key| &***key), Failure::is_unavailable, attempt)
             .await?;
         if results.len() != keys.len() {
-            return Err(invalid_answer(&format!(
-                "expected {} results, got {}",
-                keys.len(),
-                results.len()
-            )));
+            return Err(invalid_answer(&format!("expected {} results, got {}", keys.len(), results.len())));
         }
         Ok(results.into_iter().map(answer::key_result).collect())
     }

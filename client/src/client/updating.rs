@@ -200,7 +200,7 @@ impl Client {
         request: UpdateRequest,
     ) -> Result<UpdateResponse, UpdateError> {
         // Invalidate even if nothing is written: a failed condition suggests that the near cache is stale.
-        let _change = self.inner.near.as_ref().map(|near| near.start_change(std::slice::from_ref(&key)));
+        let _write = self.inner.near.as_ref().map(|near| near.start_write(std::slice::from_ref(&key)));
         let request = UpdateRequest { group: group.to_owned(), key, ..request };
         let was_sent = AtomicBool::new(false);
         let call = |mut client: Service, request| async move { client.update(request).await };

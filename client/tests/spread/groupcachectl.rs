@@ -93,7 +93,7 @@ fn atomic_operations_send_their_arguments_and_tell_their_result() {
 
 /// Fails if a command panics on a broken pipe, as in `groupcachectl ... | head`.
 #[test]
-fn every_command_ends_quietly_when_its_reader_has_gone() {
+fn every_command_exits_quietly_on_a_broken_pipe() {
     let stub = Stub::start(Reply::Value);
     let pipe_without_reader = || {
         let (reader, writer) = std::io::pipe().unwrap();

@@ -122,7 +122,7 @@ async fn check_fails_for_a_failing_loader_and_warns_of_a_slow_one_and_of_a_faile
 
 /// Catches: all checks pass although no change of the database reaches the cache.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn check_fails_for_a_feed_that_is_not_whole_and_warns_of_advice() {
+async fn check_fails_for_a_lagging_feed_and_warns_of_advice() {
     for (whole, finding, expected_code, expected) in [
         (
             false,
@@ -148,15 +148,21 @@ async fn check_fails_for_a_feed_that_is_not_whole_and_warns_of_advice() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn silent_nodes_and_those_of_an_earlier_release_are_named() {
+async fn unresponsive_nodes_and_those_of_an_earlier_release_are_listed() {
     let (listener, stub) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Stub::start(Reply::Value));
-    let (silent, old) = ([listener.local_addr().unwrap().to_string()], [stub.address().to_string()]);
+    let (unresponsive, old) = ([listener.local_addr().unwrap().to_string()], [stub.address().to_string()]);
     let nodes = [&cluster(&[group("g", 1)]).await[..2], &old].concat();
     for command in ["status", "check", "top --interval 100ms", "hot", "explain g k"] {
-        let (code, text) = run(&silent, "", &format!("{command} --deadline 100ms"));
-        assert!(code == 1 && text.contains(&format!("{}: no answer within 100ms", silent[0])), "{text}");
+        let (code, text) = run(&unresponsive, "", &format!("{command} --deadline 100ms"));
+        assert!(
+            code == 1 && text.contains(&format!("{}: no answer within 100ms", unresponsive[0])),
+            "{text}"
+        );
         let (code, text) = run(&nodes, "", &format!("{command} --deadline 60s"));
-        assert!(text.contains(&old[0]) && text.contains("its release does not support this command"), "{text}");
+        assert!(
+            text.contains(&old[0]) && text.contains("its release does not support this command"),
+            "{text}"
+        );
         assert_eq!(code, i32::from(command != "check"), "{text}");
     }
 }

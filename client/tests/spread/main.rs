@@ -131,10 +131,10 @@ async fn a_call_that_a_closing_connection_cancels_is_retried_at_another_node() {
 /// Catches: defaults that make calls wait too long for a dead host, simulated by a port that accepts connections and
 /// never responds.
 #[tokio::test]
-async fn a_call_to_a_silent_node_moves_to_another_within_seconds() {
-    let (silent, good) = (TcpListener::bind("127.0.0.1:0").unwrap(), Stub::start(Reply::Value));
+async fn a_call_to_an_unresponsive_node_fails_over_within_seconds() {
+    let (unresponsive, good) = (TcpListener::bind("127.0.0.1:0").unwrap(), Stub::start(Reply::Value));
     let name = Name::of(&[&good]);
-    name.0.lock().push(silent.local_addr().unwrap());
+    name.0.lock().push(unresponsive.local_addr().unwrap());
     let client = connected(&name).await;
     let began = Instant::now();
     for _ in 0..2 {

@@ -96,7 +96,7 @@ async fn invalid_tls_settings_fail_before_the_first_call() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn groupcachectl_takes_authority_name_and_token_from_files() {
+async fn groupcachectl_uses_the_ca_file_server_name_and_token_file() {
     let stub = Stub::start(Reply::Value);
     let (authority, config) = issue_certificate();
     let address = start_tls_proxy(&stub, config).await.to_string();

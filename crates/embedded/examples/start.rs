@@ -52,7 +52,8 @@ async fn main() -> Result<()> {
 
 /// Configures a cache that joins the instances at these addresses.
 fn joining(name: &str, addresses: &str) -> Result<Cache> {
-    let key = std::env::var("SHARED_KEY").context("SHARED_KEY must be set to the same value in all instances")?;
+    let key =
+        std::env::var("SHARED_KEY").context("SHARED_KEY must be set to the same value in all instances")?;
     Ok(Cache::new(name).join(addresses.split(','), &key))
 }
 

@@ -13,9 +13,9 @@ use tokio_postgres::tls::NoTlsStream;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Client, Config, NoTls, Statement};
 
-use crate::answer::{Answer, Answers};
 use crate::error::{Error, Failure};
 use crate::query::{self, Keys};
+use crate::row_result::{RowResult, RowResults};
 use crate::server::{Server, Stream, dial};
 
 /// How long a prepared statement is reused. Preparing it again picks up new columns.
@@ -56,7 +56,7 @@ impl Connection {
         query: &Arc<str>,
         keys: &[&str],
         max_bytes: usize,
-    ) -> Result<Answers, Error> {
+    ) -> Result<RowResults, Error> {
         if let Some((statement, prepared)) = self.statements.get(query)
             && prepared.elapsed() < MAX_STATEMENT_AGE
         {
@@ -74,8 +74,13 @@ impl Connection {
 
     /// Queries all keys at once. If the server rejects a value it does not say which, so the keys are bisected until
     /// the rejected ones are isolated.
-    async fn search(&self, statement: &Statement, keys: &[&str], max_bytes: usize) -> Result<Answers, Error> {
-        let mut found = Answers::new();
+    async fn search(
+        &self,
+        statement: &Statement,
+        keys: &[&str],
+        max_bytes: usize,
+    ) -> Result<RowResults, Error> {
+        let mut found = RowResults::new();
         let mut parts = vec![keys];
         while !parts.is_empty() {
             let results = join_all(parts.iter().map(|part| self.execute(statement, part, max_bytes))).await;
@@ -90,7 +95,7 @@ impl Connection {
                         }
                     }
                     (Err(Failure::Value(reason)), [key]) => {
-                        found.insert((*key).to_owned(), Answer::Refused(reason));
+                        found.insert((*key).to_owned(), RowResult::Rejected(reason));
                     }
                     (Err(Failure::Value(_)), part) => {
                         let (first, second) = part.split_at(part.len() / 2);
@@ -157,12 +162,12 @@ pub(crate) async fn connect(server: &dyn Server) -> Result<(Client, Driver), Err
 
 /// Records the row of a key. A query may return the same row once per spelling of its key. Distinct rows are rejected,
 /// because the value would be nondeterministic.
-fn add(found: &mut Answers, key: String, value: Bytes) {
+fn add(found: &mut RowResults, key: String, value: Bytes) {
     match found.entry(key) {
-        Entry::Vacant(vacant) => drop(vacant.insert(Answer::Value(value))),
-        Entry::Occupied(first) if *first.get() == Answer::Value(value.clone()) => {}
+        Entry::Vacant(vacant) => drop(vacant.insert(RowResult::Value(value))),
+        Entry::Occupied(first) if *first.get() == RowResult::Value(value.clone()) => {}
         Entry::Occupied(mut first) => {
-            first.insert(Answer::Refused("the query has several rows for it".to_owned()));
+            first.insert(RowResult::Rejected("the query has several rows for it".to_owned()));
         }
     }
 }

@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 
-use crate::answer::{Answer, Answers};
 use crate::connection::Connection;
 use crate::error::Error;
+use crate::row_result::{RowResult, RowResults};
 use crate::server::Server;
 
 /// Connections idle for longer are discarded, because a firewall may have dropped them.
@@ -32,7 +32,7 @@ pub struct Database(Arc<Shared>);
 struct Shared {
     server: Box<dyn Server>,
     /// One permit per connection.
-    places: Semaphore,
+    permits: Semaphore,
     /// The idle connections, and when each became idle.
     idle: Mutex<Vec<(Connection, Instant)>>,
 }
@@ -47,7 +47,11 @@ impl Database {
     /// Creates a pool of at most `max_connections`, which are opened on demand.
     #[must_use]
     pub fn new(server: Box<dyn Server>, max_connections: usize) -> Self {
-        Database(Arc::new(Shared { server, places: Semaphore::new(max_connections), idle: Mutex::default() }))
+        Database(Arc::new(Shared {
+            server,
+            permits: Semaphore::new(max_connections),
+            idle: Mutex::default(),
+        }))
     }
 
     /// Loads several keys with one query, and returns one result per key in order. The values are limited to
@@ -60,11 +64,11 @@ impl Database {
         query: &Arc<str>,
         keys: &[&[u8]],
         max_bytes: usize,
-    ) -> Result<Vec<Answer>, Error> {
+    ) -> Result<Vec<RowResult>, Error> {
         let texts: Vec<Option<&str>> = keys.iter().map(|key| text(key)).collect();
         let asked: Vec<String> = texts.iter().flatten().map(|text| (*text).to_owned()).collect();
         let answers = if asked.is_empty() {
-            Answers::new()
+            RowResults::new()
         } else {
             let (sender, receiver) = oneshot::channel();
             tokio::spawn(Arc::clone(&self.0).answer(Arc::clone(query), asked, max_bytes, sender));
@@ -74,10 +78,8 @@ impl Database {
         // Match keys byte for byte. The server also finds a row for another spelling of its key, such as 01 for 1, and
         // invalidating the key would miss that entry.
         let answer = |text: Option<&str>| match text {
-            Some(text) => answers.get(text).cloned().unwrap_or(Answer::NoRow),
-            None => {
-                Answer::Refused("PostgreSQL text must be UTF-8 without NUL bytes".to_owned())
-            }
+            Some(text) => answers.get(text).cloned().unwrap_or(RowResult::NoRow),
+            None => RowResult::Rejected("PostgreSQL text must be UTF-8 without NUL bytes".to_owned()),
         };
         Ok(texts.into_iter().map(answer).collect())
     }
@@ -91,10 +93,10 @@ impl Shared {
         query: Arc<str>,
         keys: Vec<String>,
         max_bytes: usize,
-        mut receiver: oneshot::Sender<Result<Answers, Error>>,
+        mut receiver: oneshot::Sender<Result<RowResults, Error>>,
     ) {
-        let place = tokio::select! {
-            place = self.places.acquire() => place,
+        let permit = tokio::select! {
+            permit = self.permits.acquire() => permit,
             () = receiver.closed() => return,
         };
         let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
@@ -119,7 +121,7 @@ impl Shared {
                 break answers;
             }
         };
-        drop(place);
+        drop(permit);
         // It fails only if the receiver was dropped just now.
         drop(receiver.send(answers));
     }

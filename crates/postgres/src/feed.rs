@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::feed::changes::Changes;
 use crate::feed::pgoutput::Output;
 use crate::feed::rows::Dependents;
-use crate::feed::session::{Message, Session, cut_short};
+use crate::feed::session::{Message, Session, truncated};
 use crate::server::Server;
 
 pub mod changes;
@@ -36,7 +36,7 @@ pub(crate) const UNFINISHED: &str = "_new";
 
 /// The timeout for a server response. TCP cannot detect a hung server, because its kernel may still acknowledge
 /// packets.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The memory limit for the keys of in-progress transactions. Beyond it, their groups are flushed entirely.
 const MAX_RUNNING_BYTES: usize = 16 << 20;
@@ -107,7 +107,7 @@ impl NewSlot {
         stays: bool,
         failover: Option<bool>,
     ) -> Result<Reader, Error> {
-        in_time(self.finish(settings, stays, failover)).await
+        with_timeout(self.finish(settings, stays, failover)).await
     }
 
     async fn finish(
@@ -140,7 +140,8 @@ impl Reader {
         settings: &ChangeFeed,
         failover: Option<bool>,
     ) -> Result<Self, Error> {
-        in_time(async { Reader::start(Session::open(server).await?, slot, settings, failover).await }).await
+        with_timeout(async { Reader::start(Session::open(server).await?, slot, settings, failover).await })
+            .await
     }
 
     async fn start(
@@ -195,7 +196,7 @@ impl Reader {
     pub fn pending_flushes(&self) -> Vec<(u32, Vec<Arc<str>>)> {
         let mut flushes = Vec::<(u32, Vec<_>)>::new();
         for (number, running) in &self.running {
-            flushes.push((*number, running.changes.whole_groups().cloned().collect()));
+            flushes.push((*number, running.changes.flushed_groups().cloned().collect()));
         }
         flushes.retain(|(_, groups)| !groups.is_empty());
         flushes
@@ -211,11 +212,11 @@ impl Reader {
         let in_stream = self.stream.is_some();
         if is_cut {
             // A row that is too large to be read.
-            let relation = pgoutput::relation_of_row(body, in_stream).map_err(cut_short)?;
+            let relation = pgoutput::relation_of_row(body, in_stream).map_err(truncated)?;
             self.with_table(relation, Dependents::add_all);
             return Ok(None);
         }
-        match pgoutput::read(body, in_stream).map_err(cut_short)? {
+        match pgoutput::read(body, in_stream).map_err(truncated)? {
             Output::Begin { transaction } => self.committed = Some((transaction, Changes::default())),
             Output::Commit { end } => {
                 let committed = self.committed.take();
@@ -281,7 +282,7 @@ impl Transaction {
 }
 
 /// Applies the response timeout.
-pub(crate) async fn in_time<T>(answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    let no_answer = || Error::Disconnected(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs()));
-    timeout(ANSWER_TIMEOUT, answer).await.unwrap_or_else(|_| Err(no_answer()))
+pub(crate) async fn with_timeout<T>(answer: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let no_answer = || Error::Disconnected(format!("no answer within {} s", RESPONSE_TIMEOUT.as_secs()));
+    timeout(RESPONSE_TIMEOUT, answer).await.unwrap_or_else(|_| Err(no_answer()))
 }

@@ -5,7 +5,7 @@
 //!
 //! * `following`: tracks a feed's progress on one node, and acquires the slot when it is free.
 //! * `reading`: turns transactions into Removes, then confirms them to the database.
-//! * `removing`: issues the Removes and Flushes. `ahead` flushes for large transactions before all their rows
+//! * `removing`: issues the Removes and Flushes. `early_flush` flushes for large transactions before all their rows
 //!   arrive.
 //! * `queries`: detects queries whose keys differ from the feed's.
 //! * `state`: whether a feed is caught up, for loaders, metrics and the operator.
@@ -31,14 +31,14 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
-use crate::feeds::loader::FedLoader;
+use crate::feeds::loader::TtlCappingLoader;
 use crate::feeds::metrics::FeedMetrics;
 use crate::feeds::queries::Queries;
-use crate::feeds::state::State;
+use crate::feeds::state::FeedHealth;
 use crate::loaders::databases::Databases;
 use crate::secrets::Secrets;
 
-mod ahead;
+mod early_flush;
 mod following;
 mod loader;
 pub mod metrics;
@@ -76,8 +76,8 @@ struct Feed {
     /// at that point.
     cannot_continue: AtomicBool,
     /// True if this node has flushed the groups since it last saw the slot.
-    is_emptied: AtomicBool,
-    state: State,
+    is_flushed: AtomicBool,
+    state: FeedHealth,
 }
 
 impl Feed {
@@ -95,8 +95,8 @@ impl Feed {
     }
 
     fn report(&self) -> FeedState {
-        let (whole, findings) = (self.state.is_whole(), self.state.findings());
-        FeedState { database: self.database.name.clone(), whole, findings }
+        let (caught_up, findings) = (self.state.is_caught_up(), self.state.findings());
+        FeedState { database: self.database.name.clone(), whole: caught_up, findings }
     }
 }
 
@@ -144,7 +144,7 @@ impl Feeds {
         }
         let own_slots = format!("{SLOT_PREFIX}{:016x}_", xxh64(json!(cluster).to_string().as_bytes()));
         let slot = format!("{own_slots}{:016x}", xxh64(json!(settings).to_string().as_bytes()));
-        let state = State::new(&database.name, &self.metrics);
+        let state = FeedHealth::new(&database.name, &self.metrics);
         let server = self.databases.server(&database);
         Feed {
             database,
@@ -155,7 +155,7 @@ impl Feeds {
             slot,
             slot_stays: self.slots_stay,
             cannot_continue: AtomicBool::new(false),
-            is_emptied: AtomicBool::new(false),
+            is_flushed: AtomicBool::new(false),
             state,
         }
     }
@@ -163,7 +163,7 @@ impl Feeds {
     /// Wraps a group's loader to shorten TTLs while one of the group's feeds is not caught up.
     pub fn limit(&self, group: &str, loader: Arc<dyn Loader>) -> Arc<dyn Loader> {
         let feeds = self.of_group(group);
-        if feeds.is_empty() { loader } else { Arc::new(FedLoader { loader, feeds }) }
+        if feeds.is_empty() { loader } else { Arc::new(TtlCappingLoader { loader, feeds }) }
     }
 
     /// The state of each feed, for the operator.

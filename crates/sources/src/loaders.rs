@@ -80,7 +80,7 @@ type LoaderEntry = ((CacheLimits, LoaderSettings), Arc<Guard>);
 /// The active loaders. A loader that is unaffected by a configuration change keeps its connections and in-flight loads.
 #[derive(Debug)]
 pub struct Loaders {
-    room: MemoryBudget,
+    budget: MemoryBudget,
     metrics: LoadMetrics,
     secrets: Secrets,
     databases: Databases,
@@ -91,9 +91,9 @@ impl Loaders {
     /// Creates an empty set. `budget` limits the memory for responses, and `secrets` provides the credentials for
     /// loaders and databases.
     #[must_use]
-    pub fn new(room: MemoryBudget, metrics: LoadMetrics, secrets: Secrets) -> Self {
+    pub fn new(budget: MemoryBudget, metrics: LoadMetrics, secrets: Secrets) -> Self {
         let databases = Databases::new(secrets.clone());
-        Loaders { room, metrics, secrets, databases, by_group: Mutex::default() }
+        Loaders { budget, metrics, secrets, databases, by_group: Mutex::default() }
     }
 
     /// Returns the loader of each group, in the given order. Loaders of other groups are dropped.
@@ -156,21 +156,21 @@ impl Loaders {
 
     fn guard(&self, group: &Arc<str>, cache_limits: CacheLimits, settings: &LoaderSettings) -> Guard {
         let name = settings.name.clone();
-        let room = self.room.group();
+        let budget = self.budget.group();
         let credentials = Credentials::new(settings.credentials.clone(), self.secrets.clone());
         let source: Box<dyn Source> = match &settings.kind {
             LoaderKind::Grpc { target, authority } => {
                 let (target, authority) = (target.clone(), authority.as_deref());
                 let dialer = Dialer::grpc(settings.tls.as_ref(), settings.timeout);
                 let calls = settings.max_in_flight;
-                Box::new(GrpcLoader::new(name, target, authority, dialer, calls, credentials, room))
+                Box::new(GrpcLoader::new(name, target, authority, dialer, calls, credentials, budget))
             }
             LoaderKind::Http(template) => {
                 let (template, resolver) = (template.clone(), Resolver::system(&template.target()));
-                Box::new(HttpLoader::new(settings, template, resolver, cache_limits, credentials, room))
+                Box::new(HttpLoader::new(settings, template, resolver, cache_limits, credentials, budget))
             }
             LoaderKind::Sql { database, query } => {
-                Box::new(SqlLoader::new(name, self.databases.get(database), Arc::clone(query), room))
+                Box::new(SqlLoader::new(name, self.databases.get(database), Arc::clone(query), budget))
             }
         };
         Guard::around(source, group, settings, &self.metrics)

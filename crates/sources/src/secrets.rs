@@ -72,8 +72,8 @@ impl Secrets {
 
     /// The values that are in the files now.
     pub(crate) fn latest(&self) -> Arc<Values> {
-        if let Err(fault) = self.reload() {
-            tracing::debug!("{fault}");
+        if let Err(error) = self.reload() {
+            tracing::debug!("{error}");
         }
         self.values.load_full()
     }

@@ -23,7 +23,7 @@ pub struct Table {
     pool: SqlitePool,
     /// Keeps an in-memory database alive. It is deleted with its last connection, and the pool closes a connection
     /// whose query was canceled.
-    _keeper: Option<Arc<SqliteConnection>>,
+    _keepalive: Option<Arc<SqliteConnection>>,
 }
 
 /// One row.
@@ -135,13 +135,13 @@ async fn connect(database: &str) -> Result<Table, sqlx::Error> {
         // sqlx names the database, and its connections share it. There is only one at a time, because two would lock
         // each other's table.
         let options: SqliteConnectOptions = "sqlite::memory:".parse()?;
-        let keeper = options.connect().await?;
+        let keepalive = options.connect().await?;
         let pool = SqlitePoolOptions::new().max_connections(1).connect_with(options).await?;
-        return Ok(Table { pool, _keeper: Some(Arc::new(keeper)) });
+        return Ok(Table { pool, _keepalive: Some(Arc::new(keepalive)) });
     }
     let options = SqliteConnectOptions::new().filename(Path::new(database)).create_if_missing(true);
     let pool = SqlitePoolOptions::new().max_connections(FILE_CONNECTIONS).connect_with(options).await?;
-    Ok(Table { pool, _keeper: None })
+    Ok(Table { pool, _keepalive: None })
 }
 
 fn record(row: &sqlx::sqlite::SqliteRow) -> Result<Record, sqlx::Error> {

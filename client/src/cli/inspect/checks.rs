@@ -7,8 +7,8 @@ use groupcache_proto::inspection::printable;
 
 use crate::cli::check_list::Check;
 use crate::cli::check_list::Verdict::{Failed, Warning};
-use crate::cli::inspect::answers::Answers;
-use crate::cli::inspect::figures::totals;
+use crate::cli::inspect::responses::NodeResponses;
+use crate::cli::inspect::stats::totals;
 use crate::cli::screen::{millis, size, time};
 
 /// Failed Removes older than this are not reported.
@@ -18,7 +18,7 @@ const RECENT_REMOVE_MS: u64 = 15 * 60 * 1000;
 const MEMORY_PERCENT: u64 = 90;
 
 /// Runs every check for which there is enough data.
-pub(super) fn of(nodes: &Answers<StatusResponse>) -> Vec<Check> {
+pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
     if nodes.answers.is_empty() && nodes.failures.is_empty() {
         return Vec::new();
     }
@@ -78,7 +78,8 @@ fn of_ring(nodes: &[StatusResponse]) -> [Check; 5] {
             ["every node may serve from its memory", "a node cannot serve from its cache"],
             Failed,
             each(|node| {
-                (!node.serves_copies).then(|| "it has no read lease, so every Get calls the loader".to_owned())
+                (!node.serves_copies)
+                    .then(|| "it has no read lease, so every Get calls the loader".to_owned())
             }),
             "check that it reaches the cluster port of most other nodes",
         ),
@@ -123,10 +124,7 @@ fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
             "check the loader's settings, and its log or that of its database; `hot --by loads` names the keys",
         ),
         Check::new(
-            [
-                "loads take less than half of their time limit",
-                "loads take more than half of their timeout",
-            ],
+            ["loads take less than half of their time limit", "loads take more than half of their timeout"],
             Warning,
             slow,
             "`hot --by waits` names the keys that callers wait for",
@@ -148,13 +146,13 @@ fn of_feeds(nodes: &[StatusResponse]) -> Vec<Check> {
         return Vec::new();
     }
     // Deduplicate the findings, which usually repeat across groups and nodes.
-    let findings = |whole: bool| -> BTreeSet<String> {
+    let findings = |caught_up: bool| -> BTreeSet<String> {
         let of_feed = |feed: &FeedStatus| {
-            let late = (!whole && feed.findings.is_empty()).then_some(LATE);
+            let late = (!caught_up && feed.findings.is_empty()).then_some(LATE);
             let findings = feed.findings.iter().map(String::as_str).chain(late);
             findings.map(|finding| format!("database {}: {finding}", feed.database)).collect::<Vec<_>>()
         };
-        feeds().filter(|feed| feed.whole == whole).flat_map(of_feed).collect()
+        feeds().filter(|feed| feed.whole == caught_up).flat_map(of_feed).collect()
     };
     vec![
         Check::new(

@@ -8,10 +8,10 @@ use groupcache_proto::inspect::{ExplainRequest, ExplainResponse, LastLoad, NotCa
 use groupcache_proto::inspection::printable;
 use serde_json::{Value, json};
 
-use crate::cli::inspect::answers::{Answers, service};
+use crate::cli::fanout::Fanout;
+use crate::cli::inspect::responses::{NodeResponses, service};
 use crate::cli::output::{Outcome, Output, bytes_field};
 use crate::cli::screen::{Screen, millis, size, time};
-use crate::cli::survey::Survey;
 
 /// The combined view of a key across all nodes.
 struct Summary<'a> {
@@ -30,10 +30,10 @@ impl<'a> Summary<'a> {
         let last_load = loads.min_by_key(|(_, load)| load.age_ms);
         // Prefer the owner's reason. While the owner is down, another node loads the key.
         let named = |name: &str| nodes.iter().find(|node| node.node == name);
-        let witness = owners.first().and_then(|owner| named(owner)).or_else(|| named(last_load?.0));
-        let not_cached = match (witness, owners.first()) {
+        let best_informed = owners.first().and_then(|owner| named(owner)).or_else(|| named(last_load?.0));
+        let not_cached = match (best_informed, owners.first()) {
             _ if nodes.iter().any(|node| node.not_cached.is_none()) => None,
-            (Some(witness), _) => witness.not_cached.clone(),
+            (Some(best_informed), _) => best_informed.not_cached.clone(),
             (None, Some(owner)) => Some(NotCached {
                 code: "owner_unknown".to_owned(),
                 message: format!(
@@ -47,14 +47,14 @@ impl<'a> Summary<'a> {
 }
 
 pub(super) async fn explain(
-    survey: &Survey<'_>,
+    fanout: &Fanout<'_>,
     group: &str,
     key: &[u8],
     output: Output,
 ) -> anyhow::Result<Outcome> {
     let request = ExplainRequest { group: group.to_owned(), key: Bytes::copy_from_slice(key) };
-    let replies = survey.ask(request, async |channel, request| service(channel).explain(request).await);
-    let nodes = Answers::new(replies.await, |answer| &answer.node).require_any()?;
+    let replies = fanout.ask(request, async |channel, request| service(channel).explain(request).await);
+    let nodes = NodeResponses::new(replies.await, |answer| &answer.node).require_any()?;
     let Summary { owners, not_cached, last_load } = Summary::of(&nodes.answers);
     if output == Output::Json {
         let (field, text) = bytes_field("key", key);

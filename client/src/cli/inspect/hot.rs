@@ -9,11 +9,11 @@ use groupcache_proto::inspect::{HotKey, HotKeysRequest, HotKeysResponse};
 use groupcache_proto::inspection::printable;
 use serde_json::{Value, json};
 
-use crate::cli::inspect::answers::{Answers, service};
+use crate::cli::fanout::Fanout;
 use crate::cli::inspect::args::Rate;
+use crate::cli::inspect::responses::{NodeResponses, service};
 use crate::cli::output::{Outcome, Output, bytes_field};
 use crate::cli::screen::{Screen, amount, or_dash, size};
-use crate::cli::survey::Survey;
 
 /// How a rate is shown and read.
 struct List {
@@ -38,16 +38,16 @@ fn list(rate: Rate) -> List {
 }
 
 pub(super) async fn hot(
-    survey: &Survey<'_>,
+    fanout: &Fanout<'_>,
     group: Option<&str>,
     by: Option<Rate>,
     limit: usize,
     output: Output,
 ) -> anyhow::Result<Outcome> {
     let request = HotKeysRequest { group: group.unwrap_or_default().to_owned() };
-    let replies = survey.ask(request, async |channel, request| service(channel).hot_keys(request).await);
-    let (replies, statuses) = tokio::join!(replies, Answers::statuses(survey));
-    let nodes = Answers::new(replies, |answer| &answer.node).require_any()?;
+    let replies = fanout.ask(request, async |channel, request| service(channel).hot_keys(request).await);
+    let (replies, statuses) = tokio::join!(replies, NodeResponses::statuses(fanout));
+    let nodes = NodeResponses::new(replies, |answer| &answer.node).require_any()?;
     let mut keys = summed(&nodes.answers);
     let (mut screen, mut report) = (Screen::new(), json!({ "unanswered": nodes.failures_json() }));
     nodes.show_failures(&mut screen);

@@ -7,8 +7,8 @@ use groupcache_proto::inspect::StatusResponse;
 use serde_json::{Value, json};
 
 use crate::cli::check_list::{Check, Verdict};
-use crate::cli::inspect::answers::Answers;
-use crate::cli::inspect::figures::{Figures, totals};
+use crate::cli::inspect::responses::NodeResponses;
+use crate::cli::inspect::stats::{Stats, totals};
 use crate::cli::output::{Outcome, Output};
 use crate::cli::screen::{Screen, amount, millis, size, time};
 
@@ -16,7 +16,7 @@ use crate::cli::screen::{Screen, amount, millis, size, time};
 const SHOWN_GROUPS: usize = 10;
 
 pub(super) fn print(
-    nodes: &Answers<StatusResponse>,
+    nodes: &NodeResponses<StatusResponse>,
     checks: &[Check],
     output: Output,
 ) -> io::Result<Outcome> {
@@ -49,9 +49,9 @@ pub(super) fn print(
     Ok(nodes.outcome())
 }
 
-fn show_groups(screen: &mut Screen, mut groups: Vec<Figures>) {
+fn show_groups(screen: &mut Screen, mut groups: Vec<Stats>) {
     groups.sort_by(|one, other| other.gets.total_cmp(&one.gets));
-    let row = |group: &Figures| {
+    let row = |group: &Stats| {
         let ([hits, ..], name) = (group.cells(), group.name.clone());
         let [gets, loads, failures, entries] =
             [group.gets, group.loads, group.failures, group.entries as f64].map(amount);
@@ -67,7 +67,7 @@ fn show_groups(screen: &mut Screen, mut groups: Vec<Figures>) {
         ));
     }
     groups.sort_by_cached_key(|group| Reverse((group.failing_nodes, group.load_time(99))));
-    let row = |group: &Figures| {
+    let row = |group: &Stats| {
         let [_, p50, p99] = group.cells();
         let state = match (group.failing_nodes, group.load_time(99)) {
             (0, None) => "idle".to_owned(),

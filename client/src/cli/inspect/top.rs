@@ -11,24 +11,24 @@ use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use crate::cli::inspect::answers::Answers;
+use crate::cli::fanout::Fanout;
 use crate::cli::inspect::args::{Order, Rows, TopArgs};
-use crate::cli::inspect::figures::{Figures, rates};
+use crate::cli::inspect::responses::NodeResponses;
+use crate::cli::inspect::stats::{Stats, rates};
 use crate::cli::inspect::terminal::Terminal;
 use crate::cli::output::{Outcome, Output};
 use crate::cli::screen::{Screen, amount, size};
-use crate::cli::survey::Survey;
 
 /// The bytes of the keys Ctrl-C and Ctrl-D.
 const CTRL_C: u8 = 3;
 const CTRL_D: u8 = 4;
 
-pub(super) async fn top(survey: &Survey<'_>, mut args: TopArgs, output: Output) -> anyhow::Result<Outcome> {
-    let mut now = Answers::statuses(survey).await.require_any()?;
+pub(super) async fn top(fanout: &Fanout<'_>, mut args: TopArgs, output: Output) -> anyhow::Result<Outcome> {
+    let mut now = NodeResponses::statuses(fanout).await.require_any()?;
     let interval = args.interval;
     let next = async || {
         sleep(interval).await;
-        Answers::statuses(survey).await
+        NodeResponses::statuses(fanout).await
     };
     if output == Output::Json || !stdout().is_terminal() || !stdin().is_terminal() {
         let (before, now) = (now.answers, next().await.require_any()?);
@@ -76,8 +76,8 @@ fn press(args: &mut TopArgs, key: u8) {
     args.sort = *chosen.unwrap_or(&args.sort);
 }
 
-fn rows(before: &[StatusResponse], now: &[StatusResponse], args: TopArgs) -> Vec<Figures> {
-    let weight = |row: &Figures| match args.sort {
+fn rows(before: &[StatusResponse], now: &[StatusResponse], args: TopArgs) -> Vec<Stats> {
+    let weight = |row: &Stats| match args.sort {
         Order::Gets => row.gets,
         Order::Hits => row.hit_ratio().map_or(-1.0, |ratio| 1.0 - ratio),
         Order::Loads => row.loads,
@@ -93,12 +93,12 @@ fn rows(before: &[StatusResponse], now: &[StatusResponse], args: TopArgs) -> Vec
 fn add_table(
     mut screen: Screen,
     before: &[StatusResponse],
-    now: &Answers<StatusResponse>,
+    now: &NodeResponses<StatusResponse>,
     args: TopArgs,
 ) -> Screen {
     now.show_failures(&mut screen);
     now.show_unasked(&mut screen);
-    let row = |row: Figures| {
+    let row = |row: Stats| {
         let [hits, p50, p99] = row.cells();
         [row.name, amount(row.gets), hits, amount(row.loads), amount(row.failures), p50, p99, size(row.bytes)]
     };

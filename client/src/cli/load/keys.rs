@@ -18,7 +18,7 @@ const GENERATED_NAMES: [&str; 2] = ["CJK UNIFIED IDEOGRAPH-", "HANGUL SYLLABLE "
 pub(crate) struct Keys {
     keys: Vec<Bytes>,
     /// The cumulative probability of each key; the last is 1.
-    shares: Vec<f64>,
+    cumulative: Vec<f64>,
     /// The position in the list, if the keys are used in order.
     position: AtomicUsize,
 }
@@ -52,7 +52,7 @@ impl Keys {
             (0..limit).map(|n| Bytes::from(pattern.replace("{}", &n.to_string()))).collect()
         };
         ensure!(!keys.is_empty(), "there are no keys");
-        Ok(Keys { shares: shares(keys.len(), load.zipf), keys, position: AtomicUsize::new(0) })
+        Ok(Keys { cumulative: cumulative(keys.len(), load.zipf), keys, position: AtomicUsize::new(0) })
     }
 
     pub(crate) fn random(self: &Arc<Self>, seed: u64) -> KeySequence {
@@ -71,7 +71,7 @@ impl KeySequence {
         let at = match &mut self.random {
             Some(random) => {
                 let draw: f64 = random.random();
-                self.keys.shares.partition_point(|share| *share <= draw).min(count - 1)
+                self.keys.cumulative.partition_point(|probability| *probability <= draw).min(count - 1)
             }
             None => self.keys.position.fetch_add(1, Ordering::Relaxed) % count,
         };
@@ -89,18 +89,18 @@ fn unicode() -> impl Iterator<Item = Bytes> {
 }
 
 /// Returns the cumulative distribution of `count` keys, where the n-th has the weight 1/n^exponent.
-fn shares(count: usize, exponent: f64) -> Vec<f64> {
+fn cumulative(count: usize, exponent: f64) -> Vec<f64> {
     let mut sum = 0.0;
-    let mut shares: Vec<f64> = (1..=count)
+    let mut cumulative: Vec<f64> = (1..=count)
         .map(|rank| {
             sum += (rank as f64).powf(-exponent);
             sum
         })
         .collect();
-    for share in &mut shares {
-        *share /= sum;
+    for probability in &mut cumulative {
+        *probability /= sum;
     }
-    shares
+    cumulative
 }
 
 #[cfg(test)]
@@ -109,7 +109,7 @@ mod tests {
 
     fn keys(names: &[&'static str], exponent: f64) -> Arc<Keys> {
         let keys: Vec<Bytes> = names.iter().copied().map(Bytes::from).collect();
-        Arc::new(Keys { shares: shares(keys.len(), exponent), keys, position: AtomicUsize::new(0) })
+        Arc::new(Keys { cumulative: cumulative(keys.len(), exponent), keys, position: AtomicUsize::new(0) })
     }
 
     #[test]

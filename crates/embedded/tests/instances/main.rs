@@ -64,7 +64,7 @@ async fn a_single_instance_answers_as_soon_as_it_is_started() {
 }
 
 #[tokio::test]
-async fn invalid_names_keys_and_addresses_are_refused() {
+async fn invalid_names_keys_and_addresses_are_rejected() {
     let start_error = |cache: Cache| async { cache.start().await.unwrap_err().to_string() };
     assert!(start_error(Cache::new("App 1")).await.contains("use 1 to 253 of [a-z0-9.-]"));
     assert!(start_error(Cache::new("app").join(["a:1"], "short")).await.contains("needs at least 16"));
@@ -157,19 +157,19 @@ async fn every_instance_holds_all_of_a_replicated_group() {
     let (first, _) = instances.remove(0);
     first.leave().await;
     for (_, sessions) in &instances {
-        assert_eq!(get_when_whole(sessions, "ada").await, Some(ada(1)));
+        assert_eq!(get_when_in_sync(sessions, "ada").await, Some(ada(1)));
     }
     instances[2].1.remove("ada").await.unwrap();
-    assert_eq!(get_when_whole(&instances[0].1, "ada").await, None);
+    assert_eq!(get_when_in_sync(&instances[0].1, "ada").await, None);
     assert_eq!(
-        get_when_whole(&counters[1], "visits").await,
+        get_when_in_sync(&counters[1], "visits").await,
         Some(30),
         "changes of the ring keep an added group"
     );
 }
 
 /// Reads a key once an instance is in sync. After seconds of CPU starvation none is, until they have reconnected.
-async fn get_when_whole<T: Serialize + DeserializeOwned>(sessions: &Group<T>, key: &str) -> Option<T> {
+async fn get_when_in_sync<T: Serialize + DeserializeOwned>(sessions: &Group<T>, key: &str) -> Option<T> {
     let found = async {
         loop {
             match sessions.get(key).await {

@@ -50,7 +50,7 @@ impl Changes {
     }
 
     /// The groups that must be flushed.
-    pub(crate) fn whole_groups(&self) -> impl Iterator<Item = &Arc<str>> {
+    pub(crate) fn flushed_groups(&self) -> impl Iterator<Item = &Arc<str>> {
         self.groups.iter().filter(|(_, outdated)| matches!(outdated, Outdated::All)).map(|(group, _)| group)
     }
 
@@ -107,7 +107,7 @@ mod tests {
 
     /// Catches: memory usage that grows without bound with the rows of a transaction.
     #[test]
-    fn too_many_keys_stand_for_whole_groups() {
+    fn too_many_keys_become_a_flush() {
         let groups: [Arc<str>; 2] = ["orders".into(), "users".into()];
         let mut changes = Changes::default();
         for number in 0..MAX_KEYS {

@@ -9,7 +9,7 @@ use tokio_postgres::{Client, Row, Statement};
 
 use crate::connection::connect;
 use crate::error::Error;
-use crate::feed::{UNFINISHED, in_time};
+use crate::feed::{UNFINISHED, with_timeout};
 use crate::server::Server;
 
 /// The polling interval of [`Observer::running_ended`].
@@ -47,7 +47,7 @@ pub struct SlotState {
 
 /// A transaction snapshot, which determines the transactions visible to queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct Snapshot {
     /// The snapshot's `xmin`: all earlier transactions have finished.
     first_running: u64,
     /// The snapshot's `xmax`: this and all later transactions had not finished.
@@ -61,7 +61,7 @@ impl Observer {
     /// # Errors
     /// Fails if the server is unreachable or rejects the login.
     pub async fn open(server: &dyn Server) -> Result<Self, Error> {
-        let (client, driver) = in_time(connect(server)).await?;
+        let (client, driver) = with_timeout(connect(server)).await?;
         let mut tasks = JoinSet::new();
         // An error closes the connection, which also fails any pending query.
         tasks.spawn(async move { drop(driver.await) });
@@ -103,10 +103,10 @@ impl Observer {
     ///
     /// # Errors
     /// Fails if the server does not respond.
-    pub async fn seen(&self) -> Result<Seen, Error> {
+    pub async fn seen(&self) -> Result<Snapshot, Error> {
         let rows = self.query("select pg_current_snapshot()::text", &[]).await?;
         let text: &str = rows.first().map_or(Ok(""), |row| row.try_get(0))?;
-        Seen::parse(text).ok_or_else(|| Error::Query(format!("pg_current_snapshot() is {text:?}")))
+        Snapshot::parse(text).ok_or_else(|| Error::Query(format!("pg_current_snapshot() is {text:?}")))
     }
 
     /// True if a transaction has committed and is visible. `number` is its ID without the epoch.
@@ -154,7 +154,7 @@ impl Observer {
     /// Describes the columns of a user's query. Returns `None` if it is invalid or one of its tables is locked, because
     /// the feed must not wait for a long `alter table`.
     pub(crate) async fn describe(&self, query: &str) -> Result<Option<Statement>, Error> {
-        in_time(async {
+        with_timeout(async {
             self.client.batch_execute("set lock_timeout = '10ms'").await?;
             let statement = self.client.prepare(query).await.ok();
             self.client.batch_execute("reset lock_timeout").await?;
@@ -168,18 +168,22 @@ impl Observer {
         let parameter: &(dyn ToSql + Sync) = &texts;
         let parameters = [(parameter, Type::TEXT_ARRAY)];
         let parameters = if query.contains("$1") { &parameters[..] } else { &[] };
-        in_time(async { Ok(self.client.query_typed(query, parameters).await?) }).await
+        with_timeout(async { Ok(self.client.query_typed(query, parameters).await?) }).await
     }
 }
 
-impl Seen {
+impl Snapshot {
     /// Parses a snapshot in the format `xmin:xmax:xip_list`.
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split(':');
         let mut number = || parts.next()?.parse().ok();
         let (first_running, next) = (number()?, number()?);
         let running = parts.next()?.split(',').filter(|number| !number.is_empty());
-        Some(Seen { first_running, next, running: running.map(str::parse).collect::<Result<_, _>>().ok()? })
+        Some(Snapshot {
+            first_running,
+            next,
+            running: running.map(str::parse).collect::<Result<_, _>>().ok()?,
+        })
     }
 
     /// True if this transaction had finished when the snapshot was taken. `number` is its ID without the epoch.
@@ -202,13 +206,13 @@ mod tests {
 
     #[test]
     fn a_transaction_is_seen_once_it_is_not_in_the_snapshot_any_more() {
-        let seen = |text: &str, number: u32| Seen::parse(text).unwrap().has(number);
+        let seen = |text: &str, number: u32| Snapshot::parse(text).unwrap().has(number);
         let numbers = [6, 7, 8, 9, 10, 11];
         assert_eq!(numbers.map(|number| seen("7:10:7,9", number)), [true, false, true, false, false, false]);
         assert_eq!(numbers.map(|number| seen("10:10:", number)), [true, true, true, true, false, false]);
         let epoch = 1u64 << 32;
         let text = format!("{}:{}:{}", epoch - 2, epoch + 2, epoch - 2);
         assert!(!seen(&text, u32::MAX - 1) && seen(&text, u32::MAX) && seen(&text, 1) && !seen(&text, 2));
-        assert_eq!(Seen::parse("7:x:"), None);
+        assert_eq!(Snapshot::parse("7:x:"), None);
     }
 }

@@ -21,10 +21,10 @@ const READ_BYTES: usize = 64 << 10;
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Without a keepalive for this long, the server releases the slot to another reader.
-const SILENCE: &str = "-c wal_sender_timeout=5s";
+const WAL_SENDER_TIMEOUT: &str = "-c wal_sender_timeout=5s";
 
 /// The SQLSTATE for insufficient privilege.
-const NO_RIGHT: &str = "42501";
+const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 /// A connection in replication mode.
 pub(crate) struct Session {
@@ -72,7 +72,7 @@ impl Session {
             ("client_encoding", "UTF8"),
             // Must not match a standby's name, or commits could wait for this connection.
             ("application_name", "groupcache-node"),
-            ("options", SILENCE),
+            ("options", WAL_SENDER_TIMEOUT),
         ];
         frontend::startup_message(parameters, &mut session.output).map_err(broken)?;
         session.log_in(&login).await?;
@@ -90,11 +90,11 @@ impl Session {
                 _ => continue,
             }
             let output = &mut self.output;
-            match body.try_get_u32().map_err(cut_short)? {
+            match body.try_get_u32().map_err(truncated)? {
                 0 => Ok(()),
                 3 => frontend::password_message(password, output),
                 5 => {
-                    let salt = body.try_get_u32().map_err(cut_short)?.to_be_bytes();
+                    let salt = body.try_get_u32().map_err(truncated)?.to_be_bytes();
                     frontend::password_message(md5_hash(user, password, salt).as_bytes(), output)
                 }
                 10 => frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), output),
@@ -167,7 +167,7 @@ impl Session {
                 }
                 (b'd', Some(b'k')) => {
                     body.advance(1);
-                    let position = body.try_get_u64().map_err(cut_short)?;
+                    let position = body.try_get_u64().map_err(truncated)?;
                     if body.last() == Some(&1) {
                         self.status_due = Instant::now();
                     }
@@ -242,7 +242,7 @@ fn server_error(fields: &[u8], user: &str) -> Error {
     };
     let (severity, code) = (field(b'V'), field(b'C'));
     let error = Error::from(Failure::of(&code, &field(b'M'), severity != "ERROR"));
-    if code == NO_RIGHT && !user.is_empty() {
+    if code == INSUFFICIENT_PRIVILEGE && !user.is_empty() {
         return Error::Unavailable(format!(
             "{error}; run: alter role \"{user}\" replication. Managed services differ, for example: grant rds_replication to \"{user}\""
         ));
@@ -254,6 +254,6 @@ fn broken(error: impl std::fmt::Display) -> Error {
     Error::Disconnected(error.to_string())
 }
 
-pub(crate) fn cut_short(_: TryGetError) -> Error {
+pub(crate) fn truncated(_: TryGetError) -> Error {
     broken("truncated message")
 }

@@ -13,17 +13,17 @@ use tokio::time::{sleep, timeout};
 
 use crate::feeds::Feed;
 use crate::feeds::reading::read;
-use crate::feeds::removing::empty_groups;
+use crate::feeds::removing::flush_groups;
 use crate::feeds::state::{Failures, POLL_INTERVAL, Progress};
 
 /// The backoff after a failure, jittered up to twice this value. Healthy nodes can take over in the meantime.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How long creating a slot may take before it is reported.
-const LONG: Duration = Duration::from_secs(5);
+const SLOW_SLOT_CREATION: Duration = Duration::from_secs(5);
 
 /// The message that reports it.
-const WAITS: &str = "the feed starts once all open write transactions have ended; to list them, run: \
+const WAITING_MESSAGE: &str = "the feed starts once all open write transactions have ended; to list them, run: \
     select pid, xact_start, query from pg_stat_activity where backend_xid is not null";
 
 /// How many times a node tries to drop the slots of a removed feed. The previous reader may still be shutting down.
@@ -34,7 +34,7 @@ impl Feed {
     pub(super) async fn follow(self: Arc<Self>, groups: Arc<Groups>) {
         loop {
             let Err(Failures(failures)) = self.observe(&groups).await;
-            self.state.set_whole(false);
+            self.state.set_caught_up(false);
             self.state.set_findings(failures);
             sleep(PAUSE.mul_f64(rand::random_range(1.0..2.0))).await;
         }
@@ -77,9 +77,9 @@ impl Feed {
         progress: &mut Progress,
     ) -> Result<SlotState, Failures> {
         let slot = observer.slot(&self.slot).await?;
-        self.is_emptied.fetch_and(!slot.exists, Ordering::Relaxed);
-        if let Some(whole) = progress.note(slot) {
-            self.state.set_whole(whole);
+        self.is_flushed.fetch_and(!slot.exists, Ordering::Relaxed);
+        if let Some(caught_up) = progress.note(slot) {
+            self.state.set_caught_up(caught_up);
         }
         Ok(slot)
     }
@@ -91,18 +91,19 @@ impl Feed {
 
     /// Fails if the database does not send all changes.
     pub(super) async fn check(&self, observer: &Observer) -> Result<(), Failures> {
-        let faults = self.faults(observer).await?;
-        if faults.is_empty() { Ok(()) } else { Err(Failures(faults)) }
+        let errors = self.errors(observer).await?;
+        if errors.is_empty() { Ok(()) } else { Err(Failures(errors)) }
     }
 
     /// Returns the errors that keep the database from publishing all changes. If there are none, records the warnings.
-    async fn faults(&self, observer: &Observer) -> Result<Vec<String>, Failures> {
-        let Findings { faults, mut advice } = check(observer, &self.settings, &self.own_slots).await?;
-        if faults.is_empty() {
+    async fn errors(&self, observer: &Observer) -> Result<Vec<String>, Failures> {
+        let Findings { faults: errors, mut advice } =
+            check(observer, &self.settings, &self.own_slots).await?;
+        if errors.is_empty() {
             advice.extend(self.queries.load_full().advice(observer, &self.settings).await?);
             self.state.set_findings(advice);
         }
-        Ok(faults)
+        Ok(errors)
     }
 
     /// Starts reading, either from the slot's position or from a new slot.
@@ -112,27 +113,27 @@ impl Feed {
         groups: &Arc<Groups>,
         slot: SlotState,
     ) -> Result<Reader, Failures> {
-        let faults = self.faults(observer).await?;
-        let continues = slot.exists && faults.is_empty() && !self.cannot_continue.load(Ordering::Relaxed);
+        let errors = self.errors(observer).await?;
+        let continues = slot.exists && errors.is_empty() && !self.cannot_continue.load(Ordering::Relaxed);
         // Also drops the slots of former settings.
         observer.drop_slots(&self.own_slots, if continues { &self.slot } else { "" }).await?;
         if continues {
             return Ok(Reader::resume(&*self.server, &self.slot, &self.settings, self.failover(slot)).await?);
         }
-        if faults.is_empty() {
-            return self.begin_anew(observer, groups, self.failover(slot)).await;
+        if errors.is_empty() {
+            return self.begin_with_new_slot(observer, groups, self.failover(slot)).await;
         }
-        self.state.set_whole(false);
-        if !self.is_emptied.load(Ordering::Relaxed) {
+        self.state.set_caught_up(false);
+        if !self.is_flushed.load(Ordering::Relaxed) {
             // Every node does this, because values that it has loaded so far may have long TTLs.
-            empty_groups(self, groups).await?;
-            self.is_emptied.store(true, Ordering::Relaxed);
+            flush_groups(self, groups).await?;
+            self.is_flushed.store(true, Ordering::Relaxed);
         }
-        Err(Failures(faults))
+        Err(Failures(errors))
     }
 
     /// Starts from a new slot. Earlier changes are never sent.
-    async fn begin_anew(
+    async fn begin_with_new_slot(
         &self,
         observer: &Observer,
         groups: &Arc<Groups>,
@@ -144,14 +145,14 @@ impl Feed {
             observer.running_ended().await.map(|()| new)
         });
         let new = loop {
-            if let Ok(new) = timeout(LONG, &mut creating).await {
+            if let Ok(new) = timeout(SLOW_SLOT_CREATION, &mut creating).await {
                 break new?;
             }
-            self.state.set_findings(vec![WAITS.to_owned()]);
+            self.state.set_findings(vec![WAITING_MESSAGE.to_owned()]);
             // Check that the server is still reachable.
             observer.slot(&self.slot).await?;
         };
-        empty_groups(self, groups).await?;
+        flush_groups(self, groups).await?;
         let reader = new.start(&self.settings, self.slot_stays, failover).await?;
         self.cannot_continue.store(false, Ordering::Relaxed);
         Ok(reader)

@@ -12,21 +12,21 @@ use crate::feeds::Feed;
 const SHORT_TTL: Duration = Duration::from_secs(5);
 
 /// Caps the TTL of loaded values while any of these feeds is not caught up, because invalidations may be missed.
-pub(super) struct FedLoader {
+pub(super) struct TtlCappingLoader {
     pub(super) loader: Arc<dyn Loader>,
     pub(super) feeds: Vec<Arc<Feed>>,
 }
 
-impl FedLoader {
+impl TtlCappingLoader {
     fn limit(&self, loaded: Loaded) -> Loaded {
-        if self.feeds.iter().all(|feed| feed.state.is_whole()) {
+        if self.feeds.iter().all(|feed| feed.state.is_caught_up()) {
             return loaded;
         }
         Loaded { ttl: Some(loaded.ttl.map_or(SHORT_TTL, |ttl| ttl.min(SHORT_TTL))), ..loaded }
     }
 }
 
-impl Loader for FedLoader {
+impl Loader for TtlCappingLoader {
     fn name(&self) -> &str {
         self.loader.name()
     }

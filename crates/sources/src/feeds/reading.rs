@@ -16,7 +16,7 @@ use groupcache_postgres::feed::{Reader, Transaction};
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
 use crate::feeds::Feed;
-use crate::feeds::ahead::{PendingFlushes, empty_ahead};
+use crate::feeds::early_flush::{PendingFlushes, flush_early};
 use crate::feeds::removing::remove;
 use crate::feeds::state::{Failures, POLL_INTERVAL, Progress};
 
@@ -40,7 +40,7 @@ struct Waiting {
 }
 
 impl Waiting {
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.transactions.len() < MAX_WAITING && self.bytes < MAX_WAITING_BYTES
     }
 
@@ -81,7 +81,7 @@ pub(super) async fn read(
     // Run concurrently, because a check takes several queries per table and must not delay invalidations.
     tokio::select! {
         failed = remove_changes(feed, reader, observer, groups, &flushes) => failed,
-        failed = empty_ahead(&flushes, observer, groups) => failed,
+        failed = flush_early(&flushes, observer, groups) => failed,
         failed = check_regularly(feed, observer, progress) => failed,
     }
 }
@@ -133,7 +133,7 @@ async fn remove_changes(
                     reader.confirm(end);
                 }
             }
-            transaction = reader.next(waiting.has_room()) => {
+            transaction = reader.next(waiting.has_capacity()) => {
                 // An error of another kind concerns the connection.
                 let is_refused = matches!(transaction, Err(Error::Query(_)));
                 feed.cannot_continue.fetch_or(is_refused, Ordering::Relaxed);

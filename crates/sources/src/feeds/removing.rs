@@ -18,7 +18,7 @@ use crate::feeds::state::Failures;
 const CONCURRENT_REMOVES: usize = 16;
 
 /// Flushes all groups of a feed on all nodes.
-pub(super) async fn empty_groups(feed: &Feed, groups: &Arc<Groups>) -> Result<(), Failures> {
+pub(super) async fn flush_groups(feed: &Feed, groups: &Arc<Groups>) -> Result<(), Failures> {
     let all = feed.settings.groups().into_iter().map(|group| (Arc::from(group), Outdated::All)).collect();
     remove(feed, groups, all).await
 }

@@ -33,37 +33,37 @@ impl From<Error> for Failures {
 
 /// The state of a feed.
 #[derive(Debug)]
-pub(super) struct State {
+pub(super) struct FeedHealth {
     database: String,
-    whole: AtomicBool,
+    caught_up: AtomicBool,
     findings: Mutex<Vec<String>>,
-    whole_metric: gauge::Gauge,
+    caught_up_metric: gauge::Gauge,
     pub(super) keys: Counter,
     pub(super) flushes: Counter,
 }
 
-impl State {
+impl FeedHealth {
     pub(super) fn new(database: &str, metrics: &FeedMetrics) -> Self {
-        State {
+        FeedHealth {
             database: database.to_owned(),
-            whole: AtomicBool::new(false),
+            caught_up: AtomicBool::new(false),
             findings: Mutex::default(),
-            whole_metric: metrics.whole.with([database]),
+            caught_up_metric: metrics.whole.with([database]),
             keys: metrics.keys.with([database]),
             flushes: metrics.flushes.with([database]),
         }
     }
 
     /// True if all changes older than [`MAX_LAG`] have been invalidated.
-    pub(super) fn is_whole(&self) -> bool {
-        self.whole.load(Ordering::Relaxed)
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.caught_up.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_whole(&self, whole: bool) {
-        if self.whole.swap(whole, Ordering::Relaxed) != whole {
-            tracing::info!(database = self.database, whole, "change feed state changed");
+    pub(super) fn set_caught_up(&self, caught_up: bool) {
+        if self.caught_up.swap(caught_up, Ordering::Relaxed) != caught_up {
+            tracing::info!(database = self.database, whole = caught_up, "change feed state changed");
         }
-        self.whole_metric.set(whole.into());
+        self.caught_up_metric.set(caught_up.into());
     }
 
     /// The current problems, with suggested fixes.
@@ -120,7 +120,7 @@ mod tests {
 
     /// Catches: a feed that counts as caught up although its reader cannot invalidate the changes that it receives.
     #[tokio::test(start_paused = true)]
-    async fn a_feed_is_whole_while_its_slot_follows_the_log() {
+    async fn a_feed_is_caught_up_while_its_slot_keeps_up_with_the_wal() {
         let mut progress = Progress::new();
         let mut note = |confirmed, written| {
             progress.note(SlotState {

@@ -18,10 +18,10 @@ const LIMIT_DURATION: Duration = Duration::from_secs(300);
 
 /// The number of keys that a loader accepts in one call.
 #[derive(Debug, Default)]
-pub(crate) struct BatchLimit(Mutex<State>);
+pub(crate) struct BatchLimit(Mutex<BatchSupport>);
 
 #[derive(Debug, Default)]
-struct State {
+struct BatchSupport {
     /// The loader has served a batch.
     has_answered: bool,
     /// A lower limit, and when it ends.
@@ -43,7 +43,8 @@ impl BatchLimit {
 
     /// Records that the loader does not support batches.
     pub(crate) fn note_unsupported(&self) {
-        *self.0.lock() = State { has_answered: false, limit: Some((1, Instant::now() + LIMIT_DURATION)) };
+        *self.0.lock() =
+            BatchSupport { has_answered: false, limit: Some((1, Instant::now() + LIMIT_DURATION)) };
     }
 
     /// The response for this number of keys was too large.

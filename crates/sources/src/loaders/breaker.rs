@@ -46,7 +46,7 @@ pub enum Verdict {
     /// The source has answered.
     Answered,
     /// The source rejected the request, so it is available.
-    Refused,
+    Rejected,
     /// The source has failed or not answered.
     Failed,
     /// The result says nothing about the source.
@@ -58,11 +58,11 @@ pub enum Verdict {
 pub struct Breaker {
     settings: BreakerSettings,
     name: String,
-    state: Mutex<State>,
+    state: Mutex<BreakerState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct BreakerState {
     phase: Phase,
     /// The last open time, without jitter.
     open_time: Duration,
@@ -93,7 +93,7 @@ impl Breaker {
         Breaker {
             settings,
             name,
-            state: Mutex::new(State { phase, open_time: Duration::ZERO, phase_number: 0 }),
+            state: Mutex::new(BreakerState { phase, open_time: Duration::ZERO, phase_number: 0 }),
         }
     }
 
@@ -143,7 +143,7 @@ impl Breaker {
                 *is_trying = false;
                 false
             }
-            (Phase::HalfOpen { .. }, Verdict::Answered | Verdict::Refused) => {
+            (Phase::HalfOpen { .. }, Verdict::Answered | Verdict::Rejected) => {
                 state.phase_number += 1;
                 state.phase = Phase::Closed(Window::new(self.settings.window).into());
                 drop(state);
@@ -171,7 +171,7 @@ impl Breaker {
     }
 }
 
-impl State {
+impl BreakerState {
     /// Returns the next open time. It resets to the minimum only if the breaker stayed closed for longer than it was
     /// last open, so that a flapping source is not flooded after each success.
     fn next_open_time(&self) -> Duration {
@@ -238,7 +238,7 @@ impl Window {
             *slot = Slot { number, ..Slot::default() };
         }
         match verdict {
-            Verdict::Answered | Verdict::Refused => slot.answered = slot.answered.saturating_add(1),
+            Verdict::Answered | Verdict::Rejected => slot.answered = slot.answered.saturating_add(1),
             Verdict::Failed => slot.failed = slot.failed.saturating_add(1),
             Verdict::Unknown => {}
         }
@@ -310,7 +310,7 @@ mod tests {
     async fn successes_keep_it_closed_and_old_failures_are_forgotten() {
         let breaker = breaker();
         finish_loads(&breaker, Verdict::Answered, 11);
-        finish_loads(&breaker, Verdict::Refused, 10);
+        finish_loads(&breaker, Verdict::Rejected, 10);
         finish_loads(&breaker, Verdict::Failed, 20);
         assert_eq!(breaker.circuit(), Circuit::Closed, "less than half");
         sleep(Duration::from_secs(11)).await;

@@ -34,7 +34,7 @@ pub struct GroupBudget {
 
 /// A reservation, which is released when dropped.
 #[derive(Debug)]
-pub struct Reserved {
+pub struct Reservation {
     shared: Arc<Shared>,
     account: Arc<Account>,
     bytes: u64,
@@ -44,11 +44,11 @@ pub struct Reserved {
 struct Shared {
     total: u64,
     /// Locked only briefly. Reservations must not be dropped or sent to waiters under this lock.
-    state: Mutex<State>,
+    state: Mutex<BudgetState>,
 }
 
 #[derive(Debug)]
-struct State {
+struct BudgetState {
     free: u64,
     /// In arrival order. There is at most one per in-flight load, which the guards limit.
     waiting: VecDeque<Waiter>,
@@ -57,7 +57,7 @@ struct State {
 /// The bytes that a group holds.
 #[derive(Debug, Default)]
 struct Account {
-    /// Changed only under the lock of [`State`].
+    /// Changed only under the lock of [`BudgetState`].
     held: AtomicU64,
 }
 
@@ -65,7 +65,7 @@ struct Account {
 struct Waiter {
     account: Arc<Account>,
     bytes: u64,
-    sender: oneshot::Sender<Reserved>,
+    sender: oneshot::Sender<Reservation>,
 }
 
 impl MemoryBudget {
@@ -73,7 +73,7 @@ impl MemoryBudget {
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         let total = bytes.max(1);
-        let state = Mutex::new(State { free: total, waiting: VecDeque::new() });
+        let state = Mutex::new(BudgetState { free: total, waiting: VecDeque::new() });
         MemoryBudget { shared: Arc::new(Shared { total, state }) }
     }
 
@@ -93,7 +93,7 @@ impl MemoryBudget {
 impl GroupBudget {
     /// Reserves `bytes`, waiting if necessary. A group's loads are served in FIFO order. The caller must not already
     /// hold a reservation.
-    pub async fn reserve(&self, bytes: u64) -> Reserved {
+    pub async fn reserve(&self, bytes: u64) -> Reservation {
         let bytes = bytes.min((self.shared.total / MAX_SHARE_DIVISOR).max(1));
         let receiver = {
             let mut state = self.shared.state.lock();
@@ -112,12 +112,12 @@ impl GroupBudget {
         receiver.await.unwrap_or_else(|_| self.reserved(0))
     }
 
-    fn reserved(&self, bytes: u64) -> Reserved {
-        Reserved { shared: Arc::clone(&self.shared), account: Arc::clone(&self.account), bytes }
+    fn reserved(&self, bytes: u64) -> Reservation {
+        Reservation { shared: Arc::clone(&self.shared), account: Arc::clone(&self.account), bytes }
     }
 }
 
-impl Drop for Reserved {
+impl Drop for Reservation {
     fn drop(&mut self) {
         let mut state = self.shared.state.lock();
         state.free += self.bytes;
@@ -139,15 +139,15 @@ impl Drop for ServeOnDrop<'_> {
 impl Shared {
     /// Sends reservations to all waiters that can now be served.
     fn serve_waiters(self: &Arc<Self>) {
-        let granted = self.state.lock().lease();
+        let granted = self.state.lock().take_ready_waiters();
         for Waiter { account, bytes, sender } in granted {
             // If the waiter has left, `send` returns the reservation, and dropping it returns the bytes.
-            drop(sender.send(Reserved { shared: Arc::clone(self), account, bytes }));
+            drop(sender.send(Reservation { shared: Arc::clone(self), account, bytes }));
         }
     }
 }
 
-impl State {
+impl BudgetState {
     fn take(&mut self, account: &Account, bytes: u64) -> bool {
         let held = account.held.load(Ordering::Relaxed);
         let is_fair = held == 0 || held + bytes <= self.free.saturating_sub(bytes);
@@ -160,7 +160,7 @@ impl State {
     }
 
     /// Removes and returns the waiters that can now be served, preserving FIFO order within each group.
-    fn lease(&mut self) -> Vec<Waiter> {
+    fn take_ready_waiters(&mut self) -> Vec<Waiter> {
         let (mut granted, mut remaining) = (Vec::new(), VecDeque::new());
         for waiter in std::mem::take(&mut self.waiting) {
             if waiter.sender.is_closed() {
@@ -196,27 +196,27 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     /// Takes values of one mebibyte until the next would have to wait.
-    fn fill(group: &GroupBudget) -> Vec<Reserved> {
+    fn fill(group: &GroupBudget) -> Vec<Reservation> {
         std::iter::from_fn(|| group.reserve(MIB).now_or_never()).collect()
     }
 
     #[tokio::test(start_paused = true)]
     async fn however_many_groups_stall_the_next_one_gets_a_share() {
-        let room = MemoryBudget::new(64 * MIB);
+        let budget = MemoryBudget::new(64 * MIB);
         let mut stalled = Vec::new();
         for (number, most) in [(1, 32), (2, 16), (3, 8), (4, 4), (5, 2)] {
-            stalled.push(fill(&room.group()));
+            stalled.push(fill(&budget.group()));
             assert_eq!(stalled.last().map(Vec::len), Some(most), "group {number}");
         }
-        assert!(room.group().reserve(MIB).now_or_never().is_some());
+        assert!(budget.group().reserve(MIB).now_or_never().is_some());
         drop(stalled);
-        assert_eq!(room.taken(), 0);
+        assert_eq!(budget.taken(), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn waiting_loads_of_a_group_are_served_in_order() {
-        let room = MemoryBudget::new(4 * MIB);
-        let group = room.group();
+        let budget = MemoryBudget::new(4 * MIB);
+        let group = budget.group();
         let mut held = fill(&group);
         assert_eq!(held.len(), 2);
         let mut large = Box::pin(group.reserve(2 * MIB));
@@ -225,17 +225,17 @@ mod tests {
         assert!((&mut small).now_or_never().is_none(), "it must not overtake the one before it");
         held.clear();
         let first = timeout(Duration::from_secs(1), large).await.expect("budget for the large one");
-        assert_eq!(room.taken(), 2 * MIB);
+        assert_eq!(budget.taken(), 2 * MIB);
         assert!((&mut small).now_or_never().is_none(), "it would hold more than what remains free");
         drop(first);
         timeout(Duration::from_secs(1), small).await.expect("budget for the small one");
-        assert_eq!(room.taken(), 0);
+        assert_eq!(budget.taken(), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_cancelled_load_does_not_block_those_behind_it() {
-        let room = MemoryBudget::new(4 * MIB);
-        let group = room.group();
+        let budget = MemoryBudget::new(4 * MIB);
+        let group = budget.group();
         let _held = group.reserve(MIB).await;
         let large = timeout(Duration::from_secs(1), group.reserve(2 * MIB));
         let small = timeout(Duration::from_secs(2), group.reserve(MIB / 2));
@@ -245,10 +245,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_response_larger_than_the_budget_can_be_read() {
-        let room = MemoryBudget::new(MIB);
-        let (one, other) = (room.group(), room.group());
+        let budget = MemoryBudget::new(MIB);
+        let (one, other) = (budget.group(), budget.group());
         let first = one.reserve(8 * MIB).await;
-        assert_eq!(room.taken(), MIB / 2);
+        assert_eq!(budget.taken(), MIB / 2);
         let _second = other.reserve(8 * MIB).await;
         // The same group waits for its first reservation.
         let mut again = Box::pin(one.reserve(8 * MIB));

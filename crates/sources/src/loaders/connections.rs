@@ -58,11 +58,11 @@ struct Shared {
 #[derive(Debug)]
 struct Endpoint {
     address: SocketAddr,
-    state: State,
+    state: EndpointState,
 }
 
 #[derive(Debug)]
-enum State {
+enum EndpointState {
     /// Never connected, or disconnected.
     Disconnected,
     Connecting,
@@ -143,9 +143,9 @@ impl Connections {
     pub(crate) fn retire(&self, connection: &Connection) {
         let mut endpoints = self.shared.endpoints.lock();
         for endpoint in &mut *endpoints {
-            if matches!(&endpoint.state, State::Open(open) if Arc::ptr_eq(&open.activity, &connection.activity))
+            if matches!(&endpoint.state, EndpointState::Open(open) if Arc::ptr_eq(&open.activity, &connection.activity))
             {
-                endpoint.state = State::Disconnected;
+                endpoint.state = EndpointState::Disconnected;
             }
         }
     }
@@ -164,45 +164,46 @@ impl Shared {
         endpoints.retain(|endpoint| addresses.contains(&endpoint.address));
         for address in addresses {
             if !endpoints.iter().any(|endpoint| endpoint.address == *address) {
-                endpoints.push(Endpoint { address: *address, state: State::Disconnected });
+                endpoints.push(Endpoint { address: *address, state: EndpointState::Disconnected });
             }
         }
         for endpoint in &mut *endpoints {
             let is_usable =
                 |open: &Connection| !open.calls.is_closed() && is_same(open.identity.as_ref(), identity);
-            if matches!(&endpoint.state, State::Open(open) if !is_usable(open)) {
-                endpoint.state = State::Disconnected;
+            if matches!(&endpoint.state, EndpointState::Open(open) if !is_usable(open)) {
+                endpoint.state = EndpointState::Disconnected;
             }
         }
-        let open = endpoints.iter().filter(|endpoint| matches!(endpoint.state, State::Open(_))).count();
+        let open =
+            endpoints.iter().filter(|endpoint| matches!(endpoint.state, EndpointState::Open(_))).count();
         for endpoint in &mut *endpoints {
             let is_due = match endpoint.state {
-                State::Disconnected => true,
+                EndpointState::Disconnected => true,
                 // Without any connection, each load tries the failed addresses again.
-                State::Failed(at, _) => {
+                EndpointState::Failed(at, _) => {
                     if open > 0 {
                         at.elapsed() >= RETRY_DELAY
                     } else {
                         at < start
                     }
                 }
-                State::Connecting | State::Open(_) => false,
+                EndpointState::Connecting | EndpointState::Open(_) => false,
             };
             if is_due {
-                endpoint.state = State::Connecting;
+                endpoint.state = EndpointState::Connecting;
                 tokio::spawn(Arc::clone(self).connect(endpoint.address));
             }
         }
         let index = self.next.fetch_add(1, Ordering::Relaxed).checked_rem(open).unwrap_or_default();
         let mut connections = endpoints.iter().filter_map(|endpoint| match &endpoint.state {
-            State::Open(connection) => Some(connection),
+            EndpointState::Open(connection) => Some(connection),
             _ => None,
         });
         if let Some(connection) = connections.nth(index) {
             return Selection::Use(connection.clone());
         }
         let failures = endpoints.iter().map(|endpoint| match &endpoint.state {
-            State::Failed(_, reason) => Some(Arc::clone(reason)),
+            EndpointState::Failed(_, reason) => Some(Arc::clone(reason)),
             _ => None,
         });
         failures
@@ -215,9 +216,9 @@ impl Shared {
         let state = self.open(address).await.map_or_else(
             |reason| {
                 self.resolver.suspect_change();
-                State::Failed(Instant::now(), reason.into())
+                EndpointState::Failed(Instant::now(), reason.into())
             },
-            State::Open,
+            EndpointState::Open,
         );
         if let Some(endpoint) = self.endpoints.lock().iter_mut().find(|endpoint| endpoint.address == address)
         {

@@ -67,12 +67,12 @@ impl Credentials {
 
     fn secret(&self, from: &SecretKey, prefix: &[u8]) -> Result<HeaderValue, String> {
         let value = self.secrets.get(&from.secret_name, &from.key)?;
-        let fault = |why| format!("the {} of the Secret {} {why}", from.key, from.secret_name);
+        let invalid = |why| format!("the {} of the Secret {} {why}", from.key, from.secret_name);
         if let Some(why) = value_fault(&value) {
-            return Err(fault(why));
+            return Err(invalid(why));
         }
         let value = HeaderValue::from_bytes(&[prefix, &value[..]].concat());
-        let mut value = value.map_err(|error| fault(error.to_string()))?;
+        let mut value = value.map_err(|error| invalid(error.to_string()))?;
         value.set_sensitive(true);
         Ok(value)
     }
@@ -87,7 +87,7 @@ impl Credentials {
 
 /// Redacts the secrets in `sent` from a loader's message. The loader may echo them, and the message reaches callers and
 /// the status.
-pub(crate) fn hide_secrets(text: String, sent: &HeaderMap) -> String {
+pub(crate) fn redact_secrets(text: String, sent: &HeaderMap) -> String {
     let secrets = sent.values().filter(|value| value.is_sensitive());
     let secrets = secrets.map(|value| value.as_bytes().strip_prefix(BEARER).unwrap_or(value.as_bytes()));
     let mut secrets: Vec<&str> = secrets.filter_map(|secret| str::from_utf8(secret).ok()).collect();
@@ -128,17 +128,17 @@ impl ClientCertificate {
         match (files.and_then(|files| self.parse(files)), &*in_use) {
             (Ok(new), _) => Ok(Arc::clone(in_use.insert(Arc::new(new)))),
             (Err(_), Some(former)) => Ok(Arc::clone(former)),
-            (Err(fault), None) => Err(fault),
+            (Err(invalid), None) => Err(invalid),
         }
     }
 
     fn parse(&self, files: [Bytes; 2]) -> Result<Identity, String> {
-        let fault = |why: String| format!("the Secret {} has no usable certificate: {why}", self.secret);
-        let chain = certificates(&files[0], CHAIN_FILE).map_err(|error| fault(error.to_string()))?;
+        let invalid = |why: String| format!("the Secret {} has no usable certificate: {why}", self.secret);
+        let chain = certificates(&files[0], CHAIN_FILE).map_err(|error| invalid(error.to_string()))?;
         let key = PrivateKeyDer::from_pem_slice(&files[1])
-            .map_err(|_| fault(format!("{KEY_FILE} holds no PEM private key")))?;
+            .map_err(|_| invalid(format!("{KEY_FILE} holds no PEM private key")))?;
         let key = CertifiedKey::from_der(chain, key, &default_provider());
-        let key = key.map_err(|error| fault(error.to_string()))?;
+        let key = key.map_err(|error| invalid(error.to_string()))?;
         Ok(Identity { files, key: Arc::new(SingleCertAndKey::from(key)) })
     }
 }
@@ -169,6 +169,6 @@ mod tests {
             sent.insert(name, value);
         }
         let text = "the shop has neither key nor key-and-more".to_owned();
-        assert_eq!(hide_secrets(text, &sent), "the shop has neither [hidden] nor [hidden]");
+        assert_eq!(redact_secrets(text, &sent), "the shop has neither [hidden] nor [hidden]");
     }
 }

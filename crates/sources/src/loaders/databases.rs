@@ -18,7 +18,7 @@ use crate::loaders::resolver::Resolver;
 use crate::secrets::Secrets;
 
 /// Selects the longest TCP user timeout of [`Dialer`], because loaders with different timeouts share a connection.
-const SILENCE: Duration = Duration::from_secs(20);
+const MAX_LOAD_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The databases by their names in the settings.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl PostgresServer {
         let tls = |expected| (Arc::new(client_config(expected, None)), expected.name().clone());
         PostgresServer {
             resolver: Resolver::system(&settings.address),
-            dialer: Dialer::http(None, SILENCE),
+            dialer: Dialer::http(None, MAX_LOAD_TIMEOUT),
             tls: settings.tls.as_ref().map(tls),
             database: settings.name_at_server.clone(),
             secret: settings.secret_name.clone(),

@@ -24,7 +24,7 @@ pub(crate) const UNIMPLEMENTED: i32 = 12;
 pub(crate) const UNAVAILABLE: i32 = 14;
 
 /// Other client error codes: NOT_FOUND, ALREADY_EXISTS, PERMISSION_DENIED, ABORTED, UNAUTHENTICATED.
-const OTHER_REQUEST_FAULTS: [i32; 5] = [5, 6, 7, 10, 16];
+const OTHER_CLIENT_ERRORS: [i32; 5] = [5, 6, 7, 10, 16];
 
 /// The reason why a load has no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,8 +55,8 @@ impl From<LoadError> for Failure {
 /// Classifies a gRPC code. A client error shows that the source is available.
 pub(crate) fn verdict(code: i32) -> Verdict {
     match code {
-        INVALID_ARGUMENT | FAILED_PRECONDITION | OUT_OF_RANGE | UNIMPLEMENTED => Verdict::Refused,
-        code if OTHER_REQUEST_FAULTS.contains(&code) => Verdict::Refused,
+        INVALID_ARGUMENT | FAILED_PRECONDITION | OUT_OF_RANGE | UNIMPLEMENTED => Verdict::Rejected,
+        code if OTHER_CLIENT_ERRORS.contains(&code) => Verdict::Rejected,
         _ => Verdict::Failed,
     }
 }

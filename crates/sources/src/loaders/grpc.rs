@@ -21,7 +21,7 @@ use crate::loaders::breaker::Verdict;
 use crate::loaders::budget::GroupBudget;
 use crate::loaders::call_loss::{CallLoss, call_loss};
 use crate::loaders::connections::Connections;
-use crate::loaders::credentials::{Credentials, hide_secrets};
+use crate::loaders::credentials::{Credentials, redact_secrets};
 use crate::loaders::dialer::Dialer;
 use crate::loaders::failure::{
     DEADLINE_EXCEEDED, Failure, OUT_OF_RANGE, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, failure, verdict,
@@ -55,7 +55,7 @@ pub struct GrpcLoader {
     credentials: Credentials,
     connections: Connections,
     batch_limit: BatchLimit,
-    room: GroupBudget,
+    budget: GroupBudget,
 }
 
 impl GrpcLoader {
@@ -68,7 +68,7 @@ impl GrpcLoader {
         dialer: Dialer,
         calls: usize,
         credentials: Credentials,
-        room: GroupBudget,
+        budget: GroupBudget,
     ) -> Self {
         let scheme = if dialer.uses_tls() { "https" } else { "http" };
         let origin = format!("{scheme}://{}", authority.unwrap_or(&target)).parse().unwrap_or_default();
@@ -81,7 +81,7 @@ impl GrpcLoader {
             credentials,
             connections,
             batch_limit: BatchLimit::default(),
-            room,
+            budget,
         }
     }
 
@@ -170,9 +170,10 @@ impl GrpcLoader {
             Err(_) => return Err(unreachable(&format!("no connection within {time_left} ms"))),
         };
         let reads = connection.reads();
-        let metered = MeteredConnection::new(connection.calls.clone(), self.room.clone(), MAX_RESPONSE_BYTES);
+        let metered =
+            MeteredConnection::new(connection.calls.clone(), self.budget.clone(), MAX_RESPONSE_BYTES);
         let result = timeout_at(deadline, send(metered, &self.origin, head, message, deadline)).await;
-        let is_silent = connection.reads() == reads;
+        let is_unresponsive = connection.reads() == reads;
         let status = match result {
             Ok(Ok(response)) => {
                 connection.note_response();
@@ -181,7 +182,7 @@ impl GrpcLoader {
             Ok(Err(status)) => status,
             Err(_) => {
                 // Either the key is slow or the loader is frozen. A new connection will tell.
-                if is_silent {
+                if is_unresponsive {
                     self.connections.retire(&connection);
                 }
                 return Err(error(DEADLINE_EXCEEDED, format!("no answer within {time_left} ms")));
@@ -203,7 +204,7 @@ impl GrpcLoader {
         // never saw the call. A server that sends GOAWAY first completes the calls that it has accepted.
         let is_unprocessed = loss == CallLoss::Unprocessed
             || connection.has_goaway()
-            || (connection.has_answered() && is_silent);
+            || (connection.has_answered() && is_unresponsive);
         Err(CallError { is_unprocessed, ..error(UNAVAILABLE, reason) })
     }
 }
@@ -263,7 +264,7 @@ impl Source for GrpcLoader {
 
 /// Redacts and truncates a loader's message for callers.
 fn quoted(text: String, sent: &HeaderMap) -> String {
-    hide_secrets(text, sent).chars().take(MAX_QUOTE_CHARS).collect()
+    redact_secrets(text, sent).chars().take(MAX_QUOTE_CHARS).collect()
 }
 
 /// Converts the response of the loader with that name.

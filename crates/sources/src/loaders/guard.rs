@@ -45,7 +45,7 @@ const MAX_MARGIN: Duration = Duration::from_millis(10);
 pub struct Guard {
     source: Box<dyn Source>,
     group: Arc<str>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     queue: Semaphore,
     max_in_flight: usize,
     timeout: Duration,
@@ -86,7 +86,7 @@ impl Guard {
         Guard {
             source,
             group: Arc::clone(group),
-            places: Arc::new(Semaphore::new(settings.max_in_flight)),
+            permits: Arc::new(Semaphore::new(settings.max_in_flight)),
             queue: Semaphore::new(settings.max_queued),
             max_in_flight: settings.max_in_flight,
             timeout: settings.timeout,
@@ -102,7 +102,7 @@ impl Guard {
     /// The number of loads in flight.
     #[must_use]
     pub fn in_flight(&self) -> u64 {
-        self.max_in_flight.saturating_sub(self.places.available_permits()) as u64
+        self.max_in_flight.saturating_sub(self.permits.available_permits()) as u64
     }
 
     /// The state of the circuit breaker.
@@ -134,17 +134,20 @@ impl Guard {
         histogram.observe(start.elapsed().as_secs_f64());
     }
 
-    async fn acquire_place(&self) -> Result<OwnedSemaphorePermit, LoadError> {
-        if let Ok(place) = Arc::clone(&self.places).try_acquire_owned() {
-            return Ok(place);
+    async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, LoadError> {
+        if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
+            return Ok(permit);
         }
         let _span = Span::internal("queue");
         let Ok(_queued) = self.queue.try_acquire() else {
             return Err(self.overloaded("its queue is full"));
         };
-        let place = timeout(self.queue_timeout, Arc::clone(&self.places).acquire_owned()).await;
+        let permit = timeout(self.queue_timeout, Arc::clone(&self.permits).acquire_owned()).await;
         // The semaphore is never closed.
-        place.ok().and_then(Result::ok).ok_or_else(|| self.overloaded("the load timed out in the load queue"))
+        permit
+            .ok()
+            .and_then(Result::ok)
+            .ok_or_else(|| self.overloaded("the load timed out in the load queue"))
     }
 
     fn overloaded(&self, reason: &str) -> LoadError {
@@ -189,7 +192,7 @@ impl Guard {
         deadline: Instant,
         call: impl Fn(Instant) -> BoxFuture<'a, Result<T, Failure>>,
     ) -> Result<T, Failure> {
-        self.retry_budget.pay_in();
+        self.retry_budget.deposit();
         for attempts in 1.. {
             let failure = match self.call_once(attempts, deadline, &call).await {
                 Err(failure) if is_retryable(&failure.error) => failure,
@@ -250,9 +253,9 @@ impl Guard {
         LoadManyRequest { group, keys, .. }: LoadManyRequest,
         deadline: Instant,
     ) -> KeyResults {
-        let free_place = || Arc::clone(&self.places).try_acquire_owned().ok();
+        let free_permit = || Arc::clone(&self.permits).try_acquire_owned().ok();
         let more = keys.len().min(UNTRIED_KEYS).saturating_sub(1);
-        let places: Vec<_> = std::iter::from_fn(free_place).take(more).collect();
+        let permits: Vec<_> = std::iter::from_fn(free_permit).take(more).collect();
         let loads = keys.into_iter().map(|key| {
             let group = Arc::clone(&group);
             let call = move |deadline| {
@@ -260,7 +263,7 @@ impl Guard {
             };
             self.call_with_retries(deadline, call)
         });
-        stream::iter(loads).buffered(1 + places.len()).collect().await
+        stream::iter(loads).buffered(1 + permits.len()).collect().await
     }
 }
 
@@ -274,9 +277,9 @@ impl Loader for Guard {
             // Before queueing, so that no queue builds up for a source that is down.
             self.breaker.check().map_err(|open| self.breaker_open(open))?;
             let start = Instant::now();
-            let place = self.acquire_place().await;
+            let permit = self.acquire_permit().await;
             self.metrics.queue_wait.observe(start.elapsed().as_secs_f64());
-            place.map(Admission::holding).inspect_err(|_| {
+            permit.map(Admission::holding).inspect_err(|_| {
                 self.metrics.shed.inc();
             })
         })
@@ -320,7 +323,7 @@ impl Loader for Guard {
 fn common_failure(results: &[Result<Loaded, Failure>]) -> Option<&Failure> {
     let failures = results.iter().map(|result| result.as_ref().err()).collect::<Option<Vec<_>>>()?;
     let with_verdict = |verdict| failures.iter().find(|failure| failure.verdict == verdict);
-    with_verdict(Verdict::Refused).or(with_verdict(Verdict::Failed)).or(failures.first()).copied()
+    with_verdict(Verdict::Rejected).or(with_verdict(Verdict::Failed)).or(failures.first()).copied()
 }
 
 /// Adds the number of attempts to the message of a failure.

@@ -28,11 +28,11 @@ pub enum Health {
 /// The results of the last loads.
 #[derive(Debug, Default)]
 pub(crate) struct LoadHistory {
-    state: Mutex<State>,
+    state: Mutex<RecentResults>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct RecentResults {
     has_answered: bool,
     failures: u32,
     failure: Arc<str>,
@@ -48,9 +48,9 @@ impl LoadHistory {
                 state.has_answered = true;
                 state.failures = 0;
             }
-            Verdict::Refused if state.has_answered => state.failures = 0,
+            Verdict::Rejected if state.has_answered => state.failures = 0,
             // A loader that has rejected every request is probably misconfigured, for example with the wrong path.
-            Verdict::Refused | Verdict::Failed => {
+            Verdict::Rejected | Verdict::Failed => {
                 state.failures = state.failures.saturating_add(1);
                 if let Some(LoadError::Failed { message, .. }) = error {
                     state.failure = message.chars().take(MAX_FAILURE_CHARS).collect::<String>().into();
@@ -95,17 +95,17 @@ mod tests {
 
     #[test]
     fn a_loader_fails_from_the_first_failure_and_later_after_three_in_a_row() {
-        use Verdict::{Answered, Failed, Refused, Unknown};
+        use Verdict::{Answered, Failed, Rejected, Unknown};
         let fails = Health::Fails("loader people: it is down".into());
         assert_eq!(after(&[]), Health::NotAsked);
         assert_eq!(after(&[Unknown]), Health::NotAsked);
         assert_eq!(after(&[Failed]), fails);
-        assert_eq!(after(&[Refused]), fails);
+        assert_eq!(after(&[Rejected]), fails);
         assert_eq!(after(&[Answered, Failed, Failed, Unknown, Failed]), fails);
         assert_eq!(after(&[Failed, Failed, Failed, Answered]), Health::Answers);
         assert_eq!(after(&[Answered, Failed, Failed]), Health::Answers);
-        assert_eq!(after(&[Answered, Refused, Refused, Refused, Refused]), Health::Answers);
-        assert_eq!(after(&[Refused, Refused, Refused]), fails, "it has refused every request");
+        assert_eq!(after(&[Answered, Rejected, Rejected, Rejected, Rejected]), Health::Answers);
+        assert_eq!(after(&[Rejected, Rejected, Rejected]), fails, "it has refused every request");
     }
 
     #[test]

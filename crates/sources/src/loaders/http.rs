@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use crate::loaders::breaker::Verdict;
 use crate::loaders::budget::GroupBudget;
-use crate::loaders::credentials::{Credentials, hide_secrets};
+use crate::loaders::credentials::{Credentials, redact_secrets};
 use crate::loaders::dialer::Dialer;
 use crate::loaders::failure::{Failure, INVALID_ARGUMENT, RESOURCE_EXHAUSTED, UNAVAILABLE, UNKNOWN, failure};
 use crate::loaders::freshness::ttl;
@@ -45,7 +45,7 @@ pub struct HttpLoader {
     template: UrlTemplate,
     cache_limits: CacheLimits,
     credentials: Credentials,
-    room: GroupBudget,
+    budget: GroupBudget,
     /// The connections, or the reason why there can be none.
     pub(crate) pool: Result<Arc<Pool>, String>,
 }
@@ -58,7 +58,7 @@ impl HttpLoader {
         resolver: Resolver,
         cache_limits: CacheLimits,
         credentials: Credentials,
-        room: GroupBudget,
+        budget: GroupBudget,
     ) -> Self {
         let host = HeaderValue::from_str(&template.host()).unwrap_or(HeaderValue::from_static(""));
         let expected = settings.tls.as_ref();
@@ -73,8 +73,8 @@ impl HttpLoader {
             let dialer = Dialer::http(expected.or(public.as_ref()), settings.timeout);
             Pool::new(resolver, host, dialer.with_certificate(credentials.certificate()))
         });
-        let pool = pool.map_err(|faults| faults.iter().map(ToString::to_string).collect());
-        HttpLoader { name: settings.name.clone(), template, cache_limits, credentials, room, pool }
+        let pool = pool.map_err(|errors| errors.iter().map(ToString::to_string).collect());
+        HttpLoader { name: settings.name.clone(), template, cache_limits, credentials, budget, pool }
     }
 
     async fn request_value(&self, request: LoadRequest) -> Result<Loaded, Failure> {
@@ -106,7 +106,7 @@ impl HttpLoader {
                 let encoding = head.headers.get(CONTENT_ENCODING).map(http::HeaderValue::as_bytes);
                 if encoding.is_some_and(|encoding| encoding != b"identity") {
                     let reason = "it sent a compressed value, but nodes accept only uncompressed ones";
-                    return Err(fail(UNKNOWN, reason.into()).with_verdict(Verdict::Refused));
+                    return Err(fail(UNKNOWN, reason.into()).with_verdict(Verdict::Rejected));
                 }
                 let value = self.read_value(body).await?;
                 Ok(Loaded { outcome: Outcome::Value(value), ttl, version: None })
@@ -130,13 +130,13 @@ impl HttpLoader {
         let declared = body.size_hint().exact().map(|len| usize::try_from(len).unwrap_or(usize::MAX));
         let too_large = || {
             let reason = format!("the value is larger than {limit} bytes, the maximum value size");
-            failure(&self.name, UNKNOWN, reason).with_verdict(Verdict::Refused)
+            failure(&self.name, UNKNOWN, reason).with_verdict(Verdict::Rejected)
         };
         if declared.is_some_and(|len| len > limit) {
             return Err(too_large());
         }
-        let mut room = declared.unwrap_or(self.cache_limits.max_value_bytes).min(limit);
-        let mut reserved = Some(self.room.reserve(room as u64).await);
+        let mut capacity = declared.unwrap_or(self.cache_limits.max_value_bytes).min(limit);
+        let mut reserved = Some(self.budget.reserve(capacity as u64).await);
         let mut value = BytesMut::with_capacity(declared.unwrap_or_default());
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| {
@@ -147,11 +147,11 @@ impl HttpLoader {
             if len > limit {
                 return Err(too_large());
             }
-            if len > room {
+            if len > capacity {
                 // Return the reservation before asking for a larger one. Otherwise two loads could wait for each other.
                 drop(reserved.take());
-                reserved = Some(self.room.reserve(limit as u64).await);
-                room = limit;
+                reserved = Some(self.budget.reserve(limit as u64).await);
+                capacity = limit;
             }
             value.extend_from_slice(&data);
         }
@@ -199,7 +199,7 @@ fn verdict(status: StatusCode) -> Verdict {
     match status {
         StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => Verdict::Failed,
         status if status.is_server_error() => Verdict::Failed,
-        _ => Verdict::Refused,
+        _ => Verdict::Rejected,
     }
 }
 
@@ -214,7 +214,7 @@ async fn read_quote(mut body: Incoming, sent: &HeaderMap) -> String {
     }
     let is_cut = text.len() >= MAX_ERROR_BYTES;
     text.truncate(MAX_ERROR_BYTES);
-    let text = hide_secrets(String::from_utf8_lossy(&text).into_owned(), sent);
+    let text = redact_secrets(String::from_utf8_lossy(&text).into_owned(), sent);
     // Drop the tail, which may hold a truncated secret that was not redacted.
     let length = text.len() - if is_cut { MAX_HEADER_BYTES.min(text.len()) } else { 0 };
     one_line(&text.as_bytes()[..length.min(MAX_QUOTE_BYTES)])

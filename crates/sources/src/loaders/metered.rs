@@ -19,7 +19,7 @@ use tonic::body::Body;
 use tower::Service;
 
 use crate::loaders::AGENT;
-use crate::loaders::budget::{GroupBudget, Reserved};
+use crate::loaders::budget::{GroupBudget, Reservation};
 
 /// Each message has a prefix: a flag and its length.
 const PREFIX_BYTES: usize = 5;
@@ -36,13 +36,13 @@ pub(crate) struct TooLarge {
 #[derive(Clone, Debug)]
 pub(crate) struct MeteredConnection {
     calls: SendRequest<Body>,
-    room: GroupBudget,
+    budget: GroupBudget,
     max_bytes: usize,
 }
 
 impl MeteredConnection {
-    pub(crate) fn new(calls: SendRequest<Body>, room: GroupBudget, max_bytes: usize) -> Self {
-        MeteredConnection { calls, room, max_bytes }
+    pub(crate) fn new(calls: SendRequest<Body>, budget: GroupBudget, max_bytes: usize) -> Self {
+        MeteredConnection { calls, budget, max_bytes }
     }
 }
 
@@ -56,11 +56,11 @@ impl Service<Request<Body>> for MeteredConnection {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let (room, max_bytes) = (self.room.clone(), self.max_bytes);
+        let (budget, max_bytes) = (self.budget.clone(), self.max_bytes);
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
         let response = self.calls.send_request(request);
         Box::pin(async move {
-            let metered = |inner| MeteredBody { inner, room, max_bytes, stage: Stage::Prefix(Vec::new()) };
+            let metered = |inner| MeteredBody { inner, budget, max_bytes, stage: Stage::Prefix(Vec::new()) };
             Ok(response.await?.map(metered))
         })
     }
@@ -69,7 +69,7 @@ impl Service<Request<Body>> for MeteredConnection {
 /// The body of a response.
 pub(crate) struct MeteredBody {
     inner: Incoming,
-    room: GroupBudget,
+    budget: GroupBudget,
     max_bytes: usize,
     stage: Stage,
 }
@@ -78,9 +78,9 @@ enum Stage {
     /// The received part of the prefix.
     Prefix(Vec<u8>),
     /// The data that completed the prefix waits for memory. The number is that of the bytes still to be received.
-    Waiting(BoxFuture<'static, Reserved>, Bytes, usize),
+    Waiting(BoxFuture<'static, Reservation>, Bytes, usize),
     /// The reservation is held until the body is dropped. The number is that of the bytes still to be received.
-    Message(#[expect(dead_code, reason = "released on drop")] Reserved, usize),
+    Message(#[expect(dead_code, reason = "released on drop")] Reservation, usize),
 }
 
 impl http_body::Body for MeteredBody {
@@ -91,8 +91,8 @@ impl http_body::Body for MeteredBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        if let Stage::Waiting(room, data, rest) = &mut self.stage {
-            let reserved = ready!(room.poll_unpin(cx));
+        if let Stage::Waiting(reservation, data, rest) = &mut self.stage {
+            let reserved = ready!(reservation.poll_unpin(cx));
             let (data, rest) = (std::mem::take(data), *rest);
             self.stage = Stage::Message(reserved, rest);
             return Poll::Ready(Some(Ok(Frame::data(data))));
@@ -129,8 +129,8 @@ impl MeteredBody {
                     return Err(Status::from_error(Box::new(TooLarge { found, limit: self.max_bytes })));
                 }
                 let rest = found.checked_sub(data.len() - missing).ok_or_else(too_many_messages)?;
-                let room = self.room.clone();
-                let reserved = async move { room.reserve(found as u64).await }.boxed();
+                let budget = self.budget.clone();
+                let reserved = async move { budget.reserve(found as u64).await }.boxed();
                 self.stage = Stage::Waiting(reserved, data, rest);
                 Ok(None)
             }

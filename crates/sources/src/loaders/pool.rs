@@ -51,11 +51,11 @@ pub struct Pool {
     host: HeaderValue,
     dialer: Dialer,
     next: AtomicUsize,
-    state: Mutex<State>,
+    state: Mutex<PoolState>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct PoolState {
     /// The most recently used connection is last.
     idle: Vec<(Connection, Instant)>,
     /// True while a task runs that closes idle connections.

@@ -59,7 +59,7 @@ impl RetryBudget {
     }
 
     /// To be called for each load.
-    pub(crate) fn pay_in(&self) {
+    pub(crate) fn deposit(&self) {
         let mut account = self.0.lock();
         account.saved_loads = (account.saved_loads + 1).min(MAX_SAVED_RETRIES * LOADS_PER_RETRY);
     }
@@ -89,7 +89,7 @@ mod tests {
         let budget = RetryBudget::new();
         let retries = (0..1_000)
             .filter(|_| {
-                budget.pay_in();
+                budget.deposit();
                 budget.try_retry()
             })
             .count();
@@ -98,7 +98,7 @@ mod tests {
         tokio::time::advance(FREE_RETRY_INTERVAL).await;
         assert!(budget.try_retry(), "one retry per interval is free");
         assert!(!budget.try_retry());
-        (0..10_000).for_each(|_| budget.pay_in());
+        (0..10_000).for_each(|_| budget.deposit());
         assert_eq!(
             (0..100).filter(|_| budget.try_retry()).count(),
             MAX_SAVED_RETRIES as usize,

@@ -6,9 +6,9 @@ use futures::future::BoxFuture;
 use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::MAX_VALUE_BYTES;
-use groupcache_postgres::answer::Answer;
 use groupcache_postgres::database::Database;
 use groupcache_postgres::error::Error;
+use groupcache_postgres::row_result::RowResult;
 
 use crate::loaders::batch_limit::BatchLimit;
 use crate::loaders::breaker::Verdict;
@@ -32,16 +32,16 @@ pub(crate) struct SqlLoader {
     database: Database,
     query: Arc<str>,
     batch_limit: BatchLimit,
-    room: GroupBudget,
+    budget: GroupBudget,
 }
 
 impl SqlLoader {
     /// Creates a loader for `query`. Results are charged to `budget`.
-    pub(crate) fn new(name: String, database: Database, query: Arc<str>, room: GroupBudget) -> Self {
+    pub(crate) fn new(name: String, database: Database, query: Arc<str>, budget: GroupBudget) -> Self {
         let batch_limit = BatchLimit::default();
         // Every database can load several keys.
         batch_limit.note_support();
-        SqlLoader { name, database, query, batch_limit, room }
+        SqlLoader { name, database, query, batch_limit, budget }
     }
 
     async fn load_one(&self, key: &Key) -> Result<Loaded, Failure> {
@@ -50,7 +50,7 @@ impl SqlLoader {
             answers = self.ask(&[key.as_bytes()], LARGE_ANSWER_BYTES).await;
         }
         let answer = answers.map_err(|error| self.failure(&error))?.pop();
-        self.loaded(answer.unwrap_or(Answer::NoRow))
+        self.loaded(answer.unwrap_or(RowResult::NoRow))
     }
 
     async fn load_batch(&self, keys: &[Key]) -> Result<KeyResults, Failure> {
@@ -63,16 +63,16 @@ impl SqlLoader {
         Ok(answers.into_iter().map(|answer| self.loaded(answer)).collect())
     }
 
-    async fn ask(&self, keys: &[&[u8]], max_bytes: usize) -> Result<Vec<Answer>, Error> {
-        let _reserved = self.room.reserve(max_bytes as u64).await;
+    async fn ask(&self, keys: &[&[u8]], max_bytes: usize) -> Result<Vec<RowResult>, Error> {
+        let _reserved = self.budget.reserve(max_bytes as u64).await;
         self.database.load(&self.query, keys, max_bytes).await
     }
 
-    fn loaded(&self, answer: Answer) -> Result<Loaded, Failure> {
+    fn loaded(&self, answer: RowResult) -> Result<Loaded, Failure> {
         let outcome = match answer {
-            Answer::Value(value) => Outcome::Value(value),
-            Answer::NoRow => Outcome::NotFound,
-            Answer::Refused(reason) => {
+            RowResult::Value(value) => Outcome::Value(value),
+            RowResult::NoRow => Outcome::NotFound,
+            RowResult::Rejected(reason) => {
                 let reason = format!("the database does not accept this key: {reason}");
                 return Err(failure(&self.name, INVALID_ARGUMENT, reason));
             }
@@ -90,7 +90,7 @@ impl SqlLoader {
                 .with_verdict(Verdict::Failed),
             // The guard then loads the keys one by one.
             Error::TooLarge(ANSWER_BYTES) => failure(&self.name, OUT_OF_RANGE, error),
-            Error::TooLarge(_) => failure(&self.name, UNKNOWN, error).with_verdict(Verdict::Refused),
+            Error::TooLarge(_) => failure(&self.name, UNKNOWN, error).with_verdict(Verdict::Rejected),
         }
     }
 }

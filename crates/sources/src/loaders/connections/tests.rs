@@ -52,10 +52,10 @@ fn connections_to(addresses: &[SocketAddr]) -> (Connections, Arc<Mutex<Vec<Socke
 #[tokio::test]
 async fn loads_use_open_connections_without_waiting_for_others() {
     // The system accepts connections for a listener that never calls `accept`.
-    let (_frozen, silent) = listener().await;
+    let (_frozen, unresponsive) = listener().await;
     let (one, opened) = live_server().await;
     let (other, opened_there) = live_server().await;
-    let (connections, _) = connections_to(&[silent, dead_address().await, one, other]);
+    let (connections, _) = connections_to(&[unresponsive, dead_address().await, one, other]);
     let start = Instant::now();
     let first = connections.pick().await.unwrap();
     while connections
@@ -63,7 +63,7 @@ async fn loads_use_open_connections_without_waiting_for_others() {
         .endpoints
         .lock()
         .iter()
-        .filter(|endpoint| matches!(endpoint.state, State::Open(_)))
+        .filter(|endpoint| matches!(endpoint.state, EndpointState::Open(_)))
         .count()
         < 2
     {
@@ -86,10 +86,10 @@ async fn without_a_connection_a_load_fails_and_the_next_one_tries_again() {
         let error = connections.pick().await.unwrap_err();
         assert!(error.contains("Connection refused"), "{error}");
     }
-    let (_frozen, silent) = listener().await;
-    *addresses.lock() = vec![silent];
+    let (_frozen, unresponsive) = listener().await;
+    *addresses.lock() = vec![unresponsive];
     let follows = async {
-        while connections.shared.resolver.addresses().await.unwrap()[0] != silent {
+        while connections.shared.resolver.addresses().await.unwrap()[0] != unresponsive {
             sleep(Duration::from_millis(10)).await;
         }
     };

@@ -52,7 +52,7 @@ fn load(guard: &Arc<Guard>) -> tokio::task::JoinHandle<Result<Loaded, LoadError>
     let guard = Arc::clone(guard);
     tokio::spawn(async move {
         let request = request("k");
-        let _place = guard.admit(&request).await?;
+        let _permit = guard.admit(&request).await?;
         guard.load(request).await
     })
 }
@@ -90,10 +90,10 @@ async fn a_hanging_load_ends_at_the_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_load_is_refused_at_once_if_places_and_queue_are_full() {
+async fn a_load_is_shed_immediately_if_the_queue_is_full() {
     let guard = guard_of_hanging_loader(2, 1);
     let start = Instant::now();
-    let places = [load(&guard), load(&guard)];
+    let permits = [load(&guard), load(&guard)];
     tokio::task::yield_now().await;
     assert_eq!(guard.in_flight(), 2);
     let queued = load(&guard);
@@ -104,8 +104,8 @@ async fn a_load_is_refused_at_once_if_places_and_queue_are_full() {
     let late = queued.await.unwrap().unwrap_err();
     assert!(late.to_string().contains("timed out in the load queue"), "{late}");
     assert_eq!(start.elapsed(), Duration::from_millis(250));
-    for place in places {
-        assert!(matches!(place.await.unwrap(), Err(LoadError::Failed { .. })));
+    for permit in permits {
+        assert!(matches!(permit.await.unwrap(), Err(LoadError::Failed { .. })));
     }
     assert_eq!(guard.in_flight(), 0);
 }
@@ -179,7 +179,7 @@ async fn the_loader_gets_an_earlier_deadline_and_no_call_without_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_open_breaker_refuses_at_once_and_closes_with_the_first_success() {
+async fn an_open_breaker_fails_fast_and_closes_with_the_first_success() {
     let script = [vec![down(); 20], vec![Ok(Loaded::not_found())]].concat();
     let (guard, calls) = scripted(script, &settings(4, 4, 1));
     for _ in 0..20 {
@@ -203,7 +203,7 @@ async fn an_open_breaker_refuses_at_once_and_closes_with_the_first_success() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn timeouts_open_the_breaker_but_full_queues_and_refused_keys_do_not() {
+async fn timeouts_open_the_breaker_but_full_queues_and_rejected_keys_do_not() {
     let hanging = guard_of_hanging_loader(20, 0);
     let loads: Vec<_> = (0..20).map(|_| load(&hanging)).collect();
     tokio::task::yield_now().await;
@@ -225,7 +225,7 @@ async fn timeouts_open_the_breaker_but_full_queues_and_refused_keys_do_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_key_closes_a_half_open_breaker() {
+async fn a_rejected_key_closes_a_half_open_breaker() {
     let script = [vec![down(); 20], vec![Err(failure("script", 7, "not this key"))]].concat();
     let (guard, _) = scripted(script, &settings(4, 4, 1));
     for _ in 0..20 {
@@ -295,7 +295,7 @@ async fn without_a_call_for_several_keys_single_loads_respect_the_limits() {
     for (max_in_flight, expected) in [(1, 1), (4, 4), (100, UNTRIED_KEYS)] {
         let (guard, most) =
             batch_guard(max_in_flight, |_| Err(failure("several", UNIMPLEMENTED, "no such call")));
-        let _place = guard.admit(&request("k")).await.unwrap();
+        let _permit = guard.admit(&request("k")).await.unwrap();
         let answers = guard.load_many(keys(&TWENTY)).await.unwrap();
         let expected_answers: LoadResults = TWENTY.iter().map(|key| Ok(Loaded::value(*key))).collect();
         assert_eq!(answers, expected_answers);
@@ -306,7 +306,7 @@ async fn without_a_call_for_several_keys_single_loads_respect_the_limits() {
 #[tokio::test(start_paused = true)]
 async fn a_hanging_single_load_fails_alone() {
     let (guard, _) = batch_guard(4, |_| Err(failure("several", OUT_OF_RANGE, "too large")));
-    let _place = guard.admit(&request("k")).await.unwrap();
+    let _permit = guard.admit(&request("k")).await.unwrap();
     let start = Instant::now();
     let answers = guard.load_many(keys(&["a", "hangs", "b"])).await.unwrap();
     assert_eq!((answers[0].clone(), answers[2].clone()), (Ok(Loaded::value("a")), Ok(Loaded::value("b"))));
@@ -354,7 +354,7 @@ async fn a_load_that_outlives_its_group_creates_no_metrics() {
     let loader = FnLoader::new("source", |_| std::future::ready(Ok(Loaded::value("v"))));
     let guard = Guard::new(Box::new(loader), &Arc::from("g"), &settings(1, 1, 1), &metrics);
     metrics.end(&["g"]);
-    let _place = guard.admit(&request("k")).await.unwrap();
+    let _permit = guard.admit(&request("k")).await.unwrap();
     guard.load(request("k")).await.unwrap();
     let mut registry = Registry::default();
     registry.register_collector(Box::new(metrics));

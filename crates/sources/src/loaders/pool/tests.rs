@@ -102,9 +102,9 @@ async fn a_load_tries_the_next_address_if_the_first_is_dead() {
 }
 
 #[tokio::test]
-async fn a_silent_address_is_avoided_until_it_responds() {
-    let (_frozen, silent) = listener().await;
-    let (resolver, _) = resolver(&[silent, live_server("alive").await]);
+async fn an_unresponsive_address_is_avoided_until_it_responds() {
+    let (_frozen, unresponsive) = listener().await;
+    let (resolver, _) = resolver(&[unresponsive, live_server("alive").await]);
     let loader = loader(resolver);
     let mut failed = 0;
     for _ in 0..20 {

@@ -12,7 +12,7 @@ use crate::cli::screen::{or_dash, time};
 
 /// The stats of one group across all nodes, or of all groups on one node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct Stats {
     pub(super) name: String,
     pub(super) gets: f64,
     hits: f64,
@@ -31,7 +31,7 @@ pub(super) struct Figures {
     recent_loads: Vec<LoadTime>,
 }
 
-impl Figures {
+impl Stats {
     pub(super) fn hit_ratio(&self) -> Option<f64> {
         let gets = self.gets + self.peer_gets;
         (gets > 0.0).then(|| (self.hits / gets).min(1.0))
@@ -87,7 +87,7 @@ impl Figures {
 }
 
 /// The totals of each group since the nodes started, in the order of their names.
-pub(super) fn totals(nodes: &[StatusResponse]) -> Vec<Figures> {
+pub(super) fn totals(nodes: &[StatusResponse]) -> Vec<Stats> {
     let mut rows = BTreeMap::new();
     for group in nodes.iter().flat_map(|node| &node.groups) {
         row(&mut rows, &group.name).add(group, Rows::Group, |counter| counter(group) as f64);
@@ -97,7 +97,7 @@ pub(super) fn totals(nodes: &[StatusResponse]) -> Vec<Figures> {
 
 /// Returns per-second rates since an earlier sample. A node or group that is new or has restarted contributes only its
 /// sizes.
-pub(super) fn rates(before: &[StatusResponse], nodes: &[StatusResponse], by: Rows) -> Vec<Figures> {
+pub(super) fn rates(before: &[StatusResponse], nodes: &[StatusResponse], by: Rows) -> Vec<Stats> {
     let mut rows = BTreeMap::new();
     for node in nodes {
         let earlier =
@@ -114,8 +114,8 @@ pub(super) fn rates(before: &[StatusResponse], nodes: &[StatusResponse], by: Row
     rows.into_values().collect()
 }
 
-fn row<'a, 'b>(rows: &'b mut BTreeMap<&'a String, Figures>, name: &'a String) -> &'b mut Figures {
-    rows.entry(name).or_insert_with(|| Figures { name: name.clone(), ..Figures::default() })
+fn row<'a, 'b>(rows: &'b mut BTreeMap<&'a String, Stats>, name: &'a String) -> &'b mut Stats {
+    rows.entry(name).or_insert_with(|| Stats { name: name.clone(), ..Stats::default() })
 }
 
 #[cfg(test)]
@@ -136,13 +136,13 @@ mod tests {
             node("b", 3_000, [0, 100, 50]),
             node("restarted", 500, [90, 0, 0]),
         ];
-        let figures = |by| {
+        let stats = |by| {
             rates(&before, &now, by)
                 .iter()
                 .map(|row| (row.gets, row.hit_ratio(), row.bytes))
                 .collect::<Vec<_>>()
         };
-        assert_eq!(figures(Rows::Group), [(100.0, Some(0.75), 21)]);
-        assert_eq!(figures(Rows::Node), [(100.0, Some(0.5), 7), (0.0, Some(0.5), 7), (0.0, None, 7)]);
+        assert_eq!(stats(Rows::Group), [(100.0, Some(0.75), 21)]);
+        assert_eq!(stats(Rows::Node), [(100.0, Some(0.5), 7), (0.0, Some(0.5), 7), (0.0, None, 7)]);
     }
 }

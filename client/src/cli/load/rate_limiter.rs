@@ -7,15 +7,15 @@ use tokio::time::{Instant, sleep_until};
 
 /// Shared by all callers. The time starts when this is created.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct RateLimiter {
     started: Instant,
     per_second: f64,
     sent: AtomicU64,
 }
 
-impl Pace {
+impl RateLimiter {
     pub(crate) fn new(per_second: u32) -> Self {
-        Pace { started: Instant::now(), per_second: f64::from(per_second), sent: AtomicU64::new(0) }
+        RateLimiter { started: Instant::now(), per_second: f64::from(per_second), sent: AtomicU64::new(0) }
     }
 
     /// Waits until this many more Gets may be sent. After a stall, it does not wait until the callers have caught up.
@@ -31,10 +31,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn gets_are_limited_to_the_rate_per_second() {
-        let pace = Pace::new(100);
+        let rate_limiter = RateLimiter::new(100);
         for _ in 0..11 {
-            pace.wait(10).await;
+            rate_limiter.wait(10).await;
         }
-        assert_eq!(pace.started.elapsed().as_secs(), 1);
+        assert_eq!(rate_limiter.started.elapsed().as_secs(), 1);
     }
 }

@@ -8,9 +8,9 @@ use groupcache_proto::inspect::{StatusRequest, StatusResponse};
 use serde_json::{Value, json};
 use tonic::transport::Channel;
 
+use crate::cli::fanout::{Fanout, NodeError, Reply};
 use crate::cli::output::Outcome;
 use crate::cli::screen::Screen;
-use crate::cli::survey::{NoAnswer, Reply, Survey};
 
 /// The maximum response size: enough for the status of 10,000 groups with their histograms.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
@@ -19,14 +19,14 @@ pub(super) fn service(channel: Channel) -> InspectServiceClient<Channel> {
     InspectServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES)
 }
 
-pub(super) struct Answers<T> {
+pub(super) struct NodeResponses<T> {
     /// Sorted by node name. A node with several addresses appears once.
     pub(super) answers: Vec<T>,
     /// By address.
-    pub(super) failures: Vec<(String, NoAnswer)>,
+    pub(super) failures: Vec<(String, NodeError)>,
 }
 
-impl<T> Answers<T> {
+impl<T> NodeResponses<T> {
     pub(super) fn new(replies: Vec<Reply<T>>, node: impl Fn(&T) -> &String) -> Self {
         let (mut answers, mut failures) = (BTreeMap::new(), Vec::new());
         for Reply { address, answer } in replies {
@@ -35,7 +35,7 @@ impl<T> Answers<T> {
                 Err(failure) => failures.push((address, failure)),
             }
         }
-        Answers { answers: answers.into_values().collect(), failures }
+        NodeResponses { answers: answers.into_values().collect(), failures }
     }
 
     /// Fails if no node responded, listing each distinct reason once.
@@ -71,11 +71,11 @@ impl<T> Answers<T> {
     }
 }
 
-impl Answers<StatusResponse> {
-    pub(super) async fn statuses(survey: &Survey<'_>) -> Self {
+impl NodeResponses<StatusResponse> {
+    pub(super) async fn statuses(fanout: &Fanout<'_>) -> Self {
         let replies =
-            survey.ask(StatusRequest {}, async |channel, request| service(channel).status(request).await);
-        Answers::new(replies.await, |status| &status.node)
+            fanout.ask(StatusRequest {}, async |channel, request| service(channel).status(request).await);
+        NodeResponses::new(replies.await, |status| &status.node)
     }
 
     /// Describes the ring members that were not queried. Addresses that did not respond may account for them.

@@ -6,14 +6,14 @@ use bytes::Bytes;
 
 /// The result for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum RowResult {
     /// The key's row, encoded as bytes.
     Value(Bytes),
     /// The key has no row.
     NoRow,
     /// The key was rejected, for the given reason.
-    Refused(String),
+    Rejected(String),
 }
 
 /// Results by key.
-pub(crate) type Answers = HashMap<String, Answer>;
+pub(crate) type RowResults = HashMap<String, RowResult>;

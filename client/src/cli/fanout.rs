@@ -21,7 +21,7 @@ use crate::target::Target;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Lazy connections to all nodes, which reconnect after a failure.
-pub(crate) struct Survey<'a> {
+pub(crate) struct Fanout<'a> {
     shared: &'a SharedArgs,
     builder: Builder,
     nodes: Vec<(String, Channel)>,
@@ -31,17 +31,17 @@ pub(crate) struct Survey<'a> {
 pub(crate) struct Reply<T> {
     /// The node's address, or its name if the kubectl plugin discovered it.
     pub(crate) address: String,
-    pub(crate) answer: Result<T, NoAnswer>,
+    pub(crate) answer: Result<T, NodeError>,
 }
 
 /// Why a node did not respond.
-pub(crate) struct NoAnswer {
+pub(crate) struct NodeError {
     pub(crate) message: String,
     /// The node runs a release that does not implement the call.
     pub(crate) is_old: bool,
 }
 
-impl<'a> Survey<'a> {
+impl<'a> Fanout<'a> {
     /// Finds the nodes.
     pub(crate) async fn new(shared: &'a SharedArgs) -> anyhow::Result<Self> {
         let (builder, nodes) = match &shared.found.nodes {
@@ -50,7 +50,7 @@ impl<'a> Survey<'a> {
         };
         let connect = |(address, name)| Ok((name, dial_later(&builder, address)?));
         let nodes = nodes.into_iter().map(connect).collect::<anyhow::Result<_>>()?;
-        Ok(Survey { shared, builder, nodes })
+        Ok(Fanout { shared, builder, nodes })
     }
 
     /// Sends a message to every node.
@@ -65,9 +65,9 @@ impl<'a> Survey<'a> {
                 match timeout(time_limit, call(channel.clone(), self.builder.authorized(message.clone())))
                     .await
                 {
-                    Ok(answer) => answer.map(Response::into_inner).map_err(|status| self.no_answer(&status)),
+                    Ok(answer) => answer.map(Response::into_inner).map_err(|status| self.node_error(&status)),
                     Err(_) => {
-                        Err(NoAnswer { message: format!("no answer within {time_limit:?}"), is_old: false })
+                        Err(NodeError { message: format!("no answer within {time_limit:?}"), is_old: false })
                     }
                 };
             Reply { address: address.clone(), answer }
@@ -75,7 +75,7 @@ impl<'a> Survey<'a> {
         join_all(self.nodes.iter().map(ask)).await
     }
 
-    fn no_answer(&self, status: &Status) -> NoAnswer {
+    fn node_error(&self, status: &Status) -> NodeError {
         let is_old = status.code() == Code::Unimplemented;
         let message = match std::error::Error::source(status) {
             Some(source) => root_cause(source),
@@ -83,7 +83,7 @@ impl<'a> Survey<'a> {
             None if status.code() == Code::Unauthenticated => format!("{} (--token-file)", status.message()),
             None => status.message().to_owned(),
         };
-        NoAnswer { message: format!("{message}{}", self.shared.hint(&message).unwrap_or_default()), is_old }
+        NodeError { message: format!("{message}{}", self.shared.hint(&message).unwrap_or_default()), is_old }
     }
 }
 

@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_secs(3);
 pub(super) type PendingFlushes = Mutex<Vec<(u32, Vec<Arc<str>>)>>;
 
 /// Runs until the server stops responding or a Flush fails. Early Flushes are not counted in the metrics.
-pub(super) async fn empty_ahead(
+pub(super) async fn flush_early(
     pending: &PendingFlushes,
     observer: &Observer,
     groups: &Groups,
