@@ -1,4 +1,4 @@
-//! `cargo xtask bench`: builds the measuring program and the caches that it compares, and runs it.
+//! `cargo xtask bench`: builds and runs the benchmark binary and the systems under test.
 
 use std::process::Command;
 
@@ -12,23 +12,23 @@ use groupcache_local_kubernetes::tools::{self, cargo, go_bench, host};
 /// The page whose table `--write` replaces.
 const PAGE: &str = "docs/performance.md";
 
-/// The rows that `--only` accepts. They are checked here because the measuring program takes minutes to build.
+/// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
 const ROWS: [&str; 10] =
     ["hit", "memory", "wire", "languages", "many", "shared", "traces", "owner", "cluster", "changes"];
 
 /// The options of `cargo xtask bench`.
 #[derive(Args)]
 pub(crate) struct BenchCommand {
-    /// Measure only these rows
+    /// Run only these benchmarks (rows of the results table)
     #[arg(long, value_name = "ROW", value_delimiter = ',', value_parser = ROWS)]
     only: Vec<String>,
-    /// Number of rounds. The caches take turns, and the table shows the median of each
+    /// Number of rounds. The caches alternate, and the table shows each one's median
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
-    /// Measure roughly, within a minute: at most 2 short rounds, and `cluster` and `languages` only with `--only`
+    /// Get rough results within a minute: at most 2 short rounds; skips `cluster` and `languages` unless named
     #[arg(long)]
     quick: bool,
-    /// The format of the figures
+    /// Output format
     #[arg(long, value_enum, default_value_t = Output::Text)]
     output: Output,
     /// Replace the table in docs/performance.md
@@ -36,7 +36,7 @@ pub(crate) struct BenchCommand {
     write: bool,
 }
 
-/// Installs and builds the caches, and compares them.
+/// Installs, builds and benchmarks the caches.
 ///
 /// # Errors
 /// When something cannot be installed or built, or a cache returns a wrong value.
@@ -47,7 +47,7 @@ pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
     let built = progress.step("building the caches written in Rust", || {
         cargo::local_programs(&[("groupcache-bench", "bench")], true)
     })?;
-    let mut bench = Command::new(built.first().context("cargo reported no program for groupcache-bench")?);
+    let mut bench = Command::new(built.first().context("cargo reported no binary for groupcache-bench")?);
     bench.args(["compare", "--rounds", &command.rounds.to_string()]).arg("--go").arg(go);
     if command.only.iter().any(|row| row == "languages") || (command.only.is_empty() && !command.quick) {
         bench.arg("--languages").arg(tools::ensure_languages(progress)?);
@@ -64,5 +64,5 @@ pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
     if command.write {
         bench.arg("--page").arg(host::workspace().join(PAGE));
     }
-    progress.step("measuring", || interrupt.run(&mut bench))
+    progress.step("running the benchmarks", || interrupt.run(&mut bench))
 }

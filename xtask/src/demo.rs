@@ -1,4 +1,4 @@
-//! `cargo xtask demo`: shows the cache at work and prints figures, with local processes or on Kubernetes.
+//! `cargo xtask demo`: runs a small cache, locally or on Kubernetes, and prints the results.
 
 mod cache;
 mod http;
@@ -21,39 +21,39 @@ use crate::demo::local::LocalNodes;
 use crate::demo::results::Results;
 use crate::demo::target::Choice;
 
-/// The programs that the demo runs on this machine.
+/// The binaries that the local demo runs.
 const PROGRAMS: [&str; 2] = ["groupcache-node", "groupcachectl"];
 
 /// The options of `cargo xtask demo`.
 #[derive(Args)]
 pub(crate) struct DemoCommand {
-    /// Run on Kubernetes, through the operator: on a local cluster that is started if needed, or on --context
+    /// Run on Kubernetes with the operator. Starts a local cluster if needed, unless --context is given
     #[arg(long)]
     kubernetes: bool,
-    /// Show a cached row of a PostgreSQL database, and commits that remove it. The database is a temporary one
+    /// Cache a row of a temporary PostgreSQL database, and show how commits invalidate it
     #[arg(long, conflicts_with_all = ["kubernetes", "context", "nodes", "down"])]
     postgres: bool,
-    /// Use this context of your kubeconfig instead of a local cluster
+    /// Use this kubeconfig context instead of a local cluster
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
     /// With --context: push the images to this registry, for example registry.example/team; not needed for kind
     #[arg(long, value_name = "REGISTRY", requires = "context")]
     registry: Option<String>,
-    /// Number of Kubernetes nodes of a new local cluster; implies --kubernetes
+    /// Number of Kubernetes nodes in a new local cluster; implies --kubernetes
     #[arg(long, conflicts_with = "context")]
     nodes: Option<u8>,
-    /// Use optimised programs, which take minutes more to compile. With --context they are always optimised
+    /// Use release builds, which take several minutes longer to compile. Always on with --context
     #[arg(long)]
     release: bool,
-    /// Remove everything that the demo created on Kubernetes, instead of running it
+    /// Delete everything the demo created on Kubernetes, and exit
     #[arg(long)]
     down: bool,
-    /// The format of the figures
+    /// Output format
     #[arg(long, value_enum, default_value_t = Output::Text, conflicts_with = "down")]
     output: Output,
 }
 
-/// Runs the demo, or removes it.
+/// Runs the demo, or tears it down.
 ///
 /// # Errors
 /// When a step fails; the message names it, the reason, and the logs.
@@ -62,7 +62,7 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
     if command.down {
         return choice
             .down(progress)
-            .context("parts of the demo may be left; repeat `cargo xtask demo --down`");
+            .context("the cleanup is incomplete; run `cargo xtask demo --down` again");
     }
     if command.kubernetes || command.context.is_some() || command.nodes.is_some() {
         return kubernetes::run(choice, command.release, command.output, progress);
@@ -77,7 +77,7 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
     let title = "building the node and groupcachectl";
     let programs =
         progress.step(title, || cargo::local_programs(&packages_with_programs, command.release))?;
-    let [node, groupcachectl] = programs.as_slice() else { bail!("cargo did not report two programs") };
+    let [node, groupcachectl] = programs.as_slice() else { bail!("cargo did not report two binaries") };
     interrupt.check()?;
     if command.postgres {
         let shown = postgres::run(node, groupcachectl, progress)?;
@@ -93,12 +93,12 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
     print_results(&results, command.output, speed_hint(command.release), || local::next_commands(node))
 }
 
-/// A warning that figures of unoptimised programs say nothing about the speed of the cache.
+/// Warns that results from debug builds do not reflect the cache's performance.
 fn speed_hint(optimised: bool) -> &'static str {
-    if optimised { "" } else { "The programs are not optimised: measure speed with --release.\n\n" }
+    if optimised { "" } else { "This is a debug build. Use --release to measure performance.\n\n" }
 }
 
-/// Prints the figures below a heading, and then the next commands to try if every promise was kept.
+/// Prints the results below a heading, followed by suggested next steps if every guarantee held.
 fn print_results(
     results: &Results,
     output: Output,

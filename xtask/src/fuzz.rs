@@ -1,4 +1,4 @@
-//! `cargo xtask fuzz`: searches for inputs that break a decoder, with libFuzzer and the stable compiler.
+//! `cargo xtask fuzz`: fuzzes the decoders with libFuzzer on stable Rust.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,27 +10,26 @@ use clap::Args;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{cargo, host, run};
 
-/// Compiler flags that report code coverage to libFuzzer. cargo-fuzz sets the same flags without a sanitizer. It is not
-/// used here, because users would have to build it first, and the address sanitizer that it adds finds little in safe
-/// Rust.
+/// Compiler flags that report code coverage to libFuzzer, as cargo-fuzz sets them without a sanitizer. We avoid
+/// cargo-fuzz because users would have to build it first, and its address sanitizer finds little in safe Rust.
 const COVERAGE: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1";
 
-/// The variable that tells the program which decoder to run.
+/// The variable that tells the binary which decoder to run.
 const DECODER: &str = "GROUPCACHE_FUZZ_DECODER";
 
 /// The options of `cargo xtask fuzz`.
 #[derive(Args)]
 pub(crate) struct FuzzCommand {
-    /// Test only this decoder, one of the folders in tests/fuzz/corpus
+    /// Fuzz only this decoder (a directory name in tests/fuzz/corpus)
     #[arg(long, value_name = "NAME")]
     target: Option<String>,
-    /// How long to test each decoder, for example 10 or 0.5
+    /// Minutes to fuzz each decoder, for example 10 or 0.5
     #[arg(long, value_name = "N", default_value = "1", value_parser = minutes)]
     minutes: Duration,
-    /// The seed of the random inputs, random if not given; each run prints its seed. The same seed repeats the same
-    /// inputs while tests/fuzz/found does not change
+    /// The random seed, which every run prints. A seed reproduces the same inputs as long as tests/fuzz/found is
+    /// unchanged [default: random]
     #[arg(long, value_name = "S", value_parser = clap::value_parser!(u32).range(1..))]
     seed: Option<u32>,
 }
@@ -38,18 +37,18 @@ pub(crate) struct FuzzCommand {
 /// Reads a duration in minutes.
 ///
 /// # Errors
-/// When the text is no number, or less than a second; the message says what is expected.
+/// When the text is not a number, or is less than a second.
 pub(crate) fn minutes(text: &str) -> Result<Duration, &'static str> {
     let seconds = text.parse().map_or(f64::NAN, |minutes: f64| minutes * 60.0);
-    // libFuzzer counts whole seconds, and never ends with 0.
+    // libFuzzer counts whole seconds, and treats 0 as unlimited.
     let time = Duration::try_from_secs_f64(seconds).ok().filter(|time| time.as_secs() > 0);
     time.ok_or("expected a number of minutes, such as 10 or 0.5")
 }
 
-/// Builds the decoders with coverage, and tests them one after the other. libFuzzer prints the progress.
+/// Builds the decoders with coverage and fuzzes them in sequence. libFuzzer prints the progress.
 ///
 /// # Errors
-/// When an input broke a decoder, or the decoders do not build.
+/// When a decoder fails on an input, or the decoders do not build.
 pub(crate) fn run(command: &FuzzCommand, progress: &Progress) -> Result<()> {
     let folder = host::workspace().join("tests/fuzz");
     let decoders = decoders(&folder.join("corpus"), command.target.as_deref())?;
@@ -63,14 +62,14 @@ pub(crate) fn run(command: &FuzzCommand, progress: &Progress) -> Result<()> {
             format!("-max_total_time={}", command.minutes.as_secs()),
             // 0 stands for a random seed.
             format!("-seed={}", command.seed.unwrap_or(0)),
-            // Longer inputs find the same faults more slowly.
+            // Longer inputs find the same bugs more slowly.
             "-max_len=4096".to_owned(),
-            // An input that takes more seconds counts as a fault.
+            // An input that takes longer than this many seconds is a failure.
             "-timeout=5".to_owned(),
             format!("-artifact_prefix={}/broken-", found.display()),
             "-print_final_stats=1".to_owned(),
         ]);
-        // libFuzzer writes new inputs into the first folder, and only reads the second.
+        // libFuzzer writes new inputs into the first directory, and only reads the second.
         fuzzer.arg(found).arg(folder.join("corpus").join(&decoder));
         if let Err(error) = progress.step(&decoder, || run::inherit_output(&mut fuzzer)) {
             progress.say(&format!("{error:#}"));
@@ -81,15 +80,15 @@ pub(crate) fn run(command: &FuzzCommand, progress: &Progress) -> Result<()> {
         return Ok(());
     }
     bail!(
-        "broken decoders: {}. Their output is above. Copy each input that broke one into the decoder's folder in tests/fuzz/corpus, \
+        "failed decoders: {}. Their output is above. Copy each failing input into the decoder's directory in tests/fuzz/corpus, \
          under a descriptive name: `cargo test -p groupcache-node --test decoders` then fails until the decoder is fixed",
         broken.join(", ")
     )
 }
 
-/// Builds the program with all decoders and libFuzzer, and returns its path.
+/// Builds the binary with all decoders and libFuzzer, and returns its path.
 fn build(folder: &Path, progress: &Progress) -> Result<PathBuf> {
-    // Fuzz the same versions of third-party crates that the programs use.
+    // Fuzz the same versions of third-party crates that the binaries use.
     fs::copy(host::workspace().join("Cargo.lock"), folder.join("Cargo.lock"))
         .context("copying Cargo.lock")?;
     let (target, built) = (cargo::host_target()?, host::workspace().join("target/fuzz"));
@@ -101,7 +100,7 @@ fn build(folder: &Path, progress: &Progress) -> Result<PathBuf> {
     Ok(built.join(target).join("release/groupcache-fuzz"))
 }
 
-/// The names of the decoders, which are the folders of the corpus: all, or only the target if one is named.
+/// The names of the decoders, which are the directories of the corpus: all, or only the target if one is named.
 fn decoders(corpus: &Path, target: Option<&str>) -> Result<Vec<String>> {
     let folders = fs::read_dir(corpus).with_context(|| format!("reading {}", corpus.display()))?;
     let names: Result<Vec<String>, _> = folders

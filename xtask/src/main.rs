@@ -1,4 +1,4 @@
-//! The project's own commands: `cargo xtask help` lists them.
+//! Development tasks for this repository. `cargo xtask help` lists them.
 
 mod bench;
 mod codegen;
@@ -21,7 +21,7 @@ use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::host;
 use groupcache_local_kubernetes::{cluster, images};
 
-/// The project's own commands.
+/// Development tasks: demo, tests, benchmarks, local clusters and releases.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
 struct Arguments {
@@ -31,40 +31,40 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Show the cache at work, with figures: 1,000 callers cause one load, Removes reach every node, a node is killed
+    /// Run a three-node cache and print results for request coalescing, invalidation and a node failure
     Demo(demo::DemoCommand),
-    /// Run the tests: all tiers, or the named ones
+    /// Run the default test tiers, or the named ones
     Test(test::TestCommand),
-    /// Compare this cache with others on this machine
+    /// Benchmark this cache against other caches on this machine
     ///
-    /// The others are golang/groupcache, mailgun/groupcache, groupcache-go, the Rust crate groupcache, redis-server,
-    /// memcached, and the stores quick_cache, moka and otter. docs/performance.md explains the table. The first run
-    /// installs and builds all of them, which takes minutes.
+    /// Compares it with golang/groupcache, mailgun/groupcache, groupcache-go, the Rust crate groupcache, redis-server,
+    /// memcached, and the in-process caches quick_cache, moka and otter. docs/performance.md explains the results. The
+    /// first run installs and builds all of them, which takes several minutes.
     Bench(bench::BenchCommand),
-    /// Simulate clusters of real nodes in virtual time, with faults, and check what the cache promises
+    /// Simulate clusters of real nodes in virtual time, inject faults, and check the cache's guarantees
     Sim(sim::SimCommand),
-    /// Measure the operator with hundreds of clusters, and with one large cluster; not part of the tests
+    /// Load-test the operator with hundreds of clusters and with one large cluster (not part of the test suite)
     ///
-    /// The API server, the controllers and the nodes are real. All nodes run in one process, and a small kubelet
-    /// reports them as pods. The command fails if the operator uses more than 256 MiB, or if an idle operator writes
-    /// anything but its Lease. Run it on a machine without other work.
+    /// Uses a real API server, real controllers and real cache nodes. All nodes run in one process, and a minimal
+    /// kubelet reports them as pods. Fails if the operator uses more than 256 MiB, or if an idle operator writes
+    /// anything but its Lease. Run it on an otherwise idle machine.
     ///
-    /// In rounds of more than 64 nodes per cluster, the nodes keep no values and do not call each other: the
-    /// connections between all pairs of nodes would need more open files than one process may have.
+    /// With more than 64 nodes per cluster, the nodes store no values and do not connect to each other, because a full
+    /// mesh would exceed the process's open file limit.
     Scale(scale::ScaleCommand),
     /// Start, stop and inspect a local Kubernetes cluster
     Cluster(cluster::command::ClusterCommand),
     /// Build the images and load them into a local cluster
     Images(images::command::ImagesCommand),
-    /// Write the files of a release: programs, chart and images
+    /// Build the release artifacts: binaries, Helm chart and images
     Package(package::PackageCommand),
-    /// Search for inputs that break a decoder
+    /// Fuzz the decoders
     ///
-    /// libFuzzer mutates the seeds in tests/fuzz/corpus, guided by code coverage. Inputs that reach new code are kept
-    /// in tests/fuzz/found, and the next run continues from them. Inputs that break a decoder are written there, too.
-    /// It needs a C++ compiler, but no nightly Rust.
+    /// libFuzzer mutates the seeds in tests/fuzz/corpus, guided by code coverage. Inputs that add coverage are saved in
+    /// tests/fuzz/found, and the next run resumes from them. Failing inputs are saved there too. Requires a C++
+    /// compiler, but not nightly Rust.
     Fuzz(fuzz::FuzzCommand),
-    /// Check the house rules: dependencies between crates and modules, lengths, names, links
+    /// Check repository conventions: crate and module dependencies, file length, names, links
     Tidy,
     /// Check third-party crates: bans, licences, sources
     Deny,
@@ -74,7 +74,7 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
-    /// Generate the YAML and the reference page of the CacheCluster definition from the Rust types
+    /// Generate the CacheCluster CRD and its reference page from the Rust types
     Crds {
         /// Write nothing, and fail if the committed files are stale
         #[arg(long)]
@@ -113,18 +113,18 @@ mod tests {
     use super::*;
     use crate::tidy::tree::Tree;
 
-    /// The arguments of every `cargo xtask` in a text: in prose, in a block of commands, or in a message.
+    /// Extracts the arguments of every `cargo xtask` in prose, code blocks and messages.
     fn commands(text: &str) -> impl Iterator<Item = &str> {
         let after_name = text.lines().flat_map(|line| line.split("cargo xtask ").skip(1));
         after_name.map(|rest| rest.split(['`', '#', '"', ';']).next().unwrap_or(rest).trim_end())
     }
 
-    /// Whether the command prints its help, as `cargo xtask cluster` does: pages mention such groups of commands.
+    /// Whether the command only prints help, as `cargo xtask cluster` does. The docs mention such command groups.
     fn is_help(error: &clap::Error) -> bool {
         matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)
     }
 
-    /// Catches: rows that only the measuring program checks, which takes minutes to build.
+    /// Catches: row names that are validated only by the benchmark binary, which takes minutes to build.
     #[test]
     fn an_unknown_row_is_refused_before_the_build() {
         let bench = |row| Arguments::try_parse_from(["cargo xtask", "bench", "--only", row]);

@@ -1,6 +1,6 @@
-//! `cargo xtask package`: writes the files of a release into one folder.
+//! `cargo xtask package`: writes the release artifacts to one directory.
 //!
-//! The programs, the chart and the images work without anything else of the project.
+//! The binaries, chart and images are self-contained: they do not need the source tree.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,17 +16,17 @@ use groupcache_local_kubernetes::tools::{cargo, host, run};
 use tar::Builder;
 use walkdir::WalkDir;
 
-/// The programs that users run on their own machines.
+/// The binaries that users run on their own machines.
 const PROGRAMS: [&str; 3] = ["groupcache-node", "groupcachectl", PLUGIN.program];
 
-/// The plugin of kubectl. It is built like the programs of images, but has none.
+/// The kubectl plugin. It is built like the binaries in the images, but has no image.
 const PLUGIN: ImageDefinition =
     ImageDefinition { image: "", package: "groupcache-kubectl", program: "kubectl-groupcache" };
 
 /// The arguments of `cargo xtask package`.
 #[derive(Args)]
 pub(crate) struct PackageCommand {
-    /// The folder to write into; files of an earlier package are replaced [default: target/package]
+    /// The output directory; files from an earlier run are overwritten [default: target/package]
     #[arg(value_name = "FOLDER")]
     folder: Option<PathBuf>,
 }
@@ -34,7 +34,7 @@ pub(crate) struct PackageCommand {
 /// The paths of the files of a package.
 #[derive(Debug)]
 pub(crate) struct Package {
-    /// An archive with static programs.
+    /// An archive with static binaries.
     pub(crate) programs: PathBuf,
     /// The chart, for `helm install`.
     pub(crate) chart: PathBuf,
@@ -45,7 +45,7 @@ pub(crate) struct Package {
 /// Writes the package, and prints its files and how to use them.
 ///
 /// # Errors
-/// When a build fails or the folder cannot be written.
+/// When a build fails or the directory cannot be written.
 pub(crate) fn run(command: &PackageCommand, progress: &Progress) -> Result<()> {
     let folder = match &command.folder {
         Some(folder) => folder.clone(),
@@ -64,7 +64,7 @@ fn usage(package: &Package) -> String {
     let images = images.first().and_then(|image| image.parent()).unwrap_or(Path::new("."));
     format!(
         "On a machine:   tar xzf {} && groupcache-{}/groupcache-node dev\n\
-         On a cluster:   kind load image-archive {}/*.tar, or on each of its machines ctr --namespace k8s.io images import FILE\n\
+         On a cluster:   kind load image-archive {}/*.tar, or on each Kubernetes node ctr --namespace k8s.io images import FILE\n\
          \x20               helm install groupcache-operator {} --namespace groupcache-system --create-namespace",
         programs.display(),
         version(),
@@ -81,7 +81,7 @@ pub(crate) fn version() -> &'static str {
 /// Builds and writes all files of the package.
 ///
 /// # Errors
-/// When a build fails or the folder cannot be written.
+/// When a build fails or the directory cannot be written.
 pub(crate) fn write(folder: &Path, progress: &Progress) -> Result<Package> {
     let built = build::programs(&[IMAGES.as_slice(), &[PLUGIN]].concat(), progress)?;
     progress.step(&format!("writing {}", folder.display()), || {
@@ -89,7 +89,7 @@ pub(crate) fn write(folder: &Path, progress: &Progress) -> Result<Package> {
         let name = format!("groupcache-{}", version());
         let mut programs = Builder::new(Vec::new());
         for program in PROGRAMS {
-            let path = built.get(program).context("a program is missing from the build")?;
+            let path = built.get(program).context("a binary is missing from the build")?;
             append(&mut programs, &format!("{name}/{program}"), &fs::read(path)?, 0o755)?;
         }
         let licence = fs::read(host::workspace().join("LICENSE"))?;
@@ -102,7 +102,7 @@ pub(crate) fn write(folder: &Path, progress: &Progress) -> Result<Package> {
         let chart = write_compressed(&folder.join(chart), &chart_files()?)?;
         let mut written = Vec::new();
         for definition in IMAGES {
-            let program = built.get(definition.program).context("a program is missing from the build")?;
+            let program = built.get(definition.program).context("a binary is missing from the build")?;
             let file = folder.join("images").join(format!("{}-{}.tar", definition.image, version()));
             fs::write(&file, image(definition, program)?.bytes)?;
             written.push(file);
@@ -118,7 +118,7 @@ fn image(definition: ImageDefinition, program: &Path) -> Result<Archive> {
     archive::pack_for_release(definition.image, version(), &content)
 }
 
-/// The files of the chart as Helm packages them, in a folder with the name of the chart.
+/// The files of the chart as Helm packages them, in a directory with the name of the chart.
 fn chart_files() -> Result<Vec<u8>> {
     let chart = install::chart();
     let mut tar = Builder::new(Vec::new());

@@ -6,11 +6,11 @@ use std::process::Command;
 use anyhow::Result;
 use groupcache_local_kubernetes::tools::{host, run};
 
-/// The folder of the quickstart, from the repository's root.
+/// The directory of the quickstart, relative to the repository root.
 const FOLDER: &str = "examples/quickstart";
 /// The files, in the order in which the demo deletes them.
 pub(crate) const FILES: [&str; 4] = ["load.yaml", "herd.yaml", CLUSTER_FILE, "loader.yaml"];
-/// The file with the CacheCluster. An API server accepts it only if the definition of CacheClusters is installed.
+/// The CacheCluster manifest. It can be applied only once the CRD is installed.
 pub(crate) const CLUSTER_FILE: &str = "cachecluster.yaml";
 
 /// The path of a file of the quickstart.
@@ -18,14 +18,14 @@ pub(crate) fn path(file: &str) -> PathBuf {
     host::workspace().join(FOLDER).join(file)
 }
 
-/// Applies a file as the owner of the whole object, with server-side apply. After a client-side apply, kubectl would
-/// hand all fields to the next field manager, and the second apply of a user who only adds a field would remove the
-/// others.
+/// Applies a file with server-side apply, as the owner of the whole object. After a client-side apply, kubectl would
+/// transfer all fields to the next field manager, so a user who only adds a field would remove the others with their
+/// second apply.
 ///
 /// # Errors
-/// When the API server refuses it.
+/// When the API server rejects it.
 pub(crate) fn apply(mut kubectl: Command, file: &Path) -> Result<()> {
-    // `kubectl scale` takes over the replicas. Forced, the file wins when it is applied again.
+    // `kubectl scale` takes ownership of the replica count. Force conflicts so that reapplying the file wins.
     kubectl.args(["apply", "--server-side", "--force-conflicts", "--filename"]).arg(file);
     run::output(&mut kubectl).map(drop)
 }

@@ -13,11 +13,11 @@ use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{host, run};
 
-/// The local Kubernetes of the measurement, which every round creates again.
+/// The name of the local Kubernetes cluster, which is recreated for every round.
 const CLUSTER: &str = "groupcache-scale";
-/// The addresses of the nodes in the measuring process. No local cluster uses this range.
+/// The address range of the nodes in the load-test process. No local cluster uses it.
 const PODS: &str = "10.250.0.0/16";
-/// The measuring program.
+/// The load-test binary.
 const SCALE: ImageDefinition =
     ImageDefinition { image: "groupcache-scale", package: "groupcache-scale", program: "groupcache-scale" };
 
@@ -30,16 +30,16 @@ pub(crate) struct ScaleCommand {
     /// How many seconds to observe the idle operator
     #[arg(long, default_value_t = 300)]
     idle: u64,
-    /// Keep the Kubernetes of the last round running
+    /// Keep the last round's Kubernetes cluster running
     #[arg(long)]
     keep: bool,
-    /// The format of the figures; json prints one line for each round
+    /// Output format; json prints one line per round
     #[arg(long, value_enum, default_value_t = Output::Text)]
     output: Output,
 }
 
-/// The largest ring whose nodes can all run in one process with their connections. Nodes of larger rings keep no values
-/// and do not call each other.
+/// The largest ring whose nodes can run fully connected in one process. Nodes in larger rings store no values and do
+/// not connect to each other.
 const MAX_CONNECTED: u16 = 64;
 
 /// The size of a round.
@@ -63,17 +63,16 @@ impl FromStr for Shape {
     }
 }
 
-/// Runs the rounds. Each prints its figures.
+/// Runs the rounds and prints the results of each.
 ///
 /// # Errors
 /// When a round fails or exceeds a limit. Its logs are kept, and the message names them.
 pub(crate) fn run(command: &ScaleCommand, progress: &Progress) -> Result<()> {
     host::require_root_on_linux()?;
     let interrupt = Interrupt::listen()?;
-    // Only the operator is needed of the images' programs. Building all of them lets cargo reuse what it has compiled
-    // for the images.
+    // Only the operator is needed, but building all image binaries lets cargo reuse its artifacts from image builds.
     let programs = build::programs(&[build::IMAGES.as_slice(), &[SCALE]].concat(), progress)?;
-    let program = |name: &str| programs.get(name).context("a program is missing from the build");
+    let program = |name: &str| programs.get(name).context("a binary is missing from the build");
     let (operator, scale) = (program(build::OPERATOR.program)?, program(SCALE.program)?);
     for (at, shape) in command.rounds.iter().enumerate() {
         interrupt.check()?;

@@ -1,4 +1,4 @@
-//! `cargo xtask tidy`: checks the house rules that the compiler and its lints do not check.
+//! `cargo xtask tidy`: checks the repository conventions that the compiler and Clippy do not.
 
 mod captions;
 mod crates;
@@ -40,10 +40,10 @@ const RULES: &[fn(&Tree) -> Vec<Fault>] = &[
     quotes::check,
 ];
 
-/// Prints every broken rule, and fails if there is one.
+/// Prints every violation, and fails if there are any.
 ///
 /// # Errors
-/// When a rule is broken, or the workspace cannot be read.
+/// When a rule is violated, or the workspace cannot be read.
 pub(crate) fn run(workspace: &Path) -> Result<()> {
     let faults = faults(workspace)?;
     for fault in &faults {
@@ -51,7 +51,7 @@ pub(crate) fn run(workspace: &Path) -> Result<()> {
     }
     match faults.len() {
         0 => Ok(()),
-        count => bail!("{count} faults: each line above says where, and what to do"),
+        count => bail!("{count} violations; each line above gives the location and the fix"),
     }
 }
 

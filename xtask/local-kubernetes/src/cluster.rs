@@ -1,4 +1,4 @@
-//! A local Kubernetes with several nodes, each in its own network namespace.
+//! A local multi-node Kubernetes cluster, with each node in its own network namespace.
 
 mod boot;
 mod certificates;
@@ -40,11 +40,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster unless it is running. The remains of a crashed cluster are removed first.
+    /// Starts a cluster unless it is already running. Leftovers of a crashed cluster are removed first.
     ///
     /// # Errors
-    /// When this machine cannot run a cluster, or a running cluster has another number of nodes. Also when a program
-    /// does not start: then everything except the logs is removed.
+    /// When this machine cannot run a cluster, a running cluster has a different number of nodes, or a component fails
+    /// to start. In the last case, everything except the logs is removed.
     pub fn up(name: &str, nodes: Option<u8>, progress: &Progress) -> Result<Self> {
         plan::check_name(name)?;
         // Checks the number of nodes before the tools are built, which may take minutes.
@@ -64,9 +64,7 @@ impl Cluster {
             return Ok(Self { plan, tools });
         }
         if sweep::exists(name) {
-            progress.say(&format!(
-                "some programs of cluster {name} have ended: removing it and starting a new one"
-            ));
+            progress.say(&format!("some components of cluster {name} have exited: recreating the cluster"));
             sweep::stop(name, progress)?;
         }
         Self::boot(name, nodes.unwrap_or(DEFAULT_NODES), tools, progress)
@@ -80,7 +78,7 @@ impl Cluster {
             .and_then(|()| kernel::save(name))
             .and_then(|()| boot::start(&plan, listener, &tools, progress));
         if let Err(error) = booted {
-            // An incomplete cluster is of no use, and its logs are kept.
+            // A partially started cluster is useless. Its logs are kept.
             sweep::stop(name, progress)
                 .context(format!("the cluster did not start ({error:#}), and could not be removed"))?;
             return Err(error);
@@ -88,10 +86,10 @@ impl Cluster {
         Ok(Self { plan, tools })
     }
 
-    /// Restarts the programs of a cluster that have ended, and returns their names. The others keep running.
+    /// Restarts the components that have exited, and returns their names. The others keep running.
     ///
     /// # Errors
-    /// When there is no such cluster, or a program does not start.
+    /// When there is no such cluster, or a component does not start.
     pub fn mend(name: &str, progress: &Progress) -> Result<Vec<String>> {
         plan::check_name(name)?;
         let plan = registry::find(name)?.with_context(|| {
@@ -111,14 +109,14 @@ impl Cluster {
         let start = format!("start it with `cargo xtask cluster up --name {name}`");
         let plan = registry::find(name)?.with_context(|| format!("there is no cluster {name}: {start}"))?;
         if !status::all_programs_run(&plan) {
-            bail!("some programs of cluster {name} have ended: {start}");
+            bail!("some components of cluster {name} have exited: {start}");
         }
         let cluster = Self { plan, tools: tools::ensure_kubernetes(progress)? };
         progress.set_logs(&cluster.logs());
         Ok(cluster)
     }
 
-    /// Whether anything of a cluster is on this machine, also if it is not running.
+    /// Whether any part of the cluster exists on this machine, running or not.
     pub fn exists(name: &str) -> bool {
         sweep::exists(name)
     }
@@ -159,7 +157,7 @@ impl Cluster {
         command
     }
 
-    /// A command that runs a program in the control plane's network, from which pods and Services can be reached.
+    /// A command that runs in the control plane's network namespace, from which pods and Services are reachable.
     pub fn inside(&self, program: impl AsRef<OsStr>) -> Command {
         network::enter(&self.network(), program)
     }
@@ -169,7 +167,7 @@ impl Cluster {
         self.plan.control_plane_namespace()
     }
 
-    /// The folder with a file for each program of the cluster: its pid and start time.
+    /// The directory of pid files, each with a component's pid and start time.
     pub fn pids(&self) -> PathBuf {
         daemon::pids(&self.plan.paths())
     }
@@ -179,19 +177,19 @@ impl Cluster {
         self.plan.paths().kubeconfig()
     }
 
-    /// The kubeconfig for programs that run [inside](Self::inside), with the same rights as [`Self::kubeconfig`].
+    /// The kubeconfig for commands that run [inside](Self::inside), with the same permissions as [`Self::kubeconfig`].
     pub fn inner_kubeconfig(&self) -> PathBuf {
         self.plan.paths().state.join("admin.kubeconfig")
     }
 
-    /// The shell command after which kubectl and helm are found and use this cluster.
+    /// A shell command that puts kubectl and helm on PATH and points them at this cluster.
     pub fn shell_setup(&self) -> String {
-        // Helm is in the same folder as kubectl.
+        // Helm is in the same directory as kubectl.
         let clients = self.tools.kubectl.parent().unwrap_or(&self.tools.kubectl);
         format!("export KUBECONFIG={} PATH={}:$PATH", self.kubeconfig().display(), clients.display())
     }
 
-    /// The folder with one log for each program, and `audit.log` with all requests to the API server.
+    /// The directory with one log for each component, and `audit.log` with all requests to the API server.
     pub fn logs(&self) -> PathBuf {
         self.plan.paths().logs
     }
@@ -201,7 +199,7 @@ impl Cluster {
         self.plan.all_nodes().map(|node| node.name).collect()
     }
 
-    /// Cuts a node off the network. Its pods keep running, but cannot be reached.
+    /// Disconnects a node from the network. Its pods keep running, but are unreachable.
     ///
     /// # Errors
     /// When there is no such node.
@@ -220,14 +218,14 @@ impl Cluster {
     /// Imports an image into every node that does not have it.
     ///
     /// # Errors
-    /// When the containerd of a node refuses the image.
+    /// When the containerd of a node rejects the image.
     pub fn import(&self, archive: &Archive) -> Result<()> {
         let file = tempfile::NamedTempFile::new()?;
         fs::write(file.path(), &archive.bytes)?;
         for node in self.plan.all_nodes() {
             if !node::has_image(&self.plan, &node, archive)? {
                 node::import_image(&self.plan, &node, file.path())
-                    .with_context(|| format!("{} refused the image {}", node.name, archive.reference))?;
+                    .with_context(|| format!("{} rejected the image {}", node.name, archive.reference))?;
             }
         }
         Ok(())
@@ -236,7 +234,7 @@ impl Cluster {
     /// Imports an image from a file into every node, as `ctr images import` does.
     ///
     /// # Errors
-    /// When a node refuses the image.
+    /// When a node rejects the image.
     pub fn import_file(&self, archive: &Path) -> Result<()> {
         self.plan.all_nodes().try_for_each(|node| node::import_image(&self.plan, &node, archive))
     }

@@ -14,22 +14,22 @@ use crate::tools::run;
 pub const RELEASE: &str = "groupcache-operator";
 /// The operator's namespace.
 pub const NAMESPACE: &str = "groupcache-system";
-/// The operator's image is already on the nodes, so that it starts within seconds. A busy machine needs more.
+/// The operator's image is preloaded on the nodes, so it starts within seconds, except on a busy machine.
 const TIMEOUT: &str = "180s";
 
 /// The CustomResourceDefinition of CacheClusters.
 const DEFINITION: &str = "cacheclusters.groupcache.dev";
 
-/// Whether the API server knows CacheClusters. If it does not, kubectl commands for them fail.
+/// Whether the CacheCluster CRD is installed. Without it, kubectl commands for CacheClusters fail.
 ///
 /// # Errors
-/// When the API server does not answer.
+/// When the API server does not respond.
 pub fn is_defined(mut kubectl: Command) -> Result<bool> {
     kubectl.args(["get", "crd", DEFINITION, "--ignore-not-found", "--output", "name"]);
     Ok(!run::output(&mut kubectl)?.trim().is_empty())
 }
 
-/// The chart's folder.
+/// The chart's directory.
 pub fn chart() -> PathBuf {
     host::workspace().join("charts").join(RELEASE)
 }
@@ -67,7 +67,7 @@ pub fn operator_from(
     run::output(&mut helm).map(drop)
 }
 
-/// Installs the chart without the operator's pods: only the definition, and the account with its roles.
+/// Installs the chart without the operator's pods: only the CRD, the service account and its roles.
 ///
 /// # Errors
 /// When Helm fails; the error contains its message.

@@ -1,4 +1,4 @@
-//! A local Kubernetes that the program `kind` runs in Docker containers.
+//! A local Kubernetes cluster that `kind` runs in Docker containers.
 
 use std::process::Command;
 
@@ -16,15 +16,15 @@ pub const CONTEXT: &str = "kind-groupcache";
 /// Without it, the demo uses our own [cluster](crate::cluster), which needs Linux and root, but no Docker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Availability {
-    /// kind and Docker are installed, and Docker answers.
+    /// kind and Docker are installed, and Docker responds.
     Available,
-    /// Docker does not answer. It may have a stopped cluster.
+    /// Docker does not respond. It may have a stopped cluster.
     NoAnswer,
     /// kind or Docker is not installed.
     NotInstalled,
 }
 
-/// Looks for kind and Docker, and checks that Docker answers.
+/// Looks for kind and Docker, and checks that Docker responds.
 #[must_use]
 pub fn availability() -> Availability {
     let are_installed = ["kind", "docker"].iter().all(|program| host::find_program(program).is_some());
@@ -42,7 +42,7 @@ fn classify(are_installed: bool, docker_answers: impl FnOnce() -> bool) -> Avail
 /// Starts the cluster unless it is running.
 ///
 /// # Errors
-/// When the cluster runs with another number of nodes, or kind fails; the error contains its message.
+/// When the cluster runs with a different number of nodes, or kind fails; the error contains its message.
 pub fn up(nodes: Option<u8>, progress: &Progress) -> Result<()> {
     let clusters = run::output(Command::new("kind").args(["get", "clusters"]))?;
     if clusters.lines().any(|name| name == DEFAULT_NAME) {

@@ -1,4 +1,4 @@
-//! Runs a Kubernetes on this machine, with the project's images and the operator.
+//! Runs a local Kubernetes cluster with the project's images and the operator.
 //!
 //! * [`kind`] or [`cluster`]: the local Kubernetes.
 //! * [`images`]: builds the project's images. [`install`]: installs the operator with its chart.

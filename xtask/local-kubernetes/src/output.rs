@@ -1,12 +1,12 @@
-//! The formats of a command's result: text for people, or JSON for programs.
+//! The output formats of commands.
 
 use clap::ValueEnum;
 
 /// The values of `--output`.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// For people
+    /// Human-readable text
     Text,
-    /// One JSON document, for programs
+    /// One JSON document
     Json,
 }

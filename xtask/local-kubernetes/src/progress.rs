@@ -1,4 +1,4 @@
-//! Prints the steps of a command, with a sign of life during long steps.
+//! Prints the steps of a command, with a heartbeat line during long steps.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-/// A running step prints a line after this time without output, because CI stops commands that print nothing.
+/// A running step prints a heartbeat after this long without output, because CI kills commands that print nothing.
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// Columns by which the lines of a step are indented.
@@ -22,11 +22,11 @@ pub struct Progress {
 }
 
 struct State {
-    /// When the last line was printed. Nested steps share it, so that only one of them prints a sign of life.
+    /// When the last line was printed. Nested steps share it, so that only one of them prints a heartbeat.
     last_line: Instant,
     /// The number of running steps, for the indentation.
     depth: usize,
-    /// The folder with the logs of the started programs, which is printed after a failure.
+    /// The log directory of the started processes, printed after a failure.
     logs: Option<String>,
 }
 
@@ -61,12 +61,12 @@ impl Progress {
         self.line(text);
     }
 
-    /// Sets the folder of logs that [`finish`](Self::finish) prints after a failure.
+    /// Sets the directory of logs that [`finish`](Self::finish) prints after a failure.
     pub(crate) fn set_logs(&self, folder: &Path) {
         self.state().logs = Some(folder.display().to_string());
     }
 
-    /// Ends the command. After a failure, prints the failed step, the causes and the folder of the logs.
+    /// Ends the command. After a failure, prints the failed step, the causes and the directory of the logs.
     pub fn finish(&self, result: Result<()>) -> ExitCode {
         let Err(error) = result else { return ExitCode::SUCCESS };
         eprintln!("\nerror: {error}");
@@ -81,7 +81,7 @@ impl Progress {
 
     fn with_signs_of_life<T>(&self, title: &str, started: Instant, work: impl FnOnce() -> T) -> T {
         thread::scope(|scope| {
-            // Dropping `done` ends the thread, also if `work` panics.
+            // Dropping `done` ends the thread, even if `work` panics.
             let (done, done_rx) = mpsc::channel::<()>();
             scope.spawn(move || {
                 while done_rx.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {

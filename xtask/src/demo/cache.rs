@@ -1,4 +1,4 @@
-//! The cache that the demo uses, wherever it runs: three nodes, and a loader with the names of Unicode characters.
+//! The demo's cache, local or on Kubernetes: three nodes and a loader that serves Unicode character names.
 
 use anyhow::{Context, Result};
 use serde_json::Value;
@@ -8,27 +8,27 @@ use crate::demo::results::Report;
 /// A character that is not among the first 10,000, so that [`Traffic::Zipf`] does not load it.
 pub(crate) const COLD_KEY: &str = "U+1F980";
 
-/// A series of Gets.
+/// A Get workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Traffic {
     /// 1,000 concurrent Gets of [`COLD_KEY`].
     Herd,
-    /// Gets of 32 callers over 10,000 keys, a few of them popular.
+    /// 32 concurrent clients reading 10,000 keys with a Zipf distribution.
     Zipf,
 }
 
 /// A running cache with its loader.
 pub(crate) trait DemoCache {
-    /// Sends Gets, and calls `meanwhile` while they are under way.
+    /// Runs a workload, and calls `meanwhile` while it is in progress.
     ///
     /// # Errors
     /// When `groupcachectl` prints no report.
     fn send_gets(&self, traffic: Traffic, meanwhile: &mut dyn FnMut() -> Result<()>) -> Result<Report>;
 
-    /// How many loads the loader has counted: of one key, or of all keys.
+    /// The number of loads the loader has served, for one key or in total.
     ///
     /// # Errors
-    /// When the loader does not answer.
+    /// When the loader does not respond.
     fn loads(&self, key: Option<&str>) -> Result<u64> {
         let path = key.map_or_else(|| "/loads".to_owned(), |key| format!("/loads?key={key}"));
         let response: Value =
@@ -39,19 +39,19 @@ pub(crate) trait DemoCache {
     /// Sends an HTTP GET to the loader.
     ///
     /// # Errors
-    /// When the loader does not answer.
+    /// When the loader does not respond.
     fn ask_loader(&self, path: &str) -> Result<String>;
 
     /// Changes the name of a character at the loader.
     ///
     /// # Errors
-    /// When the loader refuses.
+    /// When the loader rejects the request.
     fn rename(&self, key: &str, name: &str) -> Result<()>;
 
-    /// Gets a key at one node.
+    /// Reads a key from one node.
     ///
     /// # Errors
-    /// When the node does not answer with a value.
+    /// When the node does not respond with a value.
     fn get(&self, node: usize, key: &str) -> Result<String>;
 
     /// Removes a key through one node.
@@ -66,6 +66,6 @@ pub(crate) trait DemoCache {
     /// When it cannot be killed.
     fn kill(&self, node: usize) -> Result<()>;
 
-    /// How many Removes the demo makes. After each it asks every node, which takes long on Kubernetes.
+    /// The number of Removes to run. Each is verified on every node, which is slow on Kubernetes.
     fn removes(&self) -> usize;
 }

@@ -1,4 +1,4 @@
-//! Sends single HTTP requests to servers on this machine.
+//! A minimal HTTP client for servers on this machine.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-/// Longer than any request of the demo may take.
+/// An upper bound for any request in the demo.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Sends a request and returns the body of the response.
 ///
 /// # Errors
-/// When the server does not answer, or answers with a status other than 2xx.
+/// When the server does not respond, or answers with a status other than 2xx.
 pub(crate) fn send(method: &str, address: &str, path: &str, body: &str) -> Result<String> {
     let request = || format!("{method} http://{address}{path}");
     let mut stream = TcpStream::connect(address).with_context(request)?;

@@ -23,7 +23,7 @@ pub(crate) struct Job<'a> {
 }
 
 impl<'a> Job<'a> {
-    /// Deletes the Job of an earlier demo, starts a new one, and waits until its pod runs.
+    /// Deletes any Job left by an earlier demo, starts a new one, and waits until its pod is running.
     ///
     /// # Errors
     /// When the pod does not run in time.
@@ -36,7 +36,7 @@ impl<'a> Job<'a> {
         Ok(job)
     }
 
-    /// Waits for the end of the Job and reads its report, also when Gets failed.
+    /// Waits for the Job to finish and reads its report, even if Gets failed.
     ///
     /// # Errors
     /// When the Job does not end, or prints no report.

@@ -62,8 +62,7 @@ fn wait_available(target: &Target) -> Result<()> {
                 target.kubectl(&["get", &format!("cachecluster/{NAME}"), "--output", "jsonpath={.status}"]);
             let pods = target.kubectl(&["get", "pods", "--output", "wide"]);
             let (state, pods) = (state.unwrap_or_default(), pods.unwrap_or_default());
-            return Err(error)
-                .with_context(|| format!("the CacheCluster says {state}; the pods are\n{pods}"));
+            return Err(error).with_context(|| format!("CacheCluster status: {state}; pods:\n{pods}"));
         }
     }
     Ok(())
@@ -117,7 +116,7 @@ impl DemoCache for Quickstart<'_> {
     }
 
     fn kill(&self, node: usize) -> Result<()> {
-        // One second is too short for an orderly shutdown of the node.
+        // One second is too short for the node to shut down gracefully.
         let pod = format!("pod/{NAME}-{node}");
         self.target.kubectl(&["delete", &pod, "--grace-period=1", "--wait=false"]).map(drop)
     }

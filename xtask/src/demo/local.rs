@@ -22,16 +22,16 @@ use crate::demo::show::NODES;
 /// The default ports of `groupcache-node dev` for data and metrics. The demo uses them if they are free.
 const PORTS: (u16, u16) = (8080, 9090);
 
-/// How long the Gets over many keys last: long enough to cache the popular keys, and to go on after the loss of a node.
+/// Duration of the Zipf workload: long enough to cache the hot keys and to continue after a node is killed.
 const ZIPF_SECONDS: u64 = 3;
 
-/// A constant of its own, so that the test of all printed commands can parse it.
+/// A separate constant, so that the test that validates printed commands can parse it.
 const KUBERNETES_DEMO: &str = "cargo xtask demo --kubernetes";
 
 /// How long Gets run before a node is killed.
 const BEFORE_KILL: Duration = Duration::from_millis(800);
 
-/// The process of `groupcache-node dev`, which runs all nodes and the loader. Dropping this value ends it.
+/// The `groupcache-node dev` process, which runs all nodes and the loader. Killed on drop.
 pub(crate) struct LocalNodes {
     process: Child,
     /// Accepts commands such as `kill 2`.
@@ -45,10 +45,10 @@ pub(crate) struct LocalNodes {
 }
 
 impl LocalNodes {
-    /// Starts the nodes, with more arguments of `groupcache-node dev`, and waits until they serve.
+    /// Starts `groupcache-node dev` with additional arguments, and waits until the nodes are ready.
     ///
     /// # Errors
-    /// When they do not serve. The process has printed the reason.
+    /// When the nodes do not become ready. The process prints the reason.
     pub(crate) fn start(node: &Path, groupcachectl: &Path, arguments: &[&str]) -> Result<Self> {
         let (data, admin) = free_ports()?;
         let mut process = Command::new(node)
@@ -58,8 +58,8 @@ impl LocalNodes {
             .stdout(Stdio::piped())
             .spawn()
             .context("starting groupcache-node dev")?;
-        let stdin = process.stdin.take().context("standard input is no pipe")?;
-        let stdout = process.stdout.take().context("standard output is no pipe")?;
+        let stdin = process.stdin.take().context("standard input is not a pipe")?;
+        let stdout = process.stdout.take().context("standard output is not a pipe")?;
         let mut nodes = Self {
             process,
             stdin: Mutex::new(stdin),
@@ -74,7 +74,7 @@ impl LocalNodes {
             .map_while(Result::ok)
             .filter_map(|line| serde_json::from_str::<Value>(&line).ok())
             .find(|event| event["event"] == "ready")
-            .context("groupcache-node dev ended before its nodes served")?;
+            .context("groupcache-node dev exited before its nodes were ready")?;
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let addresses = |port: &str| {
             ready["nodes"].as_array().into_iter().flatten().map(|node| text(&node[port])).collect()
@@ -82,7 +82,7 @@ impl LocalNodes {
         (nodes.data_addresses, nodes.admin_addresses) = (addresses("data"), addresses("admin"));
         nodes.loader_address = text(&ready["names"]);
         if nodes.data_addresses.len() != NODES {
-            bail!("{} nodes serve instead of {NODES}: {ready}", nodes.data_addresses.len());
+            bail!("{} nodes are ready, expected {NODES}: {ready}", nodes.data_addresses.len());
         }
         // The process would block if nothing read its output.
         thread::spawn(move || lines.for_each(drop));
@@ -96,7 +96,7 @@ impl LocalNodes {
 
 impl Drop for LocalNodes {
     fn drop(&mut self) {
-        // Killing fails if the process has already ended.
+        // Killing fails if the process has already exited.
         self.process.kill().ok();
         self.process.wait().ok();
     }
@@ -124,11 +124,11 @@ impl DemoCache for LocalNodes {
         let running = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
         let running = running.with_context(|| format!("starting `{command_line}`"))?;
         if traffic == Traffic::Zipf {
-            // There are to be Gets both before and after `meanwhile`.
+            // Let some Gets complete before `meanwhile` runs.
             thread::sleep(BEFORE_KILL);
         }
         meanwhile()?;
-        // The exit status is ignored: it is a failure if a Get failed, and the report counts those.
+        // Ignore the exit status: it is non-zero if any Get failed, and the report counts those.
         let output = running.wait_with_output()?;
         Report::from_log(&String::from_utf8_lossy(&output.stdout))
     }
@@ -159,7 +159,7 @@ impl DemoCache for LocalNodes {
     }
 }
 
-/// The first port for data and the first for metrics that are free for all nodes.
+/// The first data port and the first metrics port of ranges that are free for all nodes.
 fn free_ports() -> Result<(u16, u16)> {
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     let all_free = |first: u16| (0..NODES as u16).all(|n| is_free(first + n));
@@ -168,14 +168,14 @@ fn free_ports() -> Result<(u16, u16)> {
     free(PORTS.0).zip(free(PORTS.1)).context("no free ports above 8080 or above 9090")
 }
 
-/// The commands that a user may try next.
+/// Suggested next steps.
 pub(crate) fn next_commands(node: &Path) -> String {
     let node = node.display();
     format!(
         "Next:\n\n  \
          # Start the same nodes and loader, and print commands to try.\n  \
          {node} dev\n  \
-         # Write a configuration that you can change while they run.\n  \
+         # Write an example configuration, which you can edit while the nodes run.\n  \
          {node} dev --example > cache.yaml\n  \
          # Run the demo on Kubernetes, with the operator.\n  \
          {KUBERNETES_DEMO}\n\n\

@@ -1,4 +1,4 @@
-//! The demo with a database: the cluster of `docs/postgres.md`, in front of a PostgreSQL in a temporary folder.
+//! The PostgreSQL demo: the cluster from `docs/postgres.md` in front of a temporary database.
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::{Ipv4Addr, TcpListener};
@@ -17,7 +17,7 @@ use crate::demo::http;
 use crate::demo::local::LocalNodes;
 use crate::demo::show::NODES;
 
-/// The cluster. It names the database, the table, the login and the publication below.
+/// The cluster's manifest. It refers to the database, table, role and publication below.
 const FILE: &str = "examples/postgres/cachecluster.yaml";
 
 const DATABASE: &str = "shop";
@@ -27,43 +27,45 @@ const TABLE: &str = "create table users (id int primary key, name text, email te
     grant select on users to cache;
     create publication groupcache for table users";
 
-/// Without this limit, the nodes would report that the log can fill the disk.
+/// Without this limit, the nodes would warn that the WAL can fill the disk.
 const SETTINGS: &str = "max_slot_wal_keep_size = '1GB'";
 
 const ROW: &str = "/v1/groups/users/keys/1";
 const GETS: usize = 1_000;
 const COMMITS: usize = 20;
 
-/// How long the nodes may take to follow the table, or to remove a row. It is less than the row's ttl.
+/// Timeout for the change feed to catch up or to invalidate a row. Shorter than the row's TTL.
 const LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// What the demo has seen.
+/// The results of the PostgreSQL demo.
 pub(crate) struct Shown {
     /// The value before the commits, and after them.
     rows: [String; 2],
-    /// The queries that the Gets of the unchanged row have caused.
+    /// The number of queries caused by Gets of the unchanged row.
     queries: u64,
     /// For each commit, the time until every node returned the new row; sorted.
     delays: Vec<Duration>,
 }
 
-/// Creates the database, starts the nodes, reads a row and changes it. Nothing is left afterwards.
+/// Creates the database, starts the nodes, reads a row and updates it. Cleans up afterwards.
 ///
 /// # Errors
-/// When a step fails, or a node keeps an old row.
+/// When a step fails, or a node keeps serving a stale row.
 pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Result<Shown> {
-    let server = progress.step("creating a PostgreSQL database with the table users", start_database)?;
-    let nodes = progress.step(&format!("starting the nodes of {FILE}"), || {
+    let server = progress.step("creating a PostgreSQL database with a users table", start_database)?;
+    let nodes = progress.step(&format!("starting the nodes from {FILE}"), || {
         let file = host::workspace().join(FILE).display().to_string();
         let loader = format!("--loader=users={}", server.client.address);
         let nodes = LocalNodes::start(node, groupcachectl, &[&file, &loader])?;
-        wait_for("follow the table", || Ok(sum(&nodes, "groupcache_feed_whole")? == NODES as u64))?;
+        wait_for("catch up with the change feed", || {
+            Ok(sum(&nodes, "groupcache_feed_whole")? == NODES as u64)
+        })?;
         Ok(nodes)
     })?;
     let get = |at: usize| http::send("GET", &nodes.data_addresses[at % NODES], ROW, "");
-    let before = progress.step("1,000 Gets of one row, at all nodes", || {
-        // On a busy machine, the first login at the database can take longer than a load may.
+    let before = progress.step("1,000 Gets of one row, spread over all nodes", || {
+        // On a busy machine, the first database login can exceed the load timeout.
         wait_for("load the row", || Ok(get(0).is_ok()))?;
         (2..GETS).try_for_each(|at| get(at).map(drop))?;
         get(0)
@@ -77,7 +79,7 @@ pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Res
         Ok(committed.elapsed())
     };
     let mut delays: Vec<Duration> = progress
-        .step("updating the row with psql, without a Remove, and Gets at every node", || {
+        .step("updating the row with psql (no Remove) and reading it from every node", || {
             (1..=COMMITS).map(commit).collect()
         })?;
     delays.sort();
@@ -95,7 +97,7 @@ fn start_database() -> Result<Server> {
     Ok(server)
 }
 
-/// The sum of a metric at all nodes.
+/// The sum of a metric across all nodes.
 fn sum(nodes: &LocalNodes, metric: &str) -> Result<u64> {
     let mut sum = 0;
     for address in &nodes.admin_addresses {
@@ -118,24 +120,24 @@ fn wait_for(action: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<(
 }
 
 impl Shown {
-    /// The median and the longest delay, in milliseconds.
+    /// The median and maximum delay, in milliseconds.
     fn milliseconds(&self) -> [f64; 2] {
         [COMMITS / 2, COMMITS - 1].map(|at| self.delays[at].as_secs_f64() * 1_000.0)
     }
 
-    /// The figures for people.
+    /// The results as text.
     pub(crate) fn text(&self) -> String {
         let (Shown { rows: [before, after], queries, .. }, [median, longest]) = (self, self.milliseconds());
         format!(
-            "the row                  {before}\n\
+            "initial row              {before}\n\
              queries for 1,000 Gets   {queries}\n\
              after {COMMITS} commits         {after}\n\
-             new at all {NODES} nodes       {median:.1} ms after a commit (median), at most {longest:.1} ms\n\n\
-             Next: the same with a table of your own, in docs/postgres.md"
+             visible on all {NODES} nodes   {median:.1} ms after a commit (median), {longest:.1} ms (max)\n\n\
+             To cache your own table, see docs/postgres.md"
         )
     }
 
-    /// The figures for programs.
+    /// The results as JSON.
     pub(crate) fn json(&self) -> Value {
         let [median, longest] = self.milliseconds();
         json!({

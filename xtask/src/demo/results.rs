@@ -1,16 +1,16 @@
-//! The measurements of the demo: their table, and the check of what the cache promises.
+//! The demo's results: formats them and checks them against the cache's guarantees.
 
 use std::fmt::Write;
 
 use anyhow::{Context, Result, bail};
 use serde_json::{Value, json};
 
-/// The measurements of one demo.
+/// The results of one demo run.
 #[derive(Debug)]
 pub(crate) struct Results {
     /// 1,000 concurrent Gets of one cold key.
     pub(crate) herd: Report,
-    /// Gets of many keys, a few of them popular.
+    /// The Zipf workload over many keys.
     pub(crate) zipf: Report,
     /// Loads of the cold key, counted by the loader.
     pub(crate) cold_loads: u64,
@@ -21,12 +21,12 @@ pub(crate) struct Results {
     pub(crate) node_killed: Report,
 }
 
-/// The number of Removes, and of the Gets that checked them at every node.
+/// The number of Removes, and of the Gets that verified them on every node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Removes {
     pub(crate) succeeded: u64,
     pub(crate) checked: u64,
-    /// Gets that returned a removed value.
+    /// Gets that returned a stale value.
     pub(crate) stale: u64,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Removes {
 pub(crate) struct Report(Value);
 
 impl Report {
-    /// Finds the report in the log of a pod: it is the last line of JSON.
+    /// Parses the report from a log, where it is the last JSON line.
     ///
     /// # Errors
     /// When there is no report; the message quotes the log.
@@ -66,25 +66,25 @@ impl Results {
         let mut line =
             |name: &str, value: String| writeln!(text, "  {name:<40}{value:>12}").unwrap_or_default();
         let ms = |report: &Report, quantile: &str| format!("{:.1} ms", report.milliseconds(quantile));
-        line("Gets of one cold key, all at once", grouped(self.herd.number("/gets")));
-        line("  loads of that key", grouped(self.cold_loads));
-        line("  failed", grouped(self.herd.number("/errors")));
-        line("  p99", ms(&self.herd, "p99"));
+        line("Concurrent Gets of one cold key", grouped(self.herd.number("/gets")));
+        line("  loader calls", grouped(self.cold_loads));
+        line("  errors", grouped(self.herd.number("/errors")));
+        line("  p99 latency", ms(&self.herd, "p99"));
         line("Gets over 10,000 keys (Zipf)", grouped(self.zipf.number("/gets")));
-        line("  per second", grouped(self.zipf.0["gets_per_second"].as_f64().unwrap_or_default() as u64));
-        line("  answered without a load", format!("{:.1} %", self.hit_percent()));
-        line("  failed", grouped(self.zipf.number("/errors")));
-        line("  p50", ms(&self.zipf, "p50"));
-        line("  p99", ms(&self.zipf, "p99"));
-        line("Removes, each checked at every node", grouped(self.removes.succeeded));
-        line("  Gets that returned a removed value", grouped(self.removes.stale));
+        line("  requests/s", grouped(self.zipf.0["gets_per_second"].as_f64().unwrap_or_default() as u64));
+        line("  hit ratio", format!("{:.1} %", self.hit_percent()));
+        line("  errors", grouped(self.zipf.number("/errors")));
+        line("  p50 latency", ms(&self.zipf, "p50"));
+        line("  p99 latency", ms(&self.zipf, "p99"));
+        line("Removes, each verified on every node", grouped(self.removes.succeeded));
+        line("  stale reads", grouped(self.removes.stale));
         line("Gets while a node was killed", grouped(self.node_killed.number("/gets")));
-        line("  failed", grouped(self.node_killed.number("/errors")));
-        line("  longest", ms(&self.node_killed, "max"));
+        line("  errors", grouped(self.node_killed.number("/errors")));
+        line("  max latency", ms(&self.node_killed, "max"));
         text
     }
 
-    /// The percentage of the Gets of many keys that caused no load.
+    /// The percentage of Gets in the Zipf workload that caused no load.
     fn hit_percent(&self) -> f64 {
         let loads = self.loads.saturating_sub(self.cold_loads) as f64;
         100.0 * (1.0 - loads / self.zipf.number("/gets").max(1) as f64)
@@ -103,17 +103,17 @@ impl Results {
         })
     }
 
-    /// Checks the measurements against what the cache promises.
+    /// Checks the results against the cache's guarantees.
     ///
     /// # Errors
-    /// When a promise was broken; the message names it and the figure.
+    /// When a guarantee was violated; the message names it and the measured value.
     pub(crate) fn check_promises(&self) -> Result<()> {
         if self.cold_loads != 1 {
             bail!("the cold key was loaded {} times instead of once", self.cold_loads);
         }
         if self.removes.stale > 0 {
             let Removes { checked, stale, .. } = self.removes;
-            bail!("{stale} of {checked} Gets after a Remove returned the removed value");
+            bail!("{stale} of {checked} Gets after a Remove returned a stale value");
         }
         for report in [&self.herd, &self.zipf, &self.node_killed] {
             if report.number("/errors") > 0 {

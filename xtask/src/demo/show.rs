@@ -12,7 +12,7 @@ pub(crate) const NODES: usize = 3;
 /// Runs all steps.
 ///
 /// # Errors
-/// When a step fails. A broken promise is no error here: [`Results::check_promises`] reports it.
+/// When a step fails. A violated guarantee is not an error here; [`Results::check_promises`] reports it.
 pub(crate) fn run(cache: &dyn DemoCache, progress: &Progress) -> Result<Results> {
     let (before, cold_before) = (cache.loads(None)?, cache.loads(Some(COLD_KEY))?);
     if cold_before > 0 {
@@ -24,17 +24,17 @@ pub(crate) fn run(cache: &dyn DemoCache, progress: &Progress) -> Result<Results>
         progress.step("1,000 concurrent Gets of one cold key", || cache.send_gets(Traffic::Herd, nothing))?;
     let cold_loads = loads_since(cold_before, cache.loads(Some(COLD_KEY))?)?;
     let zipf = progress
-        .step("Gets over 10,000 keys, Zipf, from 32 callers", || cache.send_gets(Traffic::Zipf, nothing))?;
+        .step("Gets over 10,000 keys (Zipf) from 32 clients", || cache.send_gets(Traffic::Zipf, nothing))?;
     let loads = loads_since(before, cache.loads(None)?)?;
     let removes = progress
-        .step("changing a value, a Remove through one node, a Get at every node", || check_removes(cache))?;
-    let node_killed = progress.step("the same Gets while a node is killed", || {
+        .step("invalidating a key through one node, reading it from every node", || check_removes(cache))?;
+    let node_killed = progress.step("the Zipf workload while a node is killed", || {
         cache.send_gets(Traffic::Zipf, &mut || cache.kill(NODES - 1))
     })?;
     Ok(Results { herd, zipf, cold_loads, loads, removes, node_killed })
 }
 
-/// Changes a value at the loader and removes it, again and again. Every node must return the new value each time.
+/// Repeatedly updates a value at the loader and invalidates it. Every node must return the new value each time.
 fn check_removes(cache: &dyn DemoCache) -> Result<Removes> {
     let mut counts = Removes::default();
     for round in 0..cache.removes() {

@@ -15,7 +15,7 @@ use groupcache_local_kubernetes::tools::{self, KubernetesClients, run};
 
 use crate::quickstart::{self, CLUSTER_FILE, FILES};
 
-/// The cluster that the user chose by flags.
+/// The cluster selected on the command line.
 pub(crate) enum Choice {
     /// Without `nodes`, a running cluster is used as it is, and a new one gets the default number.
     Local {
@@ -41,10 +41,10 @@ impl Choice {
         }
     }
 
-    /// Starts the local cluster, or checks that the context answers.
+    /// Starts the local cluster, or checks that the context is reachable.
     ///
     /// # Errors
-    /// When this machine cannot run a cluster, or the context does not answer.
+    /// When this machine cannot run a cluster, or the context is unreachable.
     pub(crate) fn up(self, progress: &Progress) -> Result<Target> {
         match self {
             Self::Local { nodes } => match kind::availability() {
@@ -58,7 +58,7 @@ impl Choice {
             },
             Self::Context { name, registry } => {
                 let target = Target::Context { name, registry, tools: tools::ensure_clients(progress)? };
-                target.kubectl(&["version"]).context("the context does not answer")?;
+                target.kubectl(&["version"]).context("the context's API server is unreachable")?;
                 Ok(target)
             }
         }
@@ -80,7 +80,7 @@ impl Choice {
                 Availability::Available => kind::down(progress),
                 Availability::NoAnswer if !is_ours => {
                     bail!(
-                        "Docker does not answer, but may run the demo's cluster: start Docker and repeat the command"
+                        "Docker is not responding, but may hold the demo's cluster: start Docker and try again"
                     )
                 }
                 Availability::NoAnswer | Availability::NotInstalled => Ok(()),
@@ -110,8 +110,8 @@ impl Target {
         }
     }
 
-    /// Builds the images and makes them available to the cluster's pods. For a cluster of the user's they are always
-    /// optimised.
+    /// Builds the images and makes them available to the cluster's pods. A user's own cluster always gets release
+    /// builds.
     ///
     /// # Errors
     /// When a build fails, or the images cannot be loaded or pushed.
@@ -127,7 +127,7 @@ impl Target {
                 (Some(registry), _) => push::to_registry(&archives, registry, None, progress),
                 (None, Some(kind)) => push::into_kind(&archives, kind, progress),
                 (None, None) => bail!(
-                    "the cluster of context {name} cannot pull the images from this machine: name a registry that it \
+                    "the cluster of context {name} cannot pull the images from this machine: specify a registry that it \
                      pulls from with --registry, or use a kind cluster"
                 ),
             },
@@ -167,7 +167,7 @@ impl Target {
     /// Applies a file of the quickstart, with the images of this build in place of its placeholders.
     ///
     /// # Errors
-    /// When the file cannot be read, or the API server refuses it.
+    /// When the file cannot be read, or the API server rejects it.
     pub(crate) fn apply(&self, file: &str, images: &Images) -> Result<()> {
         let path = quickstart::path(file);
         let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
@@ -180,7 +180,7 @@ impl Target {
     /// `services/unicode-loader:9090`. `verb` is a command of kubectl, such as `get`.
     ///
     /// # Errors
-    /// When the response is no success.
+    /// When the response has an error status.
     pub(crate) fn proxy(&self, verb: &[&str], object: &str, path: &str) -> Result<String> {
         let namespace =
             self.kubectl(&["config", "view", "--minify", "--output", "jsonpath={..namespace}"])?;
@@ -189,7 +189,7 @@ impl Target {
         self.kubectl(&[verb, &["--raw", &raw]].concat())
     }
 
-    /// The commands that a user may try next. They also work when they are pasted all at once.
+    /// Suggested next steps. They also work when pasted as one block.
     pub(crate) fn next_commands(&self, key: &str, images: &Images) -> String {
         let setup = match self {
             Self::Local(cluster) => cluster.shell_setup(),
@@ -206,13 +206,13 @@ impl Target {
              {setup}\n  \
              kubectl port-forward service/quickstart-lb 8080 >/dev/null &\n  \
              url=http://127.0.0.1:8080/v1/groups/unicode/keys/{key}\n  \
-             curl -sS --retry 20 --retry-connrefused -w '\\n' $url                   # a value, once the port is open\n  \
-             curl -X DELETE $url                                                    # gone from every node\n  \
+             curl -sS --retry 20 --retry-connrefused -w '\\n' $url                   # read a value\n  \
+             curl -X DELETE $url                                                    # invalidate it on every node\n  \
              kill $!\n  \
              kubectl run ctl --quiet --rm --attach --restart=Never --image={ctl} -- --address=quickstart:8080 describe\n  \
-             kubectl scale cachecluster/quickstart --replicas=5                     # the ring grows\n  \
+             kubectl scale cachecluster/quickstart --replicas=5                     # scale out\n  \
              kubectl wait cachecluster/quickstart --for=jsonpath='{{.status.readyReplicas}}'=5 --timeout=2m\n  \
-             kubectl wait cachecluster/quickstart --for=condition=RingConverged     # and converges\n\n\
+             kubectl wait cachecluster/quickstart --for=condition=RingConverged     # wait for the ring to converge\n\n\
              To write your own loader: docs/your-own-loader.md\n\
              To remove everything: {down}",
             ctl = images.ctl,

@@ -1,4 +1,4 @@
-//! Runs tests of one program together, with their output in a file, and names those that failed.
+//! Runs a batch of tests from one test binary, captures their output in a file, and reports which failed.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -14,20 +14,20 @@ use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 
 use crate::test::compiled::TestProgram;
 
-/// The folder into which scenarios write the logs of their programs.
+/// The environment variable that names the directory for scenario logs.
 const LOGS: &str = "GROUPCACHE_E2E_LOGS";
 /// How often new output is copied to the terminal.
 const COPY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Tests of one program that run together.
+/// Tests of one binary that run together.
 #[derive(Clone, Debug)]
 pub(crate) struct Batch<'a> {
-    /// The name of its file of output.
+    /// The name of the output file.
     pub(crate) name: String,
     pub(crate) program: &'a TestProgram,
     /// The full names of the tests.
     pub(crate) tests: Vec<String>,
-    /// Other arguments of the program, such as the number of threads.
+    /// Additional arguments for the test binary, such as the thread count.
     pub(crate) arguments: Vec<String>,
     pub(crate) variables: &'a [(String, OsString)],
 }
@@ -40,16 +40,16 @@ impl Batch<'_> {
         command
     }
 
-    /// The file with the output of the tests that ran with this folder of logs.
+    /// The path of the output file in this log directory.
     pub(crate) fn output(&self, logs: &Path) -> PathBuf {
         logs.join(format!("{}.txt", self.name))
     }
 
-    /// Runs the tests, with all output in files of this folder. Returns the names of the failed tests. With `show`, the
-    /// output of the tests also appears on the terminal.
+    /// Runs the tests, writing all output to this directory, and returns the names of those that failed. With `show`,
+    /// the output is also copied to the terminal.
     ///
     /// # Errors
-    /// When the program ended before all its tests did, or the user interrupted it.
+    /// When the test binary exits before all tests finish, or the user interrupts it.
     pub(crate) fn run(&self, logs: &Path, show: bool, interrupt: &Interrupt) -> Result<Vec<String>> {
         fs::create_dir_all(logs).with_context(|| format!("creating {}", logs.display()))?;
         let output = self.output(logs);
@@ -61,14 +61,13 @@ impl Batch<'_> {
         interrupt.check()?;
         let failed = if result.is_ok() { Vec::new() } else { failed_tests(&fs::read(&output)?) };
         if failed.is_empty() {
-            result.with_context(|| format!("a test ended its program: see {}", output.display()))?;
+            result.with_context(|| format!("the test binary exited early: see {}", output.display()))?;
         }
         Ok(failed)
     }
 }
 
-/// Copies what `work` appends to the file to the terminal. A pipe would stay open as long as any program that a test
-/// has left behind.
+/// Tails the file to the terminal while `work` runs. A pipe would stay open as long as any process leaked by a test.
 fn copying<T>(file: Option<File>, work: impl FnOnce() -> T) -> T {
     let (running, ended) = mpsc::channel::<()>();
     thread::scope(|scope| {
@@ -90,7 +89,7 @@ fn copying<T>(file: Option<File>, work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// The names in the list at the end of a test program's output.
+/// Parses the list of failures at the end of a test binary's output.
 fn failed_tests(output: &[u8]) -> Vec<String> {
     let text = String::from_utf8_lossy(output);
     let Some((_, list)) = text.rsplit_once("\nfailures:\n") else { return Vec::new() };
@@ -107,7 +106,7 @@ pub(crate) mod tests {
     /// Makes the next test fail.
     pub(crate) const FAIL: &str = "GROUPCACHE_XTASK_FAIL";
 
-    /// Fails, or ends the program, if a test of this tool asks for it.
+    /// Fails or aborts when another test in this module requests it.
     #[test]
     fn a_test_that_fails_on_request() {
         match env::var(FAIL) {
@@ -128,7 +127,7 @@ pub(crate) mod tests {
         batch.run(folder.path(), false, &Interrupt::default())
     }
 
-    /// Catches: another format of the test program's output in a newer Rust.
+    /// Catches: a change to the test harness's output format in a newer Rust.
     #[test]
     fn the_failed_tests_are_named() {
         let fail = |how: &str| [(FAIL.to_owned(), OsString::from(how))];
@@ -136,6 +135,6 @@ pub(crate) mod tests {
         assert!(run(&[]).unwrap().is_empty());
         assert_eq!(run(&fail("panic")).unwrap(), ["test::batch::tests::a_test_that_fails_on_request"]);
         let error = format!("{:#}", run(&fail("abort")).unwrap_err());
-        assert!(error.contains("a test ended its program: see "), "{error}");
+        assert!(error.contains("the test binary exited early: see "), "{error}");
     }
 }

@@ -1,4 +1,4 @@
-//! The tier `chart`: renders the Helm chart with many values, and has an API server check the objects.
+//! The `chart` tier: renders the Helm chart with many values and validates the objects against an API server.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -32,7 +32,7 @@ const RENDERED: &[(&str, &[&str])] = &[
     ),
     ("a user id assigned by the cluster", &["podUser=Assigned"]),
     ("no aggregated roles", &["rbac.aggregate=false"]),
-    ("the right to take over orphaned objects", &["rbac.ownOrphans=true"]),
+    ("permission to adopt orphaned objects", &["rbac.ownOrphans=true"]),
     ("another name", &["fullnameOverride=cache-operator"]),
     (
         "images by digest",
@@ -112,7 +112,7 @@ const MONITORED: &[&str] = &[
     "prometheusRule.disabled[0]=GroupcacheClusterPaused",
 ];
 
-/// Values that the schema must refuse, each with a word of the error message.
+/// Values that the schema must reject, each with a fragment of the expected error.
 const REFUSED: &[(&str, &str)] = &[
     ("replicas=none", "replicas"),
     ("replicas=6", "replicas"),
@@ -150,12 +150,12 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         })?;
     }
     progress
-        .step("the operator's pods run on the right machines, as the right user", || pods::check(cluster))?;
+        .step("the operator's pods run on the right nodes, as the right user", || pods::check(cluster))?;
     progress.step("alerts and the PodMonitor are rendered", || check_monitoring(cluster))?;
     progress.step("the dashboard is rendered unchanged", || check_dashboard(cluster))?;
-    progress.step("another chart can include this one, and switch it off", || check_dependency(cluster))?;
+    progress.step("another chart can include this one, and disable it", || check_dependency(cluster))?;
     for (value, expected) in REFUSED {
-        progress.step(&format!("the schema refuses: {value}"), || {
+        progress.step(&format!("the schema rejects: {value}"), || {
             let Err(error) = template(cluster, &[value]) else { bail!("accepted: {value}") };
             let text = format!("{error:#}");
             if text.contains(expected) {
@@ -188,7 +188,7 @@ fn check_monitoring(cluster: &Cluster) -> Result<()> {
     if let Some(part) =
         ["GroupcacheClusterPaused", "groupcache.dev/docs"].iter().find(|p| objects.contains(**p))
     {
-        bail!("{part} is there, although the values replace or disable it");
+        bail!("{part} is present, although the values replace or disable it");
     }
     let objects = template(cluster, &["prometheusRule.enabled=true"])?;
     if !objects
@@ -242,7 +242,7 @@ fn template(cluster: &Cluster, values: &[&str]) -> Result<String> {
 
 fn template_of(cluster: &Cluster, chart: &Path, values: &[&str]) -> Result<String> {
     let mut helm = cluster.helm();
-    // The pod of `helm test` needs an existing service account. The tier `kubernetes` runs it.
+    // The pod of `helm test` needs an existing service account. The `kubernetes` tier runs it.
     helm.args(["template", install::RELEASE, "--skip-tests"]);
     helm.arg(chart).args(["--namespace", NAMESPACES[0]]);
     for value in values {
@@ -251,7 +251,7 @@ fn template_of(cluster: &Cluster, chart: &Path, values: &[&str]) -> Result<Strin
     run::output(&mut helm)
 }
 
-/// Has the API server check every field of the objects, without storing them.
+/// Validates the objects with a server-side dry run.
 fn dry_run(cluster: &Cluster, objects: &str) -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(file.path(), objects)?;

@@ -1,4 +1,4 @@
-//! Has a real API server check the examples that users copy: no unknown field, no warning.
+//! Validates the user-facing examples against a real API server: no unknown fields and no warnings.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use crate::quickstart;
 use crate::test::refusals;
 use crate::tidy::quotes;
 
-/// The definition of CacheClusters, from the repository's root.
+/// The CacheCluster CRD, relative to the repository root.
 const DEFINITION: &str = "crds/cacheclusters.yaml";
 /// An example that adds a group to the CacheCluster of the quickstart, and is incomplete by itself.
 const ADDITION: &str = "examples/python-loader/group.yaml";
@@ -26,21 +26,21 @@ const ADDITION_FLAGS: [&str; 2] = ["--server-side", "--field-manager=users"];
 /// Pages whose YAML users paste. The YAML of other pages is a copy of a file in `examples/`, which `cargo xtask tidy`
 /// checks.
 const PAGES: [&str; 1] = ["docs/install.md"];
-/// How long the API server may take to serve objects of a new definition.
+/// How long the API server may take to start serving a new CRD.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Applies every example in this namespace, as a dry run where that is enough, and checks that invalid objects are
-/// refused. Removes everything that it created.
+/// rejected. Removes everything that it created.
 ///
 /// # Errors
-/// When the API server refuses an example, or accepts an invalid object; the message names it.
+/// When the API server rejects an example, or accepts an invalid object; the message names it.
 pub(crate) fn run(cluster: &Cluster, namespace: &str, node: &Path, progress: &Progress) -> Result<()> {
     let was_defined = install::is_defined(cluster.kubectl())?;
     let result = install_definition(cluster)
         .and_then(|()| check_all(cluster, namespace, progress))
         .and_then(|()| refusals::run(cluster, namespace, node, progress));
-    // The tier `kubernetes` installs the definition with the chart, and Helm refuses to take over an existing one.
+    // The `kubernetes` tier installs the CRD with the chart, and Helm will not adopt an existing one.
     if was_defined {
         result
     } else {
@@ -52,22 +52,21 @@ fn definition() -> PathBuf {
     host::workspace().join(DEFINITION)
 }
 
-/// A command of kubectl that takes the path of a file next.
+/// A kubectl command whose next argument is a file path.
 fn kubectl_file(cluster: &Cluster, verb: &str) -> Command {
     let mut kubectl = cluster.kubectl();
     kubectl.args([verb, "--filename"]);
     kubectl
 }
 
-/// Installs the definition of CacheClusters, and waits until the API server serves such objects.
+/// Installs the CRD and waits until the API server serves it.
 fn install_definition(cluster: &Cluster) -> Result<()> {
     let mut apply = kubectl_file(cluster, "apply");
     run::output(apply.arg(definition()).args(["--server-side", "--force-conflicts"]))?;
     let started = Instant::now();
     while let Err(error) = run::output(cluster.kubectl().args(["get", "cacheclusters"])) {
         if started.elapsed() > TIMEOUT {
-            return Err(error)
-                .context("the API server has the definition of CacheClusters, but does not serve them");
+            return Err(error).context("the API server has the CacheCluster CRD, but does not serve it");
         }
         thread::sleep(POLL_INTERVAL);
     }
@@ -129,7 +128,7 @@ fn check_addition(cluster: &Cluster, namespace: &str, file: &Path) -> Result<()>
     result.and(delete)
 }
 
-/// The YAML files below `examples/`, from the repository's root, sorted.
+/// The YAML files below `examples/`, relative to the repository root, sorted.
 fn files(root: &Path) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for entry in WalkDir::new(root.join("examples")).sort_by_file_name() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// How long all scenarios together may take on two cores. More is only a warning, because the machine may be busy.
 const LIMIT: Duration = Duration::from_secs(25 * 60);
 
-/// The file in the folder of the logs into which each scenario writes its name and duration.
+/// The file in the directory of the logs into which each scenario writes its name and duration.
 const DURATIONS: &str = "seconds.txt";
 
 /// The table for the end of a run; empty if no scenario ran.

@@ -1,4 +1,4 @@
-//! Checks that the files of `cargo xtask package` are complete, on this machine and on Kubernetes.
+//! Checks that the artifacts of `cargo xtask package` are self-contained, locally and on Kubernetes.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -28,8 +28,8 @@ pub(crate) fn run(cluster: &Cluster, progress: &Progress) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let package = package::write(folder.path(), progress)?;
     progress
-        .step("the programs of the package answer a Get, in an empty folder", || check_programs(&package))?;
-    progress.step("the chart and the images of the package work on a cluster", || {
+        .step("the packaged binaries serve a Get from an empty directory", || check_programs(&package))?;
+    progress.step("the packaged chart and images work on a cluster", || {
         let result = check_chart(cluster, &package);
         result.and(uninstall(cluster))
     })
@@ -44,12 +44,12 @@ fn check_programs(package: &Package) -> Result<()> {
     // Not the default ports, on which a demo may be running.
     nodes.args(["dev", "--output=json", "--port=18080", "--admin-port=19090"]).current_dir(&folder);
     let mut nodes = nodes.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
-    let mut lines = BufReader::new(nodes.stdout.take().context("standard output is no pipe")?).lines();
+    let mut lines = BufReader::new(nodes.stdout.take().context("standard output is not a pipe")?).lines();
     let ready = lines
         .by_ref()
         .map_while(Result::ok)
         .any(|line| serde_json::from_str::<Value>(&line).is_ok_and(|event| event["event"] == "ready"));
-    // The process would end if it printed into a closed pipe.
+    // The process would exit if it wrote to a closed pipe.
     thread::spawn(move || lines.for_each(drop));
     let get = ["--address=127.0.0.1:18080", "get", "unicode", "U+1F980"];
     let value = run::output(Command::new(programs.join("groupcachectl")).args(get));

@@ -1,4 +1,4 @@
-//! Checks that the operator has exactly the rights that it needs: no request was forbidden, and no right is unused.
+//! Checks that the operator has least privilege: no request was forbidden, and no permission is unused.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,19 +11,20 @@ use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::tools::run;
 use serde_json::Value;
 
-/// Rights that may be unused in a full run, as [`Right`] prints them, each with the reason.
+/// Permissions that may be unused in a full run, formatted as [`Right`] prints them, each with a reason.
 const MAY_BE_UNUSED: &[(&str, &str)] = &[];
 
-/// Requests that may be forbidden. During an uninstall, the roles are deleted first, and the operator renews its Lease
-/// until it stops. Without these rights an installed operator would never lead, and no scenario would pass.
+/// Requests that may be forbidden. An uninstall deletes the roles first, while the operator keeps renewing its Lease
+/// until it stops. Without these permissions an installed operator would never become leader, so every scenario would
+/// fail anyway.
 const FORBIDDEN_AT_UNINSTALL: [&str; 2] =
     ["get leases (coordination.k8s.io)", "update leases (coordination.k8s.io)"];
 
-/// How to repair both kinds of faults.
-const ADVICE: &str = "the roles are in charts/groupcache-operator/templates/rbac.yaml: grant missing rights; remove unused rights, \
-                      use them in a scenario, or excuse them in xtask/src/test/rbac.rs";
+/// How to fix both kinds of violation.
+const ADVICE: &str = "the roles are in charts/groupcache-operator/templates/rbac.yaml: grant missing permissions; remove unused ones, \
+                      use them in a scenario, or allowlist them in xtask/src/test/rbac.rs";
 
-/// A verb on a kind of objects.
+/// A verb on a resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Right {
     group: String,
@@ -42,17 +43,17 @@ impl fmt::Display for Right {
 /// The requests of one account in the audit log of the API server.
 #[derive(Debug, Default)]
 struct AccountRequests {
-    /// The rights that allowed requests have used.
+    /// The permissions that allowed requests have used.
     used: BTreeSet<Right>,
-    /// The rights that were missing, each with the time and the object of the request.
+    /// The permissions that were missing, each with the time and the object of the request.
     forbidden: BTreeSet<(Right, String)>,
 }
 
 /// Compares the requests of the operator since the start of the cluster with the roles that are bound to its account.
-/// Unused rights are only reported if all scenarios have run.
+/// Unused permissions are only reported if all scenarios have run.
 ///
 /// # Errors
-/// When rights are missing or unused; the message names them.
+/// When permissions are missing or unused; the message names them.
 pub(crate) fn check(cluster: &Cluster, all_scenarios: bool) -> Result<()> {
     let user = format!("system:serviceaccount:{}:{}", install::NAMESPACE, install::RELEASE);
     let mut requests = AccountRequests::default();
@@ -104,7 +105,7 @@ impl AccountRequests {
     fn add(&mut self, event: &Value) {
         let object = &event["objectRef"];
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        // A request without an object, such as for the version, needs no right.
+        // A request without an object, such as for the version, needs no permission.
         if !object.is_object() {
             return;
         }
@@ -121,7 +122,7 @@ impl AccountRequests {
             self.forbidden.insert((right, request));
             return;
         }
-        // A server-side apply that creates the object also needs the right to create it.
+        // A server-side apply that creates the object also needs the permission to create it.
         if right.verb == "patch" && event["responseStatus"]["code"] == 201 {
             self.used.insert(Right { verb: "create".to_owned(), ..right.clone() });
         }
@@ -129,7 +130,7 @@ impl AccountRequests {
     }
 }
 
-/// The rights that the roles of the operator's account grant, each with the name of the role.
+/// The permissions that the roles of the operator's account grant, each with the name of the role.
 fn granted(bindings: &Value, roles: &Value) -> BTreeSet<(Right, String)> {
     let items = |list: &Value| list["items"].as_array().cloned().unwrap_or_default();
     let words = |list: &Value| -> Vec<String> {
@@ -168,7 +169,8 @@ fn granted(bindings: &Value, roles: &Value) -> BTreeSet<(Right, String)> {
     granted
 }
 
-/// The faults, one line each. Unused rights are only reported if `may_be_unused` is given, and not if they are in it.
+/// The violations, one per line. Unused permissions are reported only if `may_be_unused` is given and does not list
+/// them.
 fn faults(
     requests: &AccountRequests,
     granted: &BTreeSet<(Right, String)>,
@@ -184,11 +186,11 @@ fn faults(
     let excused = |right: &Right| may_be_unused.iter().any(|(name, _)| *name == right.to_string());
     let unused = granted.iter().filter(|(right, _)| !requests.used.contains(right) && !excused(right));
     faults.extend(unused.map(|(right, role)| format!("granted and never used: {right}, by the role {role}")));
-    // An excuse for a right that no role grants would hide an unused right later.
+    // An allowlist entry for a permission that no role grants could hide an unused permission later.
     let stale =
         may_be_unused.iter().filter(|(name, _)| !granted.iter().any(|(right, _)| right.to_string() == *name));
     faults.extend(
-        stale.map(|(name, _)| format!("xtask/src/test/rbac.rs excuses {name}, which no role grants")),
+        stale.map(|(name, _)| format!("xtask/src/test/rbac.rs allowlists {name}, which no role grants")),
     );
     faults
 }

@@ -1,4 +1,4 @@
-//! Checks that the API server and `groupcache-node dev` refuse the same invalid CacheClusters with the same messages.
+//! Checks that the API server and `groupcache-node dev` reject the same invalid CacheClusters with the same messages.
 
 use std::fs;
 use std::path::Path;
@@ -49,13 +49,12 @@ fn object(path: &str, value: Value) -> Result<Value> {
     Ok(object)
 }
 
-/// Applies each object as a dry run, and checks it with `groupcache-node dev --check`. The definition of CacheClusters
-/// must be installed.
+/// Submits each object as a dry run and to `groupcache-node dev --check`. The CacheCluster CRD must be installed.
 ///
 /// # Errors
 /// When one of the two accepts an object, or their messages differ.
 pub(crate) fn run(cluster: &Cluster, namespace: &str, node: &Path, progress: &Progress) -> Result<()> {
-    progress.step("the API server and groupcache-node dev refuse the same objects", || {
+    progress.step("the API server and groupcache-node dev reject the same objects", || {
         for (path, value) in invalid_values() {
             let file = tempfile::Builder::new().suffix(".json").tempfile()?;
             fs::write(file.path(), object(path, value.clone())?.to_string())?;
@@ -69,7 +68,7 @@ pub(crate) fn run(cluster: &Cluster, namespace: &str, node: &Path, progress: &Pr
                 bail!("{path} = {value}: groupcache-node says {fault:?}, the API server {server_errors:?}");
             }
             if faults.is_empty() {
-                bail!("{path} = {value}: groupcache-node names no fault: {node_errors}");
+                bail!("{path} = {value}: groupcache-node reports no validation error: {node_errors}");
             }
         }
         Ok(())

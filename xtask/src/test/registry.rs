@@ -16,7 +16,7 @@ use groupcache_local_kubernetes::tools::{self, run};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A registry on this machine. Dropping this value ends it.
+/// A local registry, killed on drop.
 struct Registry {
     child: Child,
     address: SocketAddr,
@@ -47,10 +47,10 @@ impl Registry {
         let started = Instant::now();
         while TcpStream::connect(address).is_err() {
             if let Some(status) = registry.child.try_wait()? {
-                bail!("the registry ended: {status}; {}", run::last_lines(&folder.join("registry.log"), 5));
+                bail!("the registry exited: {status}; {}", run::last_lines(&folder.join("registry.log"), 5));
             }
             if started.elapsed() > TIMEOUT {
-                bail!("the registry does not listen; {}", run::last_lines(&folder.join("registry.log"), 5));
+                bail!("the registry is not listening; {}", run::last_lines(&folder.join("registry.log"), 5));
             }
             thread::sleep(POLL_INTERVAL);
         }
@@ -60,7 +60,7 @@ impl Registry {
 
 impl Drop for Registry {
     fn drop(&mut self) {
-        // Killing fails if the process has already ended.
+        // Killing fails if the process has already exited.
         self.child.kill().ok();
         self.child.wait().ok();
     }

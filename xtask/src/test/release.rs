@@ -17,7 +17,7 @@ use walkdir::WalkDir;
 
 /// A field of the spec that is removed from the earlier chart.
 const LATER_FIELD: &str = "managementState";
-/// The file with the definition of CacheClusters in the chart.
+/// The chart's CRD template.
 const DEFINITION: &str = "templates/crds/cacheclusters.yaml";
 /// The namespace and name of a CacheCluster.
 type Object = (&'static str, &'static str);
@@ -48,23 +48,22 @@ pub(crate) fn run(cluster: &Cluster, images: &Images, progress: &Progress) -> Re
         create(cluster, KEPT)
     })?;
     let original = get(cluster, KEPT)?;
-    progress.step(
-        "helm test reports a field that is missing in the earlier definition",
-        || match helm_test(cluster).map_err(|error| format!("{error:#}")) {
-            Ok(()) => bail!("helm test accepts a definition without {LATER_FIELD}"),
+    progress.step("helm test reports a field that is missing in the earlier CRD", || {
+        match helm_test(cluster).map_err(|error| format!("{error:#}")) {
+            Ok(()) => bail!("helm test accepts a CRD without {LATER_FIELD}"),
             Err(error) if error.contains(&format!("lacks v1alpha1 .spec.{LATER_FIELD}:")) => Ok(()),
             Err(error) => bail!("helm test does not report {LATER_FIELD}: {error}"),
-        },
-    )?;
-    progress.step("upgrading the operator and the definition; the CacheCluster stays", || {
+        }
+    })?;
+    progress.step("upgrading the operator and the CRD; the CacheCluster stays", || {
         from(&install::chart())?;
         check_unchanged(&original, &get(cluster, KEPT)?)
     })?;
-    progress.step("helm test, in a namespace that refuses other pods", || {
+    progress.step("helm test, in a namespace that rejects other pods", || {
         helm_test(cluster)?;
         check_enforcement(cluster)
     })?;
-    progress.step("uninstalling; the definition and the CacheCluster stay", || {
+    progress.step("uninstalling; the CRD and the CacheCluster stay", || {
         run::output(cluster.helm().args(["uninstall", RELEASE, "--namespace", NAMESPACE, "--wait"]))?;
         check_unchanged(&original, &get(cluster, KEPT)?)
     })?;
@@ -86,8 +85,8 @@ pub(crate) fn run(cluster: &Cluster, images: &Images, progress: &Progress) -> Re
     })
 }
 
-/// Creates the operator's namespace with the strictest profile for pods that Kubernetes has. The operator and the pod
-/// of `helm test` must comply with it.
+/// Creates the operator's namespace with the `restricted` Pod Security profile. The operator and the `helm test` pod
+/// must comply with it.
 fn create_restricted_namespace(cluster: &Cluster) -> Result<()> {
     let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
     let namespace =
@@ -102,7 +101,7 @@ fn check_enforcement(cluster: &Cluster) -> Result<()> {
     match run::output(&mut kubectl).map_err(|error| format!("{error:#}")) {
         Ok(_) => bail!("{NAMESPACE} accepts a pod that is not restricted"),
         Err(error) if error.contains("violates PodSecurity") => Ok(()),
-        Err(error) => bail!("a pod that is not restricted was refused for another reason: {error}"),
+        Err(error) => bail!("a pod that is not restricted was rejected for another reason: {error}"),
     }
 }
 
@@ -112,7 +111,7 @@ fn helm_test(cluster: &Cluster) -> Result<()> {
     run::output(cluster.helm().args(test)).map(drop)
 }
 
-/// Writes a copy of the chart with an earlier version, and with a definition that lacks a field.
+/// Writes a copy of the chart with an earlier version, and with a CRD that lacks a field.
 fn write_earlier_chart(chart: &Path, folder: &Path) -> Result<()> {
     for entry in WalkDir::new(chart) {
         let entry = entry?;
@@ -189,7 +188,7 @@ fn get(cluster: &Cluster, object: Object) -> Result<Value> {
 }
 
 /// Checks that the CacheCluster was neither changed nor created again. Only some fields are compared, because a later
-/// definition may add defaults.
+/// CRD may add defaults.
 fn check_unchanged(before: &Value, after: &Value) -> Result<()> {
     for field in ["/metadata/uid", "/spec/replicas"] {
         if before.pointer(field) != after.pointer(field) {

@@ -1,4 +1,4 @@
-//! Repeats tests to find those that fail now and then, and lists them.
+//! Repeats tests to find flaky ones.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -16,31 +16,31 @@ use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use crate::fuzz;
 use crate::test::batch::Batch;
 
-/// Threads of the load for each processor. With two, a test gets about a third of the time, as beside a compilation.
+/// Busy threads per CPU. With two, a test gets about a third of the CPU time, as it would during a build.
 const LOAD_PER_PROCESSOR: usize = 2;
 
 /// How often to repeat the tests.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Repeat {
-    /// Run the tests of the tiers unit, process or kubernetes so many times, and list those that failed
+    /// Run the unit, process or kubernetes tier this many times, and list the tests that failed
     #[arg(long = "repeat", value_name = "ROUNDS", group = "rounds or minutes", value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
-    /// The same for so many minutes, for example 30 or 0.5; the last round is completed
+    /// Like --repeat, but for this many minutes, for example 30 or 0.5; the last round runs to completion
     #[arg(long, value_name = "N", group = "rounds or minutes", value_parser = fuzz::minutes)]
     minutes: Option<Duration>,
-    /// Keep all processors busy while the tests are repeated
+    /// Keep all CPUs busy while repeating the tests
     #[arg(long, requires = "rounds or minutes")]
     busy: bool,
 }
 
 impl Repeat {
-    /// Whether the tests are to be repeated.
+    /// Whether repetition was requested.
     pub(crate) fn is_wanted(&self) -> bool {
         self.rounds.is_some() || self.minutes.is_some()
     }
 
-    /// Runs the tests again and again, and prints a table of those that failed. An interrupt ends the rounds, but the
-    /// table is still printed. The output of each round is in its own folder below `logs`.
+    /// Runs the tests repeatedly and prints a table of failures, even after an interrupt. Each round's output goes to
+    /// its own directory below `logs`.
     ///
     /// # Errors
     /// When a test failed, or the user interrupted the tests.
@@ -91,7 +91,7 @@ struct Failures {
 }
 
 impl Tally {
-    /// Adds one run of a batch. If its program ended early, that counts as a failure of the program.
+    /// Records one run of a batch. If the test binary exited early, that counts as a failure of the binary.
     fn add(&mut self, batch: &Batch<'_>, failed: Result<Vec<String>>, logs: &Path) {
         let full_name = |test: &str| format!("{}::{test}", batch.program.name);
         let failed = match failed {
@@ -136,7 +136,7 @@ impl Tally {
     }
 }
 
-/// Threads that keep the processors busy until this is dropped, or the process ends.
+/// Threads that keep the CPUs busy until this is dropped, or the process ends.
 struct Load {
     is_over: Arc<AtomicBool>,
 }

@@ -1,4 +1,4 @@
-//! Runs the scenarios of a tier: several at a time if they mostly wait, the others one by one.
+//! Runs a tier's scenarios: in parallel if they mostly wait, otherwise sequentially.
 
 use std::ffi::OsString;
 use std::fs;
@@ -28,7 +28,7 @@ pub(crate) struct Scenarios {
 }
 
 impl Scenarios {
-    /// Selects the scenarios to run, and creates an empty folder for their logs. This needs no build, so that a
+    /// Selects the scenarios to run, and creates an empty directory for their logs. This needs no build, so that a
     /// misspelt name is reported before it.
     ///
     /// # Errors
@@ -44,7 +44,7 @@ impl Scenarios {
         Ok(Self { tier, selected, logs: fresh_logs(tier)?, variables: Vec::new() })
     }
 
-    /// The folder of the scenarios' logs.
+    /// The directory of the scenarios' logs.
     pub(crate) fn logs(&self) -> &Path {
         &self.logs
     }
@@ -59,8 +59,7 @@ impl Scenarios {
         self.variables.push((format!("{VARIABLE_PREFIX}{name}"), value.into()));
     }
 
-    /// Runs the scenarios. Those that run alone also run after a failure of the others, so that a developer sees all
-    /// faults at once.
+    /// Runs the scenarios. The sequential ones run even if a parallel one failed, so that one run shows every failure.
     ///
     /// # Errors
     /// When a scenario fails.
@@ -97,14 +96,14 @@ impl Scenarios {
         })
     }
 
-    /// Runs scenarios, and those that failed once more.
+    /// Runs scenarios, retrying failed ones once.
     fn run_batch(&self, batch: &Batch<'_>, world: &mut World<'_>) -> Result<()> {
         for scenario in self.selected.iter().filter(|scenario| batch.tests.contains(&scenario.name)) {
             world.progress.say(&format!("{}: {}", scenario.name, scenario.proves));
         }
         let failed = batch.run(&self.logs, true, &world.interrupt)?;
         let unsteady = retry(failed, &self.selected, |tests| {
-            world.progress.say(&format!("failed, and run once more: {}", tests.join(", ")));
+            world.progress.say(&format!("retrying failed scenarios: {}", tests.join(", ")));
             let again = Batch { tests: tests.to_vec(), ..batch.clone() };
             again.run(&self.logs.join("second"), true, &world.interrupt)
         })?;
@@ -114,8 +113,8 @@ impl Scenarios {
     }
 }
 
-/// Decides about failed scenarios. Those of a promise fail the run at once; if there are only others, they run once
-/// more. Returns the scenarios that failed and then passed.
+/// Retries failed scenarios once and returns the flaky ones, which then passed. If a scenario that tests a guarantee
+/// failed, the run fails without a retry.
 fn retry(
     failed: Vec<String>,
     scenarios: &[Scenario],
@@ -132,7 +131,7 @@ fn retry(
     Ok(failed)
 }
 
-/// The scenarios with the word in their name. Without a word, all scenarios, or those that run for every change.
+/// The scenarios whose name contains the word. Without a word, all scenarios or the CI subset.
 fn select(mut scenarios: Vec<Scenario>, only: Option<&str>, all: bool) -> Vec<Scenario> {
     scenarios.retain(|scenario| match only {
         Some(word) => scenario.name.contains(word),
@@ -141,10 +140,10 @@ fn select(mut scenarios: Vec<Scenario>, only: Option<&str>, all: bool) -> Vec<Sc
     scenarios
 }
 
-/// An empty folder for the logs of a run.
+/// An empty directory for the logs of a run.
 ///
 /// # Errors
-/// When the folder of an earlier run cannot be removed.
+/// When the directory of an earlier run cannot be removed.
 pub(crate) fn fresh_logs(name: &str) -> Result<PathBuf> {
     let folder = cargo::target_folder()?.join("test-logs").join(name);
     if folder.exists() {
@@ -178,8 +177,8 @@ mod tests {
         assert!(names(Some("none"), true).is_empty());
     }
 
-    /// Retries these failed scenarios, of which the second ones fail again. Returns the unsteady ones and whether the
-    /// scenarios ran again.
+    /// Retries the scenarios in the first list; those in the second fail again. Returns the flaky ones and whether a
+    /// retry happened.
     fn retried(failed: &[&str], again: &[&str]) -> (Result<Vec<String>>, bool) {
         let owned = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
         let scenarios = [
@@ -212,7 +211,7 @@ mod tests {
         assert_eq!(result.unwrap_err().to_string(), "scenarios that failed twice: dev::runs");
     }
 
-    /// Catches: a promise that is broken once in fifty runs, and passes as an unsteady test.
+    /// Catches: a rarely violated guarantee being dismissed as a flaky test.
     #[test]
     fn a_scenario_of_a_promise_is_never_repeated() {
         let (result, ran) = retried(&["drain::sigterm", "herd::cold"], &[]);

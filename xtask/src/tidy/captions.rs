@@ -1,4 +1,4 @@
-//! Rule: the first line of every Rust file says what the file is for.
+//! Rule: every Rust file starts with a module header that states its purpose.
 
 use crate::tidy::fault::Fault;
 use crate::tidy::tree::{File, Tree};
@@ -11,11 +11,11 @@ fn fault(file: &File) -> Option<Fault> {
     const REMEDY: &str = "begin with `//! ` and one sentence that a new reader understands";
     let first = file.text.lines().next().unwrap_or_default();
     if first.strip_prefix("//! ").is_none_or(|sentence| sentence.trim().is_empty()) {
-        return Some(Fault::new(&file.path, 1, "the first line does not say what the file is for", REMEDY));
+        return Some(Fault::new(&file.path, 1, "the file has no module header", REMEDY));
     }
     let paragraph = file.text.lines().take_while(|line| line.starts_with("//! ")).last().unwrap_or_default();
     let ended = paragraph.trim_end().ends_with(['.', ':', '?', '!']);
-    (!ended).then(|| Fault::new(&file.path, 1, "the first comment does not end like a sentence", REMEDY))
+    (!ended).then(|| Fault::new(&file.path, 1, "the module header is not a complete sentence", REMEDY))
 }
 
 #[cfg(test)]

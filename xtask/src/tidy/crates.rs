@@ -10,7 +10,7 @@ use groupcache_local_kubernetes::tools::cargo;
 use crate::tidy::directions::{Directions, PAGE};
 use crate::tidy::fault::Fault;
 
-/// The names of our crates are this prefix and the name of their folder.
+/// The names of our crates are this prefix and the name of their directory.
 const PREFIX: &str = "groupcache-";
 
 /// Third-party crates that one of our crates must not depend on, not even indirectly, and the reason. `deny.toml`
@@ -44,7 +44,7 @@ pub(crate) fn check(root: &Path, directions: &Directions) -> Result<Vec<Fault>> 
     Ok(compare(&crates(&metadata), &ours, directions))
 }
 
-/// The direct dependencies of every crate, also of third-party ones, by name: true if only tests need it.
+/// The direct dependencies of every crate, including third-party ones. The value is true for a dev-dependency.
 type Crates = BTreeMap<String, BTreeMap<String, bool>>;
 
 fn crates(metadata: &Metadata) -> Crates {
@@ -61,7 +61,7 @@ fn crates(metadata: &Metadata) -> Crates {
     crates
 }
 
-/// The shortest chain of dependencies from one crate to another, if there is one without those of tests.
+/// The shortest dependency chain from one crate to another, ignoring dev-dependencies.
 fn shortest_path<'a>(crates: &'a Crates, from: &'a str, to: &str) -> Option<Vec<&'a str>> {
     let mut paths = VecDeque::from([vec![from]]);
     let mut visited = BTreeSet::from([from]);
@@ -124,7 +124,7 @@ fn compare(crates: &Crates, ours: &[String], directions: &Directions) -> Vec<Fau
 mod tests {
     use super::*;
 
-    /// The faults with a table that has no row for `extras`, and in which only the operator may depend on another
+    /// The violations with a table that has no row for `extras`, and in which only the operator may depend on another
     /// crate.
     fn lines(edges: &[(&str, &[&str])]) -> Vec<String> {
         let mut directions: Directions =

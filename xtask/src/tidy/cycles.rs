@@ -8,7 +8,7 @@ use crate::tidy::tree::Tree;
 
 type Module = Vec<String>;
 
-/// The imports between the modules of one unit, each with the file and line.
+/// The imports between the modules of one compilation unit, each with its file and line.
 type Graph = BTreeMap<Module, BTreeMap<Module, (String, usize)>>;
 
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {

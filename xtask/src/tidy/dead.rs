@@ -36,7 +36,7 @@ fn is_root(path: &str) -> bool {
     )
 }
 
-/// The folder with the files of a file's modules.
+/// The directory with the files of a file's modules.
 fn folder_of_modules(path: &str) -> String {
     let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
     if is_root(path) {

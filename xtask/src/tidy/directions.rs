@@ -1,4 +1,4 @@
-//! Reads the table in ARCHITECTURE.md that says which of our crates may depend on each other.
+//! Parses the table of allowed dependencies between our crates in ARCHITECTURE.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ pub(crate) const PAGE: &str = "ARCHITECTURE.md";
 /// The first row of the table, by which it is found.
 const HEADER: &str = "| folder | holds | may depend on (ours) |";
 
-/// The folders of the crates that each crate may depend on, by its folder.
+/// Maps each crate to the crates it may depend on, by directory name.
 pub(crate) type Directions = BTreeMap<String, BTreeSet<String>>;
 
 /// Reads the table, and reports invalid rows.
@@ -47,12 +47,12 @@ fn cells(row: &str) -> Vec<&str> {
     row.trim_matches('|').split('|').map(str::trim).collect()
 }
 
-/// The crate of a row, which is the last part of its folder: `ring` of "| `crates/ring/` | ... |".
+/// The crate of a row, which is the last part of its directory: `ring` of "| `crates/ring/` | ... |".
 fn folder(row: &str) -> Option<&str> {
     cells(row).first()?.strip_prefix('`')?.strip_suffix("/`")?.rsplit('/').next()
 }
 
-/// The folder of a row, and the crates that it may depend on. The error describes what is invalid.
+/// The directory of a row, and the crates that it may depend on. The error describes what is invalid.
 fn parse_row<'a>(row: &'a str, folders: &BTreeSet<&'a str>) -> Result<(&'a str, BTreeSet<&'a str>), String> {
     let folder = folder(row).ok_or("the row does not begin with a folder")?;
     let [_, _, names] = cells(row)[..] else {

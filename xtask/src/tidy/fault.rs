@@ -1,4 +1,4 @@
-//! A broken rule: its place, the problem and the remedy.
+//! A rule violation: its location, the problem and the suggested fix.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    /// Lines count from 1.
+    /// Line numbers start at 1.
     pub(crate) fn new(
         path: &str,
         line: usize,

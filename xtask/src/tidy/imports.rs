@@ -1,4 +1,4 @@
-//! Lists the imports of all modules. Rule: none goes through the root of the module's own crate.
+//! Collects the imports of all modules. Rule: no module imports through its own crate's root.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +56,7 @@ pub(crate) fn modules(tree: &Tree) -> BTreeMap<String, BTreeSet<Vec<String>>> {
     modules
 }
 
-/// Finds imports through the root of the own crate.
+/// Finds imports that go through the importing crate's root.
 pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     let modules = modules(tree);
     let through_root = |import: &Import| {

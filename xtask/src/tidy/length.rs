@@ -1,4 +1,4 @@
-//! Rule: files and lines of comments are not too long. Clippy checks the length of functions.
+//! Rule: limits on file length and comment width. Clippy checks function length.
 
 use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;

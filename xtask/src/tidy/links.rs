@@ -1,4 +1,4 @@
-//! Rule: links between pages lead to an existing file, and to an existing heading.
+//! Rule: Markdown links point to existing files and headings.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     faults
 }
 
-/// Describes why a link leads nowhere; `None` if it is correct.
+/// Describes why a link is broken, or returns `None` if it is valid.
 fn problem(tree: &Tree, from: &str, target: &str) -> Option<String> {
     if EXTERNAL.iter().any(|prefix| target.starts_with(prefix)) {
         return None;
@@ -37,7 +37,7 @@ fn problem(tree: &Tree, from: &str, target: &str) -> Option<String> {
         .then(|| format!("the heading of the link {target:?} does not exist in {to}"))
 }
 
-/// The path that a relative link leads to; `None` if it leaves the workspace.
+/// Resolves a relative link. Returns `None` if it leaves the workspace.
 fn joined(from: &str, link: &str) -> Option<String> {
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();
@@ -66,7 +66,7 @@ fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
 fn links(text: &str) -> Vec<(usize, String)> {
     let mut links = Vec::new();
     for (number, line) in prose(text) {
-        // Text between back-quotes is code.
+        // Skip inline code.
         let words: String = line.split('`').step_by(2).collect::<Vec<_>>().join("``");
         for (at, _) in words.match_indices("](") {
             let rest = &words[at + 2..];

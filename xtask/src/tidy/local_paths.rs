@@ -5,7 +5,7 @@ use std::env;
 use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;
 
-/// Folders with the homes of users.
+/// Directories with the homes of users.
 const HOMES: [&str; 2] = ["/home/", "/Users/"];
 /// Users in images and in examples of pages, not on a developer's machine.
 const ALLOWED_USERS: [&str; 2] = ["nonroot", "you"];
@@ -14,7 +14,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     let home = env::var("HOME").unwrap_or_default();
     let own: Vec<String> = [tree.root.as_str(), &home]
         .iter()
-        // A folder such as `/` or `/x` would match too many paths.
+        // A directory such as `/` or `/x` would match too many paths.
         .filter(|folder| folder.len() > 2)
         .map(|folder| format!("{}/", folder.trim_end_matches('/')))
         .collect();

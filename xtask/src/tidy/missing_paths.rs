@@ -1,4 +1,4 @@
-//! Rule: every path that the pages for developers name exists.
+//! Rule: every path mentioned in the contributor docs exists.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
     pages.flat_map(|page| missing_paths(tree, page)).collect()
 }
 
-/// Finds texts between back-quotes that begin with a folder of the workspace, but are no path in it.
+/// Finds inline code that starts with a workspace directory but is not an existing path.
 fn missing_paths(tree: &Tree, page: &File) -> Vec<Fault> {
     let folders: BTreeSet<&str> =
         tree.paths.iter().filter_map(|path| Some(path.split_once('/')?.0)).collect();

@@ -4,7 +4,7 @@ use crate::tidy::fault::Fault;
 use crate::tidy::imports::{self, Import, Target};
 use crate::tidy::tree::{Place, Tree};
 
-/// Siblings that must not import each other. The module `joined_by` uses them together.
+/// Sibling modules that must not import each other. Only `joined_by` combines them.
 struct Independent {
     unit: &'static str,
     modules: &'static [&'static str],
@@ -29,7 +29,7 @@ const INDEPENDENT: &[Independent] = &[
     Independent { unit: "node/src", modules: &["http", "redis"], joined_by: "node" },
 ];
 
-/// Paths that a module without input, output and clock must not use.
+/// Paths that a pure module (no I/O, no clock) must not use.
 const IMPURE: &[&str] = &[
     "kube::Client",
     "kube::client",
@@ -68,7 +68,7 @@ const RESTRICTED: &[Restricted] = &[
         unit: "crates/ring/src",
         module: "",
         forbidden: &["std::env", "std::fs", "std::net", "std::time"],
-        reason: "the ring must give the same answer everywhere and always",
+        reason: "the ring must be deterministic",
     },
 ];
 
@@ -118,7 +118,7 @@ fn path(module: &str) -> Vec<String> {
     module.split("::").map(ToOwned::to_owned).collect()
 }
 
-/// Finds rules for modules that do not exist any more: they would check nothing.
+/// Finds rules that name a module that no longer exists, and so check nothing.
 fn stale_rules(tree: &Tree) -> Vec<Fault> {
     let known = imports::modules(tree);
     let named = INDEPENDENT

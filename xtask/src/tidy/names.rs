@@ -1,4 +1,4 @@
-//! Rule: no file, folder or module has a meaningless name such as `util`, and there is no `mod.rs`.
+//! Rule: no file, directory or module has a meaningless name such as `util`, and there is no `mod.rs`.
 
 use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;

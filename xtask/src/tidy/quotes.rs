@@ -1,4 +1,4 @@
-//! Rule: code blocks of certain pages are exact copies of files in this repository.
+//! Rule: code blocks in certain pages are exact copies of files in this repository.
 
 use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;
@@ -14,7 +14,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
         .filter(|(_, block)| LANGUAGES.contains(&block.language))
         .filter(|(_, block)| !tree.files.iter().any(|file| file.text == block.text))
         .map(|(page, block)| {
-            let problem = format!("no file of the repository has the text of this {} block", block.language);
+            let problem = format!("this {} block matches no file in the repository", block.language);
             Fault::new(
                 &page.path,
                 block.line,

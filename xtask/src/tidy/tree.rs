@@ -1,4 +1,4 @@
-//! Reads the files for all rules, and parses the Rust files once. Generated code is left out.
+//! Reads the workspace's files for all rules, parsing each Rust file once. Skips generated code.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,18 +9,18 @@ use walkdir::WalkDir;
 
 use crate::tidy::fault::Fault;
 
-/// Folders to which the rules do not apply.
+/// Directories to which the rules do not apply.
 const SKIPPED_FOLDERS: [&str; 3] = [".git", "target", "generated"];
-/// Files to which the rules do not apply, because programs write them.
+/// Generated files, to which the rules do not apply.
 const SKIPPED_FILES: [&str; 2] = ["Cargo.lock", "go.sum"];
 
 /// The files of the workspace.
 pub(crate) struct Tree {
-    /// The folder of the workspace; empty in tests.
+    /// The directory of the workspace; empty in tests.
     pub(crate) root: String,
     /// All text files.
     pub(crate) files: Vec<File>,
-    /// The paths of all files and folders.
+    /// The paths of all files and directories.
     pub(crate) paths: BTreeSet<String>,
 }
 
@@ -32,10 +32,10 @@ pub(crate) struct File {
     rust: Option<Result<syn::File, syn::Error>>,
 }
 
-/// The position of a Rust file in its crate.
+/// The location of a Rust file in its crate's module tree.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Place {
-    /// The library, program or test that the file is compiled into: `crates/group/src`, `e2e/tests/process`,
+    /// The library, binary or test that the file is compiled into: `crates/group/src`, `e2e/tests/process`,
     /// `crds/src/bin/crdgen`.
     pub(crate) unit: String,
     /// The module's path in it; empty for its root.
@@ -46,7 +46,7 @@ impl Tree {
     /// Reads the workspace at `root`.
     ///
     /// # Errors
-    /// When a folder or a file cannot be read.
+    /// When a directory or a file cannot be read.
     pub(crate) fn read(root: &Path) -> Result<Self> {
         let mut files = Vec::new();
         let mut paths = BTreeSet::new();
@@ -80,7 +80,7 @@ impl Tree {
         self.files.iter().filter_map(|file| Some((file, file.rust.as_ref()?.as_ref().ok()?)))
     }
 
-    /// The faults of Rust files that do not parse.
+    /// The violations of Rust files that do not parse.
     pub(crate) fn unreadable(&self) -> Vec<Fault> {
         let broken = |file: &File| {
             let error = file.rust.as_ref()?.as_ref().err()?;
@@ -107,7 +107,7 @@ impl File {
 }
 
 impl Place {
-    /// The position that a path stands for; `None` for Rust files outside of `src`, `tests`, `examples` and `benches`.
+    /// Derives the location from a path. Returns `None` for files outside `src`, `tests`, `examples` and `benches`.
     pub(crate) fn of(path: &str) -> Option<Self> {
         let parts: Vec<&str> = path.strip_suffix(".rs")?.split('/').collect();
         let krate = parts_of_crate(&parts)?;
@@ -130,7 +130,7 @@ impl Place {
     }
 }
 
-/// How many parts of a Rust file's path name its crate: two of `crates/group/src/lib.rs`.
+/// The number of leading path components that name the crate: 2 for `crates/group/src/lib.rs`.
 pub(crate) fn parts_of_crate(parts: &[&str]) -> Option<usize> {
     let is_beside_sources = |part: &&str| matches!(*part, "tests" | "examples" | "benches");
     let sources = parts.iter().position(|part| *part == "src");

@@ -1,4 +1,4 @@
-//! Starts a cluster: writes files, creates the network, starts the programs, and waits until the nodes are Ready.
+//! Starts a cluster: writes files, creates the network, starts the components, and waits until the nodes are Ready.
 
 use std::fs;
 use std::net::TcpListener;
@@ -24,7 +24,7 @@ use crate::tools::run;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The start of a cluster, with the programs that have been started so far.
+/// A cluster that is starting, and the components started so far.
 struct Boot<'a> {
     plan: &'a Plan,
     tools: &'a KubernetesTools,
@@ -32,10 +32,10 @@ struct Boot<'a> {
     daemons: Vec<Daemon>,
 }
 
-/// Starts everything and waits until the nodes are Ready and DNS answers.
+/// Starts everything and waits until the nodes are Ready and DNS responds.
 ///
 /// # Errors
-/// When a program ends, or a part is not ready in time. The caller has to stop the started programs.
+/// When a component exits, or a part is not ready in time. The caller has to stop the started components.
 pub(crate) fn start(
     plan: &Plan,
     listener: TcpListener,
@@ -49,10 +49,10 @@ pub(crate) fn start(
     })?;
     progress.step("starting etcd and the API server", || boot.start_api_server(listener))?;
     progress.step("starting controllers, scheduler, DNS and the nodes", || boot.start_others(&pause))?;
-    progress.step("waiting until the nodes are Ready and DNS answers", || boot.wait_until_ready())
+    progress.step("waiting until the nodes are Ready and DNS responds", || boot.wait_until_ready())
 }
 
-/// Waits until a running cluster is Ready. Reconnects nodes that were cut off, and resumes programs that were stopped.
+/// Waits until a running cluster is Ready, after reconnecting disconnected nodes and resuming stopped components.
 ///
 /// # Errors
 /// When the cluster is not Ready in time.
@@ -68,11 +68,11 @@ pub(crate) fn make_ready(plan: &Plan, tools: &KubernetesTools, progress: &Progre
     })
 }
 
-/// Restarts the programs of a cluster that have ended, waits until all nodes are Ready, and returns the programs'
+/// Restarts the components of a cluster that have exited, waits until all nodes are Ready, and returns the components'
 /// names.
 ///
 /// # Errors
-/// When a program does not start, or the cluster is not Ready in time.
+/// When a component does not start, or the cluster is not Ready in time.
 pub(crate) fn mend(plan: &Plan, tools: &KubernetesTools, progress: &Progress) -> Result<Vec<String>> {
     let daemons = daemon::all(&plan.paths());
     let mut boot = Boot { plan, tools, cgroups: Cgroups::detect()?, daemons };
@@ -87,16 +87,16 @@ pub(crate) fn mend(plan: &Plan, tools: &KubernetesTools, progress: &Progress) ->
     }
     if let Some(ended) = boot.daemons.iter().find(|daemon| !daemon.is_running()) {
         bail!(
-            "{} has ended and cannot be restarted alone: start a new cluster with `cargo xtask cluster up`",
+            "{} has exited and cannot be restarted alone: start a new cluster with `cargo xtask cluster up`",
             ended.name
         );
     }
-    progress.step("waiting until the nodes are Ready and DNS answers", || boot.wait_until_ready())?;
+    progress.step("waiting until the nodes are Ready and DNS responds", || boot.wait_until_ready())?;
     Ok(restarted)
 }
 
-/// All programs that can be restarted, in the order of their start. `host-door` is missing, because its listener is
-/// closed when it ends.
+/// All restartable components, in start order. Excludes the API proxy (`host-door`), whose listener closes when it
+/// exits.
 fn programs(plan: &Plan, tools: &KubernetesTools) -> Result<Vec<Program>> {
     let mut programs = vec![control_plane::etcd(plan)?, control_plane::api_server(plan, tools)];
     for node in plan.all_nodes() {
@@ -178,7 +178,7 @@ impl Boot<'_> {
         })
     }
 
-    /// Asks CoreDNS whether it is ready. kubectl serves as the HTTP client, because it is always there.
+    /// Probes CoreDNS for readiness. Uses kubectl as the HTTP client because it is always available.
     fn probe_dns(&self) -> Result<()> {
         let server = format!("--server=http://{}:8181", self.plan.control_plane());
         let mut command = network::enter(&self.plan.control_plane_namespace(), &self.tools.kubectl);
@@ -197,7 +197,7 @@ impl Boot<'_> {
         Ok(())
     }
 
-    /// Repeats `check` until it succeeds. Fails when a program has ended, or after the timeout.
+    /// Repeats `check` until it succeeds. Fails when a component has exited, or after the timeout.
     fn wait(&self, what: &str, check: impl Fn(&Self) -> Result<()>) -> Result<()> {
         let started = Instant::now();
         loop {
@@ -237,7 +237,7 @@ pub(crate) fn ready_nodes(list: &Value) -> Vec<String> {
         .collect()
 }
 
-/// The image of the container that holds the namespaces of a pod: one static program that waits.
+/// The pause image, whose container holds a pod's namespaces: one static binary that sleeps.
 fn pause_image(tools: &KubernetesTools) -> Result<Archive> {
     let mut content = Content::new(&["/pause"]);
     content.add_file("/pause", &tools.components.join("pause"), 0o755)?;

@@ -1,4 +1,4 @@
-//! Creates the certificate authority of a cluster, the API server's certificate, and the tokens of all programs.
+//! Creates the certificate authority of a cluster, the API server's certificate, and the tokens of all components.
 
 use std::fs;
 use std::io::Write;
@@ -18,7 +18,7 @@ use crate::cluster::plan::Plan;
 /// The number of random bytes in a token.
 const TOKEN_BYTES: usize = 24;
 
-/// A user or program that may call the API server.
+/// A user or component that may call the API server.
 pub(crate) struct Identity {
     /// The name of the kubeconfig, without its extension.
     pub(crate) file: String,
@@ -33,7 +33,7 @@ impl Identity {
     }
 }
 
-/// The identities of the user, who is the first, and of all programs of a cluster.
+/// The identities of the admin user (first) and of all components.
 ///
 /// # Errors
 /// When no random bytes can be read.
@@ -51,8 +51,8 @@ pub(crate) fn identities(plan: &Plan) -> Result<Vec<Identity>> {
     Ok(all)
 }
 
-/// Writes the authority, the serving certificate, the key of service accounts, the API server's token file and one
-/// kubeconfig for each identity into the cluster's state folder.
+/// Writes the CA, the serving certificate, the service account key, the API server's token file and one kubeconfig per
+/// identity to the cluster's state directory.
 ///
 /// # Errors
 /// When a file cannot be written.

@@ -1,4 +1,4 @@
-//! The control groups (cgroups) of a cluster, in which all of its processes can be found.
+//! A cluster's control groups (cgroups), which track all of its processes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -47,7 +47,7 @@ impl Cgroups {
         for line in mounts.lines() {
             let mut words = line.split(' ').skip(1);
             let (Some(point), Some(kind)) = (words.next(), words.next()) else { continue };
-            // The same hierarchy may also be mounted elsewhere, but kubelet and runc use only this folder.
+            // The same hierarchy may also be mounted elsewhere, but kubelet and runc use only this directory.
             if !point.starts_with("/sys/fs/cgroup") || !matches!(kind, "cgroup" | "cgroup2") {
                 continue;
             }
@@ -90,7 +90,7 @@ impl Cgroups {
     /// Moves a process into a group, where [`Self::processes`] finds it and its children.
     ///
     /// # Errors
-    /// When the process has ended or may not be moved.
+    /// When the process has exited or may not be moved.
     pub(crate) fn enter(&self, group: &Path, pid: u32) -> Result<()> {
         // One hierarchy is enough to find the process. These do not change how the machine accounts for memory.
         let root = ["freezer", "pids", "systemd"]
@@ -171,7 +171,7 @@ fn enable_controllers(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Copies the processors and memory nodes of the parent, without which no process can run in a new cpuset of cgroup v1.
+/// Copies the parent's CPUs and memory nodes, without which no process can run in a new cgroup v1 cpuset.
 fn inherit_cpuset(parent: &Path, child: &Path) -> Result<()> {
     for file in ["cpuset.cpus", "cpuset.mems"] {
         let is_v1 = parent.join("cpuset.cpu_exclusive").exists();

@@ -22,27 +22,27 @@ pub struct ClusterCommand {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Start a cluster unless it is running, and install the programs that it needs
+    /// Start a cluster unless it is already running, installing any missing dependencies
     Up {
         /// Number of nodes of a new cluster [default: 2]
         #[arg(long)]
         nodes: Option<u8>,
     },
-    /// Stop a cluster and remove everything that it created, also after a crash
+    /// Stop a cluster and remove everything it created, even after a crash
     Down {
         /// Keep the logs
         #[arg(long)]
         keep_logs: bool,
     },
-    /// Restart the programs of a cluster that have ended, such as a kubelet; pods keep running
+    /// Restart cluster components that have exited, such as a kubelet; pods keep running
     Mend,
-    /// Show the state of a cluster; fails unless it is ready
+    /// Show a cluster's status; fails unless it is ready
     Status {
-        /// The format of the state
+        /// Output format
         #[arg(long, value_enum, default_value_t = Output::Text)]
         output: Output,
     },
-    /// Cut a node off the network
+    /// Disconnect a node from the network
     CutOff {
         /// The name of the node, for example node-2
         node: String,
@@ -52,21 +52,21 @@ enum Action {
         /// The name of the node, for example node-2
         node: String,
     },
-    /// Run kubectl for a cluster
+    /// Run kubectl against a cluster
     Kubectl {
         /// The arguments, after `--`
         #[arg(last = true)]
         arguments: Vec<OsString>,
     },
-    /// Run Helm for a cluster
+    /// Run Helm against a cluster
     Helm {
         /// The arguments, after `--`
         #[arg(last = true)]
         arguments: Vec<OsString>,
     },
-    /// Run a program in the network of a cluster, from which pods and Services can be reached
+    /// Run a command in a cluster's network namespace, from which pods and Services are reachable
     Run {
-        /// The program and its arguments, after `--`
+        /// The command and its arguments, after `--`
         #[arg(last = true, required = true)]
         command: Vec<OsString>,
     },
@@ -94,7 +94,7 @@ pub fn run(command: ClusterCommand, progress: &Progress) -> Result<()> {
         Action::Down { keep_logs } => Cluster::down(name, keep_logs, progress),
         Action::Mend => {
             match Cluster::mend(name, progress)?.as_slice() {
-                [] => progress.say("all programs are running"),
+                [] => progress.say("all components are running"),
                 restarted => progress.say(&format!("restarted: {}", restarted.join(", "))),
             }
             Ok(())
@@ -114,7 +114,7 @@ pub fn run(command: ClusterCommand, progress: &Progress) -> Result<()> {
         Action::Reconnect { node } => Cluster::find(name, progress)?.reconnect(&node),
         Action::Run { command } => {
             let cluster = Cluster::find(name, progress)?;
-            let Some((program, arguments)) = command.split_first() else { bail!("no program given") };
+            let Some((program, arguments)) = command.split_first() else { bail!("no command given") };
             run::inherit_terminal(cluster.inside(program).args(arguments))
         }
         Action::Kubectl { arguments } => {

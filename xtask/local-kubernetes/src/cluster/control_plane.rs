@@ -1,4 +1,4 @@
-//! The programs of the control plane: etcd, the API server and its proxy on the host, controllers, scheduler and DNS.
+//! The components of the control plane: etcd, the API server and its proxy on the host, controllers, scheduler and DNS.
 
 use std::fs;
 use std::net::TcpListener;
@@ -14,7 +14,7 @@ use crate::cluster::plan::Plan;
 use crate::tools::KubernetesTools;
 use crate::tools::host;
 
-/// Writes the files that the control plane's programs read.
+/// Writes the files that the control plane's components read.
 ///
 /// # Errors
 /// When a file cannot be written.
@@ -59,12 +59,12 @@ pub(crate) fn api_server(plan: &Plan, tools: &KubernetesTools) -> Program {
         .argument(format!("--tls-cert-file={}", file("serving.pem")))
         .argument(format!("--tls-private-key-file={}", file("serving.key")))
         .argument(format!("--cert-dir={}", file("api-server")))
-        // DNS does not know the names of the nodes, so that `kubectl exec` and `kubectl logs` need their addresses.
+        // Node names are not in DNS, so `kubectl exec` and `kubectl logs` need node addresses.
         .argument("--kubelet-preferred-address-types=InternalIP")
         .argument(format!("--audit-policy-file={}", file("audit-policy.json")))
         .argument(format!("--audit-log-path={}", audit.display()))
         .argument("--audit-log-maxsize=100")
-        // The tests read all requests of the operator from the audit log, so that none may be deleted.
+        // The tests read every operator request from the audit log, so none may be deleted.
         .argument("--audit-log-maxbackup=9")
         .argument("--profiling=false")
 }
@@ -82,7 +82,7 @@ pub(crate) fn controller_manager(plan: &Plan, tools: &KubernetesTools) -> Progra
         .argument(format!("--flex-volume-plugin-dir={}", file("volume-plugins")))
         .argument("--bind-address=127.0.0.1")
         .argument("--leader-elect=false")
-        // A node that is cut off becomes NotReady after 20 s instead of 50 s, which saves time in tests.
+        // A disconnected node becomes NotReady after 20 s instead of 50 s, which speeds up tests.
         .argument("--node-monitor-grace-period=20s")
 }
 
@@ -96,22 +96,22 @@ pub(crate) fn scheduler(plan: &Plan, tools: &KubernetesTools) -> Program {
         .argument("--leader-elect=false")
 }
 
-/// CoreDNS runs beside the control plane and not in a pod, so that it keeps working when a test cuts off or drains a
-/// node.
+/// CoreDNS runs next to the control plane instead of in a pod, so that it keeps working when a test disconnects or
+/// drains a node.
 pub(crate) fn coredns(plan: &Plan, tools: &KubernetesTools) -> Program {
     Program::new("coredns", &plan.control_plane_namespace(), tools.coredns.clone())
         .argument("-conf")
         .argument(plan.paths().state.join("Corefile"))
 }
 
-/// The program that forwards connections from the host's loopback to the API server. The listener was created in the
-/// host's network namespace and stays there, while the process runs in that of the control plane.
+/// The proxy from the host's loopback interface to the API server. Its listener is created in the host's network
+/// namespace and stays there, while the process runs in the control plane's.
 ///
 /// # Errors
-/// When this program cannot be copied.
+/// When the running binary cannot be copied.
 pub(crate) fn host_door(plan: &Plan, listener: TcpListener) -> Result<Program> {
-    // The cluster runs a copy of this program, because the build folder may be cleaned. `/proc/self/exe` is the running
-    // program, even if a new build has replaced its file.
+    // The cluster runs a copy of this binary, because the target directory may be cleaned. `/proc/self/exe` is the
+    // running binary even if a new build has replaced its file.
     let copy: PathBuf = plan.paths().state.join("host-door");
     fs::copy("/proc/self/exe", &copy).with_context(|| format!("writing {}", copy.display()))?;
     let mut program = Program::new("host-door", &plan.control_plane_namespace(), copy)

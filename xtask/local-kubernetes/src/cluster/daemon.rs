@@ -1,4 +1,4 @@
-//! The long-running programs of a cluster: starts them, finds them again by their pid files, and kills them.
+//! Starts a cluster's daemons, tracks them with pid files, and kills them.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -15,7 +15,7 @@ use crate::cluster::network;
 use crate::cluster::plan::Paths;
 use crate::tools::run;
 
-/// The cgroup of these programs, below that of the cluster.
+/// The cgroup of these components, below that of the cluster.
 const GROUP: &str = "programs";
 /// How long killed processes may take to end.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -23,7 +23,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many of the last lines of a log an error quotes. The cause is usually at the end.
 const QUOTED_LINES: usize = 8;
 
-/// A program to start.
+/// A component to start.
 pub(crate) struct Program {
     /// A unique name in the cluster, also for the pid file and the log.
     pub(crate) name: String,
@@ -51,7 +51,7 @@ impl Program {
     }
 }
 
-/// A program that was started, as described by its pid file.
+/// A component that was started, as described by its pid file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Daemon {
     pub(crate) name: String,
@@ -60,11 +60,11 @@ pub(crate) struct Daemon {
     started: u64,
 }
 
-/// Starts a program in its network namespace and in a new session. Its output goes to a log file, its pid to a pid
+/// Starts a component in its network namespace and in a new session. Its output goes to a log file, its pid to a pid
 /// file.
 ///
 /// # Errors
-/// When the program does not start, or its pid file cannot be written.
+/// When the component does not start, or its pid file cannot be written.
 pub(crate) fn start(program: Program, paths: &Paths, cgroups: &Cgroups) -> Result<Daemon> {
     let log = paths.logs.join(format!("{}.log", program.name));
     let output = File::options().create(true).append(true).open(&log)?;
@@ -73,7 +73,7 @@ pub(crate) fn start(program: Program, paths: &Paths, cgroups: &Cgroups) -> Resul
         .arg(inner.get_program())
         .args(inner.get_args())
         .args(&program.arguments)
-        // The programs must not inherit proxy settings or Go's variables from the user's shell.
+        // The components must not inherit proxy settings or Go's variables from the user's shell.
         .env_clear()
         .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
         .current_dir("/")
@@ -84,20 +84,20 @@ pub(crate) fn start(program: Program, paths: &Paths, cgroups: &Cgroups) -> Resul
         .with_context(|| format!("starting {}", program.path.display()))?;
     let daemon = cgroups
         .enter(&paths.cgroup.join(GROUP), child.id())
-        .and_then(|()| start_time(child.id()).context("the process has ended"))
+        .and_then(|()| start_time(child.id()).context("the process has exited"))
         .with_context(|| {
             let end = run::last_lines(&log, QUOTED_LINES);
             format!("{} did not start. The end of {}:\n{end}", program.name, log.display())
         })
         .and_then(|started| write_pid_file(Daemon { name: program.name, pid: child.id(), started }, paths));
     if daemon.is_err() {
-        // Without a pid file, no later command would find the process. Killing fails if it has already ended.
+        // Without a pid file, no later command would find the process. Killing fails if it has already exited.
         child.kill().ok();
     }
     daemon
 }
 
-/// Writes the pid file by which later commands find the program.
+/// Writes the pid file by which later commands find the component.
 fn write_pid_file(daemon: Daemon, paths: &Paths) -> Result<Daemon> {
     let file = pids(paths).join(&daemon.name);
     fs::write(&file, format!("{} {}\n", daemon.pid, daemon.started))
@@ -105,7 +105,7 @@ fn write_pid_file(daemon: Daemon, paths: &Paths) -> Result<Daemon> {
     Ok(daemon)
 }
 
-/// All programs that were started for a cluster, also if they have ended.
+/// All components started for a cluster, including those that have exited.
 pub(crate) fn all(paths: &Paths) -> Vec<Daemon> {
     let entries = fs::read_dir(pids(paths)).into_iter().flatten().flatten();
     let mut found: Vec<Daemon> = entries.filter_map(|entry| read_pid_file(&entry.path())).collect();
@@ -126,26 +126,26 @@ impl Daemon {
         start_time(self.pid) == Some(self.started)
     }
 
-    /// Resumes the program if it was stopped by a signal, for example by a test that did not finish.
+    /// Resumes the component if it was stopped by a signal, for example by a test that did not finish.
     pub(crate) fn resume(&self) {
         if let Some(pid) = i32::try_from(self.pid).ok().and_then(Pid::from_raw).filter(|_| self.is_running())
         {
-            // This fails if the process has just ended, which the next check reports.
+            // This fails if the process has just exited, which the next check reports.
             kill_process(pid, Signal::CONT).ok();
         }
     }
 
-    /// Checks that the program is running.
+    /// Checks that the component is running.
     ///
     /// # Errors
-    /// When the program has ended; the message quotes the end of its log.
+    /// When the component has exited; the message quotes the end of its log.
     pub(crate) fn check(&self, paths: &Paths) -> Result<()> {
         if self.is_running() {
             return Ok(());
         }
         let log = paths.logs.join(format!("{}.log", self.name));
         bail!(
-            "{} has ended. The end of {}:\n{}",
+            "{} has exited. The end of {}:\n{}",
             self.name,
             log.display(),
             run::last_lines(&log, QUOTED_LINES)
@@ -159,7 +159,7 @@ impl Daemon {
 /// When a process is still running after ten seconds.
 pub(crate) fn kill_all(paths: &Paths, cgroups: &Cgroups) -> Result<()> {
     let daemons = all(paths);
-    // The programs of Kubernetes come first, because they would restart others.
+    // The components of Kubernetes come first, because they would restart others.
     for daemon in daemons.iter().filter(|daemon| daemon.name.starts_with("kube") && daemon.is_running()) {
         kill(daemon.pid);
     }
@@ -183,21 +183,21 @@ pub(crate) fn kill_all(paths: &Paths, cgroups: &Cgroups) -> Result<()> {
 }
 
 fn kill(pid: u32) {
-    // This fails if the process has already ended.
+    // This fails if the process has already exited.
     if let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) {
         kill_process(pid, Signal::KILL).ok();
     }
 }
 
-/// The folder of pid files.
+/// The directory of pid files.
 pub(crate) fn pids(paths: &Paths) -> PathBuf {
     paths.run.join("pids")
 }
 
-/// Creates the folders that `start` writes to.
+/// Creates the directories that `start` writes to.
 ///
 /// # Errors
-/// When a folder cannot be created.
+/// When a directory cannot be created.
 pub(crate) fn create_folders(paths: &Paths) -> Result<()> {
     for folder in [pids(paths), paths.logs.clone()] {
         fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
@@ -205,13 +205,13 @@ pub(crate) fn create_folders(paths: &Paths) -> Result<()> {
     Ok(())
 }
 
-/// The start time of a process in clock ticks since boot; `None` if it has ended or is a zombie.
+/// The start time of a process in clock ticks since boot; `None` if it has exited or is a zombie.
 fn start_time(pid: u32) -> Option<u64> {
     parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
 fn parse_stat(stat: &str) -> Option<u64> {
-    // The second field is the name of the program in brackets, which may itself contain spaces and brackets.
+    // The second field is the command name in parentheses, which may itself contain spaces and parentheses.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
     let state = fields.next()?;
     if matches!(state, "Z" | "X") {

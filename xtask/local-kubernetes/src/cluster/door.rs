@@ -1,4 +1,4 @@
-//! `host-door`: a TCP proxy from a port of the host to the API server in its network namespace.
+//! A TCP proxy from a host port to the API server in its network namespace. Runs as the `host-door` subcommand.
 
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 
 /// The limit of open connections. Each needs two threads. kubectl, Helm and a test run use a few dozen.
 const MAX_CONNECTIONS: usize = 512;
-/// The stack of a thread, which only copies data.
+/// The stack size of a proxy thread, which only copies data.
 const STACK_BYTES: usize = 64 * 1024;
 
 /// Accepts connections on standard input, which is a listening socket, and forwards them to `target`.
@@ -35,7 +35,7 @@ pub(crate) fn serve(target: &str) -> Result<()> {
             }
         };
         if open.load(Ordering::Relaxed) >= MAX_CONNECTIONS {
-            eprintln!("refused a connection: {MAX_CONNECTIONS} are open");
+            eprintln!("rejected a connection: {MAX_CONNECTIONS} are open");
             continue;
         }
         let (target, open) = (target.to_owned(), Arc::clone(&open));

@@ -11,7 +11,7 @@ use crate::cluster::plan::{self, NodePlan, Plan};
 use crate::tools::host;
 use crate::tools::run;
 
-/// The folder in which iproute2 keeps its namespaces.
+/// The directory in which iproute2 keeps its namespaces.
 const NAMESPACES: &str = "/run/netns";
 /// The bridge in the control plane's namespace, to which all nodes are connected.
 const BRIDGE: &str = "nodes";
@@ -75,7 +75,7 @@ pub(crate) fn enter(namespace: &str, program: impl AsRef<OsStr>) -> Command {
     command
 }
 
-/// The existing namespaces of a cluster, also if its plan is lost.
+/// The existing namespaces of a cluster, even if its plan is lost.
 pub(crate) fn existing(name: &str) -> Vec<String> {
     let prefix = plan::namespace_prefix(name);
     let entries = fs::read_dir(NAMESPACES).into_iter().flatten().flatten();
@@ -95,14 +95,14 @@ pub(crate) fn delete(name: &str) -> Result<()> {
     let folder = Path::new(NAMESPACES);
     let is_empty = fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none());
     if is_empty {
-        // `ip netns add` has mounted this folder onto itself, which is not needed any more.
+        // `ip netns add` has mounted this directory onto itself, which is not needed any more.
         run::output(Command::new("umount").arg(folder)).ok();
         fs::remove_dir(folder).ok();
     }
     Ok(())
 }
 
-/// The full path of a program. nsenter only searches the caller's PATH, which may lack the system's folders.
+/// Resolves an executable's full path. nsenter searches only the caller's PATH, which may lack the system directories.
 fn resolve(program: &OsStr) -> PathBuf {
     program.to_str().and_then(host::find_program).unwrap_or_else(|| PathBuf::from(program))
 }

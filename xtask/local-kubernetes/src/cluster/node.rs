@@ -1,4 +1,4 @@
-//! The programs of a node and their configurations: containerd, kubelet and kube-proxy.
+//! The components of a node and their configurations: containerd, kubelet and kube-proxy.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,10 +14,10 @@ use crate::tools::KubernetesTools;
 use crate::tools::host;
 use crate::tools::run;
 
-/// The folder in which Debian installs the CNI plugins.
+/// The directory in which Debian installs the CNI plugins.
 const CNI_PLUGINS: &str = "/usr/lib/cni";
 
-/// Writes the files that the programs of a node read.
+/// Writes the files that the components of a node read.
 ///
 /// # Errors
 /// When a file cannot be written.
@@ -64,7 +64,7 @@ pub(crate) fn proxy(plan: &Plan, node: &NodePlan, tools: &KubernetesTools) -> Pr
 /// Imports an image from a tar file into a node.
 ///
 /// # Errors
-/// When containerd refuses the image.
+/// When containerd rejects the image.
 pub(crate) fn import_image(plan: &Plan, node: &NodePlan, archive: &Path) -> Result<()> {
     run::output(ctr(plan, node).args(["images", "import"]).arg(archive)).map(|_| ())
 }
@@ -72,7 +72,7 @@ pub(crate) fn import_image(plan: &Plan, node: &NodePlan, archive: &Path) -> Resu
 /// Whether a node has the image, with the same name and digest.
 ///
 /// # Errors
-/// When containerd does not answer.
+/// When containerd does not respond.
 pub(crate) fn has_image(plan: &Plan, node: &NodePlan, archive: &Archive) -> Result<bool> {
     let list = run::output(ctr(plan, node).args(["images", "list"]))?;
     Ok(contains_image(&list, archive))
@@ -92,7 +92,7 @@ fn ctr(plan: &Plan, node: &NodePlan) -> Command {
     command
 }
 
-/// The folder with the files of a node.
+/// The directory with the files of a node.
 fn folder(plan: &Plan, node: &NodePlan) -> PathBuf {
     plan.paths().state.join(&node.name)
 }

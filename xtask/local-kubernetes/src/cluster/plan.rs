@@ -1,4 +1,4 @@
-//! The names, addresses and paths of a local cluster, which follow from its name, its index and its size.
+//! The names, addresses and paths of a local cluster, derived from its name, index and size.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
-/// The maximum of clusters on a machine. Each uses one /24 and two /16 networks of 10.0.0.0/8, and one port of the
-/// host.
+/// The maximum number of clusters per machine. Each uses one /24 and two /16 networks in 10.0.0.0/8, and one host port.
 pub(crate) const MAX_CLUSTERS: u8 = 32;
-/// The maximum of nodes in a cluster. Each needs about 150 MB of memory.
+/// The maximum number of nodes per cluster. Each needs about 150 MB of memory.
 pub(crate) const MAX_NODES: u8 = 9;
 
 /// The second byte of the networks of the cluster with index 0.
@@ -23,11 +22,11 @@ const FIRST_HOST_PORT: u16 = 16_443;
 /// Names are part of socket paths, which may have at most 107 bytes.
 const MAX_NAME_LENGTH: usize = 20;
 
-/// The plan of a cluster. All its names, addresses and paths follow from these three fields.
+/// A cluster's layout. All names, addresses and paths are derived from these three fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Plan {
     pub(crate) name: String,
-    /// A number that no other cluster on the machine has.
+    /// Unique among the clusters on this machine.
     pub(crate) index: u8,
     pub(crate) nodes: u8,
 }
@@ -130,20 +129,20 @@ impl Plan {
     }
 }
 
-/// The beginning of the names of all namespaces of a cluster. It ends with a dot, which the name of a cluster cannot
-/// contain, so that no cluster matches the namespaces of another.
+/// The prefix of a cluster's namespace names. It ends with a dot, which cluster names cannot contain, so that one
+/// cluster never matches another's namespaces.
 pub(crate) fn namespace_prefix(name: &str) -> String {
     format!("groupcache-{name}.")
 }
 
-/// The folders of one cluster.
+/// The directories of one cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct Paths {
     /// Configurations, keys, the data of etcd, and the containers of the nodes. `down` removes it.
     pub(crate) state: PathBuf,
     /// Sockets and pid files. `down` removes it.
     pub(crate) run: PathBuf,
-    /// One log for each program, and the API server's audit log. `down` removes it unless the logs are to be kept.
+    /// One log for each component, and the API server's audit log. `down` removes it unless the logs are to be kept.
     pub(crate) logs: PathBuf,
     /// The logs of the previous cluster with this name.
     pub(crate) previous_logs: PathBuf,

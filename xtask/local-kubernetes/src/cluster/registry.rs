@@ -9,12 +9,12 @@ use anyhow::{Context, Result, bail};
 use crate::cluster::plan::{MAX_CLUSTERS, Paths, Plan};
 use crate::progress::Progress;
 
-/// The folder with a folder for each cluster.
+/// The parent of all clusters' state directories.
 const STATE: &str = "/var/lib/groupcache";
-/// The folder of the locks. `down` does not remove it, because another command may be waiting for a lock.
+/// The directory of the locks. `down` does not remove it, because another command may be waiting for a lock.
 const LOCKS: &str = "/run/lock";
 
-/// No other command can change the cluster until this lock is dropped, or its process ends.
+/// An exclusive lock on a cluster, released on drop or when the process exits.
 pub(crate) struct ClusterLock {
     _file: File,
 }
@@ -48,7 +48,7 @@ pub(crate) fn find(name: &str) -> Result<Option<Plan>> {
     match fs::read_to_string(&path) {
         Ok(text) => {
             let plan = serde_json::from_str(&text).with_context(|| {
-                format!("{} is damaged: remove the cluster with `cargo xtask cluster down`", path.display())
+                format!("{} is corrupt: remove the cluster with `cargo xtask cluster down`", path.display())
             })?;
             Ok(Some(plan))
         }
@@ -68,8 +68,8 @@ pub(crate) fn names() -> Vec<String> {
     names
 }
 
-/// Gives a new cluster the lowest free index and writes its plan. Also returns a listener on the cluster's port of the
-/// host, so that no other program can take the port.
+/// Assigns the lowest free index to a new cluster and writes its plan. Also returns a listener on the cluster's host
+/// port, so that no other process can take it.
 ///
 /// # Errors
 /// When no index is free, or the plan cannot be written.
@@ -80,11 +80,11 @@ pub(crate) fn register(name: &str, nodes: u8) -> Result<(Plan, TcpListener)> {
         names().iter().filter_map(|name| find(name).ok().flatten()).map(|plan| plan.index).collect();
     for index in (0..MAX_CLUSTERS).filter(|index| !used_indexes.contains(index)) {
         let plan = Plan::new(name, index, nodes)?;
-        // If another program uses the port, the next index is tried.
+        // If the port is in use, try the next index.
         let Ok(listener) = TcpListener::bind(("127.0.0.1", plan.host_port())) else { continue };
         fs::create_dir_all(plan.paths().state)?;
         fs::write(plan.paths().plan(), serde_json::to_vec_pretty(&plan)?)?;
         return Ok((plan, listener));
     }
-    bail!("no more clusters can be started: {MAX_CLUSTERS} are running, or other programs use their ports");
+    bail!("no more clusters can be started: {MAX_CLUSTERS} are running, or their ports are in use");
 }

@@ -1,4 +1,4 @@
-//! The state of a cluster: its programs, its nodes, and the paths of its kubeconfig and logs.
+//! The state of a cluster: its components, its nodes, and the paths of its kubeconfig and logs.
 
 use std::fmt::Write;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, registry, sweep};
 use crate::progress::Progress;
 use crate::tools::run;
 
-/// etcd, the API server, host-door, the controller manager, the scheduler and CoreDNS: see `boot`.
+/// etcd, the API server and its proxy, the controller manager, the scheduler and CoreDNS: see `boot`.
 const CONTROL_PLANE_PROGRAMS: usize = 6;
 /// containerd, kubelet and kube-proxy.
 const NODE_PROGRAMS: usize = 3;
@@ -25,7 +25,7 @@ pub(crate) struct Status {
     name: String,
     state: State,
     nodes: Vec<Node>,
-    /// The names of programs that were started and have ended.
+    /// The names of components that were started and have exited.
     ended_programs: Vec<String>,
     kubeconfig: Option<PathBuf>,
     logs: Option<PathBuf>,
@@ -34,11 +34,11 @@ pub(crate) struct Status {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum State {
-    /// Every program runs and every node is Ready.
+    /// Every component runs and every node is Ready.
     Ready,
-    /// Every program runs, but a node is not Ready, or the API server does not answer.
+    /// Every component runs, but a node is not Ready, or the API server does not respond.
     Unready,
-    /// Some programs have ended.
+    /// Some components have exited.
     Broken,
     Absent,
 }
@@ -51,7 +51,7 @@ struct Node {
     pods: usize,
 }
 
-/// Whether all programs of a cluster were started and are running.
+/// Whether all components of a cluster were started and are running.
 pub(crate) fn all_programs_run(plan: &Plan) -> bool {
     let daemons = daemon::all(&plan.paths());
     daemons.len() == CONTROL_PLANE_PROGRAMS + NODE_PROGRAMS * usize::from(plan.nodes)
@@ -139,7 +139,7 @@ impl Status {
             State::Ready => "ready",
             State::Unready => "running, but not every node is Ready",
             State::Broken => {
-                "broken, because programs have ended: `cluster mend` restarts them, `cluster up` starts a new cluster, \
+                "broken, because components have exited: `cluster mend` restarts them, `cluster up` starts a new cluster, \
                  `cluster down` removes this one"
             }
             State::Absent => "does not exist: `cluster up` starts it",
@@ -150,7 +150,7 @@ impl Status {
             writeln!(text, "  {:<8} {ready:<9} {}  {} pods", node.name, node.version, node.pods)?;
         }
         if !self.ended_programs.is_empty() {
-            writeln!(text, "  ended:      {}", self.ended_programs.join(", "))?;
+            writeln!(text, "  exited:     {}", self.ended_programs.join(", "))?;
         }
         if let Some(kubeconfig) = &self.kubeconfig {
             writeln!(text, "  kubeconfig: {}", kubeconfig.display())?;

@@ -16,11 +16,11 @@ use crate::cluster::{kernel, registry};
 use crate::progress::Progress;
 use crate::tools::run;
 
-/// The folder in which the CNI library stores its results. The path cannot be configured.
+/// The directory in which the CNI library stores its results. The path cannot be configured.
 const CNI_RESULTS: &str = "/var/lib/cni/results";
-/// The folder in which kubelet creates links to the logs of containers. The path cannot be configured.
+/// The directory in which kubelet creates links to the logs of containers. The path cannot be configured.
 const CONTAINER_LOGS: &str = "/var/log/containers";
-/// The folder in which kubelet creates its socket for device plugins. The path cannot be configured.
+/// The directory in which kubelet creates its socket for device plugins. The path cannot be configured.
 const KUBELET: &str = "/var/lib/kubelet";
 
 /// Stops a cluster and removes everything except its logs.
@@ -31,7 +31,7 @@ pub(crate) fn stop(name: &str, progress: &Progress) -> Result<()> {
     let paths = Paths::new(name);
     progress.step(&format!("stopping cluster {name}"), || {
         let cgroups = Cgroups::detect()?;
-        // Read first, because the folders with their names are removed below.
+        // Read first, because the directories with their names are removed below.
         let sockets = shim_sockets(&paths);
         daemon::kill_all(&paths, &cgroups)?;
         for socket in sockets {
@@ -68,7 +68,7 @@ pub(crate) fn exists(name: &str) -> bool {
     paths.state.exists() || paths.run.exists() || !network::existing(name).is_empty() || !processes.is_empty()
 }
 
-/// The sockets of containerd's shims. They are in a folder that all containerds of the machine share.
+/// The sockets of containerd's shims. They are in a directory that all containerds of the machine share.
 fn shim_sockets(paths: &Paths) -> Vec<PathBuf> {
     let bundles = walkdir::WalkDir::new(&paths.run).max_depth(6).into_iter().flatten();
     bundles
@@ -78,7 +78,7 @@ fn shim_sockets(paths: &Paths) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Unmounts everything below these folders, the deepest mounts first.
+/// Unmounts everything below these directories, the deepest mounts first.
 fn unmount_below(folders: &[&Path]) -> Result<()> {
     // A mount may hide others, so that this repeats until none is left. Each round removes at least one.
     loop {
@@ -101,9 +101,9 @@ fn mount_points(mounts: &str) -> Vec<PathBuf> {
     points.map(|point| PathBuf::from(point.replace("\\040", " ").replace("\\134", "\\"))).collect()
 }
 
-/// Removes the cluster's files from folders that it shares with other programs.
+/// Removes the cluster's files from directories shared with other software.
 fn remove_shared_files(paths: &Paths) -> Result<()> {
-    // Each result contains the path of its network namespace, which is in the cluster's folder.
+    // Each result contains the path of its network namespace, which is in the cluster's directory.
     let own_path = format!("\"{}/", paths.run.display());
     for entry in fs::read_dir(CNI_RESULTS).into_iter().flatten().flatten() {
         if fs::read_to_string(entry.path()).is_ok_and(|result| result.contains(&own_path)) {
@@ -115,15 +115,15 @@ fn remove_shared_files(paths: &Paths) -> Result<()> {
             remove_file(&entry.path())?;
         }
     }
-    // This removes only empty folders, because other programs use them, too.
+    // Remove only empty directories, because other software uses them too.
     for folder in [CNI_RESULTS, "/var/lib/cni", CONTAINER_LOGS, "/run/containerd/s", "/run/containerd"] {
         fs::remove_dir(folder).ok();
     }
     Ok(())
 }
 
-/// Removes the folder of kubelet's socket for device plugins, unless another cluster exists. If the machine has its own
-/// kubelet, the folder contains more files and stays.
+/// Removes the directory of kubelet's socket for device plugins, unless another cluster exists. If the machine has its
+/// own kubelet, the directory contains more files and stays.
 fn remove_kubelet_folder(name: &str) -> Result<()> {
     let files =
         walkdir::WalkDir::new(KUBELET).into_iter().flatten().filter(|entry| !entry.file_type().is_dir());
@@ -140,7 +140,7 @@ fn remove_kubelet_folder(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Removes a folder, and after the last cluster also the parent that all clusters share.
+/// Removes a directory, and after the last cluster also the parent that all clusters share.
 fn remove_folder(folder: &Path) -> Result<()> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() != ErrorKind::NotFound => {

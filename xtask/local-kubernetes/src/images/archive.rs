@@ -1,4 +1,4 @@
-//! Packs container images as tar files for containerd and Docker. The same content always gives the same bytes.
+//! Packs container images as reproducible tar archives for containerd and Docker.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -13,7 +13,7 @@ use tar::{Builder, EntryType, Header};
 
 /// The registry in the names of the images. No image is pulled from there, because all are imported into the nodes.
 const REGISTRY: &str = "groupcache.dev";
-/// The user of the images. It is a number, so that Kubernetes can check that it is not root.
+/// The images' user. Numeric, so that Kubernetes can verify that it is not root.
 pub const USER: u32 = 65_532;
 /// The number of hex digits of the content's digest in a tag.
 const TAG_DIGITS: usize = 12;
@@ -24,7 +24,7 @@ pub struct Content {
     pub(crate) entrypoint: Vec<String>,
     /// Each as `NAME=value`.
     pub(crate) environment: Vec<String>,
-    /// Files, folders and links, by their path without the leading slash.
+    /// Files, directories and links, by their path without the leading slash.
     entries: BTreeMap<String, Entry>,
 }
 
@@ -70,7 +70,7 @@ impl Content {
         Self { entrypoint: entrypoint.iter().map(|word| (*word).to_owned()).collect(), ..Self::default() }
     }
 
-    /// Adds a file of this machine as `path` in the image.
+    /// Adds a local file to the image at `path`.
     ///
     /// # Errors
     /// When the file cannot be read.
@@ -177,7 +177,7 @@ fn layer(content: &Content) -> Result<Vec<u8>> {
     Ok(tar.into_inner()?)
 }
 
-/// Adds a file without its time and owner, so that the same content always gives the same bytes.
+/// Adds a file without its timestamp and owner, so that the archive is reproducible.
 ///
 /// # Errors
 /// When the path does not fit into a tar.

@@ -1,4 +1,4 @@
-//! Builds the project's programs, and packs each into an image.
+//! Builds the project's binaries, and packs each into an image.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -13,23 +13,23 @@ use crate::progress::Progress;
 use crate::tools::cargo;
 use crate::tools::run;
 
-/// The maximum size of an image. It contains one static program, and pods should start quickly.
+/// The maximum size of an image. It contains one static binary, and pods should start quickly.
 const MAX_BYTES: usize = 30_000_000;
 
-/// An image and its program.
+/// An image and its binary.
 #[derive(Clone, Copy, Debug)]
 pub struct ImageDefinition {
     /// The last part of the image's name.
     pub image: &'static str,
-    /// The crate of the program.
+    /// The crate of the binary.
     pub package: &'static str,
-    /// The name of the program.
+    /// The name of the binary.
     pub program: &'static str,
 }
 
 const NODE: ImageDefinition =
     ImageDefinition { image: "groupcache-node", package: "groupcache-node", program: "groupcache-node" };
-/// The operator. `cargo xtask scale` also runs its program without an image.
+/// The operator. `cargo xtask scale` also runs its binary without an image.
 pub const OPERATOR: ImageDefinition = ImageDefinition {
     image: "groupcache-operator",
     package: "groupcache-operator",
@@ -43,7 +43,7 @@ const UNICODE_LOADER: ImageDefinition = ImageDefinition {
 const CTL: ImageDefinition =
     ImageDefinition { image: "groupcachectl", package: "groupcache-client", program: "groupcachectl" };
 
-/// All images with programs of this project.
+/// All images with binaries of this project.
 pub const IMAGES: [ImageDefinition; 4] = [NODE, OPERATOR, UNICODE_LOADER, CTL];
 
 /// The names of the images, for the chart's values and for manifests.
@@ -62,18 +62,18 @@ pub struct Images {
 /// Builds all images and imports them into every node of a cluster.
 ///
 /// # Errors
-/// When a build fails, an image is too large, or a node refuses an image.
+/// When a build fails, an image is too large, or a node rejects an image.
 pub fn build_and_import(cluster: &Cluster, progress: &Progress) -> Result<Images> {
     import(cluster, &archives(&IMAGES, progress)?, progress)
 }
 
-/// Builds all images with unoptimised programs, which takes less time.
+/// Builds all images with debug binaries, which is faster.
 ///
 /// # Errors
 /// When a build fails.
 pub fn quick_archives(progress: &Progress) -> Result<BTreeMap<&'static str, Archive>> {
     let names = IMAGES.map(|definition| (definition.package, definition.program));
-    let paths = progress.step("building the programs", || cargo::local_programs(&names, false))?;
+    let paths = progress.step("building the binaries", || cargo::local_programs(&names, false))?;
     let programs = names.into_iter().map(|(_, program)| program).zip(paths).collect();
     pack(&IMAGES, &programs, progress)
 }
@@ -81,7 +81,7 @@ pub fn quick_archives(progress: &Progress) -> Result<BTreeMap<&'static str, Arch
 /// Imports all images into every node of a cluster.
 ///
 /// # Errors
-/// When a node refuses an image, or one of [`IMAGES`] is missing.
+/// When a node rejects an image, or one of [`IMAGES`] is missing.
 pub fn import(
     cluster: &Cluster,
     archives: &BTreeMap<&'static str, Archive>,
@@ -93,11 +93,11 @@ pub fn import(
     images(archives)
 }
 
-/// Packs the programs `groupcache-node` and `groupcache-operator` of a folder, and imports the images into every node
-/// of a cluster. Returns the names of the two images.
+/// Packs the binaries `groupcache-node` and `groupcache-operator` of a directory, and imports the images into every
+/// node of a cluster. Returns the names of the two images.
 ///
 /// # Errors
-/// When a program cannot be read, or a node refuses an image.
+/// When a binary cannot be read, or a node rejects an image.
 pub fn import_release(cluster: &Cluster, folder: &Path, progress: &Progress) -> Result<(ImageRef, ImageRef)> {
     let definitions = [NODE, OPERATOR];
     let programs = definitions.map(|definition| (definition.program, folder.join(definition.program))).into();
@@ -126,7 +126,7 @@ pub fn images(archives: &BTreeMap<&'static str, Archive>) -> Result<Images> {
     })
 }
 
-/// Builds images with optimised programs, by the name of the image.
+/// Builds images with release binaries, keyed by image name.
 ///
 /// # Errors
 /// When a build fails or an image is too large.
@@ -139,10 +139,10 @@ pub fn archives(
     Ok(archives)
 }
 
-/// Packs images from existing programs, given by their paths. The shared libraries of a program are added to its image.
+/// Packs images from existing binaries, given by their paths. The shared libraries of a binary are added to its image.
 ///
 /// # Errors
-/// When a program is missing or cannot be read.
+/// When a binary is missing or cannot be read.
 pub fn pack(
     definitions: &[ImageDefinition],
     programs: &BTreeMap<&'static str, PathBuf>,
@@ -181,7 +181,7 @@ pub(crate) fn check_size(archive: &Archive, limit: usize) -> Result<()> {
     Ok(())
 }
 
-/// Builds the programs of images, static and optimised. Returns their paths by the name of the program.
+/// Builds the images' static release binaries. Returns their paths, keyed by binary name.
 ///
 /// # Errors
 /// When this is not Linux, or cargo fails.
@@ -191,7 +191,7 @@ pub fn programs(
 ) -> Result<BTreeMap<&'static str, PathBuf>> {
     if !cfg!(target_os = "linux") {
         bail!(
-            "images can only be built on Linux, and this is {}: use Docker with the Dockerfile in the root folder",
+            "images can only be built on Linux, and this is {}: use Docker with the Dockerfile in the repository root",
             env::consts::OS
         );
     }

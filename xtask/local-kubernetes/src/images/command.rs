@@ -15,10 +15,10 @@ use crate::progress::Progress;
 /// The options of `cargo xtask images`.
 #[derive(Args)]
 pub struct ImagesCommand {
-    /// The local cluster that gets the images
+    /// The local cluster to load the images into
     #[arg(long, default_value = DEFAULT_NAME)]
     cluster: String,
-    /// Write the images into this folder instead, for `docker load` or `ctr images import` on another machine
+    /// Write the images into this directory instead, for `docker load` or `ctr images import` on another machine
     #[arg(long, value_name = "FOLDER")]
     save: Option<PathBuf>,
     /// Push the images to this registry instead, for example registry.example/team; needs docker, or installs skopeo
@@ -45,7 +45,7 @@ pub fn run(command: &ImagesCommand, progress: &Progress) -> Result<()> {
         show(push::to_registry(&archives, registry, command.tag.as_deref(), progress)?);
         return Ok(());
     }
-    // Comes before the build, which takes minutes, so that a missing cluster is reported at once.
+    // Look up the cluster before the build, which takes minutes, to fail fast if it is missing.
     let cluster = Cluster::find(&command.cluster, progress)?;
     if command.python {
         println!("{}", python::load(&cluster, progress)?);

@@ -1,4 +1,4 @@
-//! Finds the shared libraries of programs that are not static, and adds them to their image.
+//! Finds the shared libraries of binaries that are not static, and adds them to their image.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use crate::images::archive::Content;
 use crate::tools::run;
 
-/// Adds the shared libraries of programs and modules, with the paths that they have on this machine.
+/// Adds the shared libraries of binaries and modules, with the paths that they have on this machine.
 ///
 /// # Errors
 /// When a file cannot be read.
@@ -23,7 +23,7 @@ pub(crate) fn add(content: &mut Content, files: &[PathBuf]) -> Result<()> {
     Ok(())
 }
 
-/// The files that the dynamic linker loads for programs and modules, including the linker itself.
+/// The files that the dynamic linker loads for binaries and modules, including the linker itself.
 fn shared_libraries(files: &[PathBuf]) -> Result<BTreeSet<PathBuf>> {
     let binaries = files.iter().filter(|file| {
         file.extension().is_none_or(|extension| extension == "so") || !file.starts_with("/usr/lib")

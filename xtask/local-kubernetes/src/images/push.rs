@@ -22,7 +22,7 @@ type Archives = BTreeMap<&'static str, Archive>;
 pub fn into_kind(archives: &Archives, cluster: &str, progress: &Progress) -> Result<Images> {
     if host::find_program("kind").is_none() {
         bail!(
-            "the program `kind` is not on PATH: it is needed to load the images into the cluster of context kind-{cluster}"
+            "`kind` is not on PATH: it is needed to load the images into the cluster of context kind-{cluster}"
         );
     }
     for archive in archives.values() {
@@ -44,7 +44,7 @@ pub fn into_kind(archives: &Archives, cluster: &str, progress: &Progress) -> Res
 /// login` or `docker login`.
 ///
 /// # Errors
-/// When there is neither skopeo nor docker, and skopeo cannot be installed, or when the registry refuses an image.
+/// When there is neither skopeo nor docker, and skopeo cannot be installed, or when the registry rejects an image.
 pub fn to_registry(
     archives: &Archives,
     registry: &str,
@@ -65,7 +65,7 @@ pub fn to_registry(
     Ok(images)
 }
 
-/// The program that pushes images.
+/// The tool that pushes images.
 #[derive(Clone, Copy)]
 enum Pusher {
     Skopeo,

@@ -24,7 +24,7 @@ const PACKAGE: Package =
 /// Packs the image and imports it into every node of a cluster, always as `groupcache.dev/python:3`.
 ///
 /// # Errors
-/// When the image cannot be packed, or a node refuses it.
+/// When the image cannot be packed, or a node rejects it.
 pub fn load(cluster: &Cluster, progress: &Progress) -> Result<ImageRef> {
     let archive = archive(progress)?;
     progress.step("importing the Python image into every node", || cluster.import(&archive))?;
@@ -42,7 +42,7 @@ pub fn archive(progress: &Progress) -> Result<Archive> {
         let mut content = Content::new(&[PYTHON]);
         content.environment = vec![
             "PATH=/usr/bin".to_owned(),
-            // The file system is read-only, and logs should appear at once.
+            // The file system is read-only, and logs should appear immediately.
             "PYTHONDONTWRITEBYTECODE=1".to_owned(),
             "PYTHONUNBUFFERED=1".to_owned(),
         ];
@@ -74,7 +74,7 @@ fn files(interpreter: &Path) -> Result<Vec<PathBuf>> {
         .lines()
         .map(PathBuf::from)
         .filter(|file| *file == interpreter || is_module(file))
-        // This drops folders, and follows the few links, whose targets are also in the list.
+        // This drops directories, and follows the few links, whose targets are also in the list.
         .filter(|file| file.is_file())
         .collect();
     Ok(files.into_iter().collect())

@@ -14,14 +14,15 @@ use crate::tools::run;
 
 /// Debian asks this file whether an installed package may start its service.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
-/// Our policy forbids it always. The comment identifies the file if an interrupted installation has left it behind.
+/// A policy that forbids starting any service. The comment identifies the file if an interrupted installation leaves it
+/// behind.
 const NO_SERVICES: &str = "#!/bin/sh\n# Written by `cargo xtask` while it installs packages.\nexit 101\n";
 
 /// A Debian package.
 #[derive(Debug)]
 pub(crate) struct Package {
     pub(crate) name: &'static str,
-    /// The name of a program, or an absolute path, that exists if the package is installed.
+    /// An executable name or absolute path that exists if the package is installed.
     pub(crate) probe: &'static str,
     /// The purpose, which is printed during the installation.
     pub(crate) why: &'static str,
@@ -121,7 +122,7 @@ impl ServiceGuard {
 impl Drop for ServiceGuard {
     fn drop(&mut self) {
         if self.ours && Path::new(POLICY).exists() {
-            // The installation has finished, so that this is only a warning.
+            // The installation has finished, so this is only a warning.
             if let Err(error) = fs::remove_file(POLICY) {
                 eprintln!("warning: could not remove {POLICY} ({error}); remove it by hand");
             }

@@ -1,4 +1,4 @@
-//! Builds the programs of Kubernetes from one pinned Go module, and keeps them in the user's cache folder.
+//! Builds the Kubernetes binaries from one pinned Go module, and caches them in the user's cache directory.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,11 +16,11 @@ const OLDEST_GO: (u32, u32) = (1, 26);
 /// The version of Kubernetes that local clusters run.
 const KUBERNETES_VERSION: &str = "v1.35.4";
 
-/// Programs that one command builds from the same module, so that shared packages are compiled once.
+/// Binaries that one command builds from the same module, so that shared packages are compiled once.
 pub struct Programs {
-    /// The first part of their folder's name in the cache.
+    /// The first part of their directory's name in the cache.
     name: &'static str,
-    /// The Go packages of the programs. The last part of each path is the name of the program.
+    /// The Go packages of the binaries. The last part of each path is the name of the binary.
     packages: &'static [&'static str],
     /// A description for the title of the build.
     about: &'static str,
@@ -33,7 +33,7 @@ pub(crate) const CLIENTS: Programs = Programs {
     about: "kubectl and Helm",
 };
 
-/// The programs that a local cluster runs.
+/// The binaries that a local cluster runs.
 pub(crate) const SERVERS: Programs = Programs {
     name: "servers",
     packages: &[
@@ -49,7 +49,7 @@ pub(crate) const SERVERS: Programs = Programs {
 };
 
 /// Flags that reduce the compiler's work by a third: no debug information, because Kubernetes is not debugged here, and
-/// inlining only in the standard library, because the programs serve only a few nodes.
+/// inlining only in the standard library, because the binaries serve only a few nodes.
 const FLAGS: &[&str] = &[
     "-trimpath",
     "-buildvcs=false",
@@ -63,7 +63,7 @@ const FLAGS: &[&str] = &[
      -X helm.sh/helm/v4/internal/version.version=v4.1.4",
 ];
 
-/// Returns the folder of the built programs, after building them if they are not in the cache.
+/// Returns the directory of the built binaries, after building them if they are not in the cache.
 ///
 /// # Errors
 /// When Go is missing or too old, or the build fails.
@@ -77,7 +77,7 @@ pub fn ensure_built(programs: &Programs, progress: &Progress) -> Result<PathBuf>
     })
 }
 
-/// The folder of the Go module.
+/// The directory of the Go module.
 fn source() -> PathBuf {
     host::workspace().join("xtask/local-kubernetes/kubernetes")
 }
@@ -97,7 +97,7 @@ fn build(programs: &Programs, source: &Path, into: &Path) -> Result<()> {
     run::output(&mut command).map(|_| ())
 }
 
-/// The command `go` in the folder of a module, with the same settings on every machine.
+/// The command `go` in the directory of a module, with the same settings on every machine.
 ///
 /// # Errors
 /// When Go is missing or too old.

@@ -1,4 +1,4 @@
-//! Builds the program in `tests/bench/go/`, which measures the caches that are Go libraries.
+//! Builds the binary in `tests/bench/go/`, which benchmarks the Go cache libraries.
 
 use std::path::PathBuf;
 
@@ -8,14 +8,14 @@ use crate::progress::Progress;
 use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{go, host, run};
 
-/// The files of the program. A change of one of them causes a new build.
+/// The files of the binary. A change of one of them causes a new build.
 const SOURCES: [&str; 8] =
     ["go.mod", "go.sum", "main.go", "measure.go", "golang.go", "mailgun.go", "groupcachego.go", "otter.go"];
 
-/// Returns the path of the program, which is built first if necessary.
+/// Returns the path of the binary, which is built first if necessary.
 ///
 /// # Errors
-/// When the Go module proxy does not answer, or the program does not build.
+/// When the Go module proxy does not respond, or the binary does not build.
 pub fn ensure_built(progress: &Progress) -> Result<PathBuf> {
     let source = host::workspace().join("tests/bench/go");
     let version = cached_build::fingerprint(&SOURCES.map(|file| source.join(file)), &[])?;

@@ -1,4 +1,4 @@
-//! Builds the Go programs in `e2e/go-fleet/`, which form a ring with nodes.
+//! Builds the Go binaries in `e2e/go-fleet/`, which form a ring with nodes.
 
 use std::path::PathBuf;
 
@@ -8,10 +8,10 @@ use crate::progress::Progress;
 use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{go, host, run};
 
-/// One program for each library, and one that prints the owners of keys.
+/// One binary for each library, and one that prints the owners of keys.
 const PROGRAMS: [&str; 4] = ["./golang", "./groupcachego", "./mailgun", "./rings"];
 
-/// The files of the programs. A change of one of them causes a new build. Those in `guide/` are only checked.
+/// The files of the binaries. A change of one of them causes a new build. Those in `guide/` are only checked.
 const SOURCES: [&str; 11] = [
     "go.mod",
     "go.sum",
@@ -26,10 +26,10 @@ const SOURCES: [&str; 11] = [
     "guide/mailgun/main.go",
 ];
 
-/// Returns the folder with the programs, which are built first if necessary.
+/// Returns the directory with the binaries, which are built first if necessary.
 ///
 /// # Errors
-/// When the Go module proxy does not answer, or a program does not build.
+/// When the Go module proxy does not respond, or a binary does not build.
 pub fn ensure_built(progress: &Progress) -> Result<PathBuf> {
     let source = host::workspace().join("e2e/go-fleet");
     let version = cached_build::fingerprint(&SOURCES.map(|file| source.join(file)), &PROGRAMS)?;

@@ -1,4 +1,4 @@
-//! Finds programs and folders on this machine, and checks that it can run a local cluster.
+//! Finds executables and directories on this machine, and checks that it can run a local cluster.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ pub const ALTERNATIVES: &str = "A local cluster needs root on a Debian-like Linu
     Without root you can run the demo with kind, which needs Docker, or on an existing cluster: `cargo xtask demo --context NAME` (see `kubectl config get-contexts`).\n\
     Some tests need no root: `cargo xtask test unit` and, on Linux, `cargo xtask test process --only NAME` for all scenarios except `cut_off`.";
 
-/// Folders of system programs that a user's PATH often lacks.
+/// Directories of system executables that a user's PATH often lacks.
 const SYSTEM_FOLDERS: [&str; 4] = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/bin"];
 
 /// Checks that this is Linux, and that the command runs as root.
@@ -27,7 +27,7 @@ pub fn require_root_on_linux() -> Result<()> {
     Ok(())
 }
 
-/// The path of a program: an absolute path as given, any other name on PATH or in the system's folders.
+/// The path of an executable: an absolute path as given, any other name on PATH or in the system's directories.
 pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
     if name.starts_with('/') {
         return Some(PathBuf::from(name)).filter(|path| path.exists());
@@ -39,7 +39,7 @@ pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
         .find(|candidate| candidate.is_file())
 }
 
-/// This project's folder in the user's cache.
+/// This project's directory in the user's cache.
 ///
 /// # Errors
 /// When neither `XDG_CACHE_HOME` nor `HOME` is set.
@@ -54,7 +54,7 @@ pub fn cache_folder() -> Result<PathBuf> {
     Ok(base.join("groupcache"))
 }
 
-/// The folder of the workspace.
+/// The directory of the workspace.
 pub fn workspace() -> &'static Path {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.ancestors().nth(2).unwrap_or(package)

@@ -1,4 +1,4 @@
-//! Ends a long command in order on Ctrl-C or SIGTERM: the running program is stopped, and the command can clean up.
+//! Shuts a long command down gracefully on Ctrl-C or SIGTERM: stops the child process and lets the command clean up.
 
 use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,12 +20,12 @@ pub struct Interrupt {
 #[derive(Default)]
 struct State {
     interrupted: bool,
-    /// The process group of the running program.
+    /// The process group of the running child.
     running: Option<Pid>,
 }
 
 impl Interrupt {
-    /// Handles signals from now on: the first stops the running program, the second ends this process at once.
+    /// Installs the signal handler. The first signal stops the running child; the second exits immediately.
     ///
     /// # Errors
     /// When another part of the process already handles the signals.
@@ -47,16 +47,17 @@ impl Interrupt {
         Ok(())
     }
 
-    /// Runs a program and shows its output. An interrupt stops the program and all processes that it has started.
+    /// Runs a child process and shows its output. An interrupt stops the child process and all processes that it has
+    /// started.
     ///
     /// # Errors
-    /// When the program cannot start, fails, or is interrupted.
+    /// When the child process cannot start, fails, or is interrupted.
     pub fn run(&self, command: &mut Command) -> Result<()> {
         use std::os::unix::process::CommandExt;
 
         self.check()?;
         let command_line = run::command_line(command);
-        // A separate process group, so that signals also reach the processes that the program starts.
+        // A separate process group, so that signals also reach the processes that the child process starts.
         command.process_group(0).stdin(std::process::Stdio::null());
         let mut child = command.spawn().with_context(|| format!("starting `{command_line}`"))?;
         let group = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
@@ -82,12 +83,12 @@ impl Interrupt {
     fn interrupt(&self) {
         let mut state = self.state();
         if state.interrupted {
-            eprintln!("\ninterrupted twice: ending without cleaning up");
+            eprintln!("\ninterrupted twice: exiting without cleaning up");
             std::process::exit(EXIT_CODE);
         }
         state.interrupted = true;
         eprintln!(
-            "\ninterrupted: stopping the running program; interrupt again to end at once, without cleaning up"
+            "\ninterrupted: stopping the child process; interrupt again to exit immediately, without cleaning up"
         );
         if let Some(group) = state.running {
             stop(group);
@@ -100,7 +101,7 @@ impl Interrupt {
     }
 }
 
-/// Asks a process group to end. An error means that it has already ended.
+/// Asks a process group to terminate. An error means that it has already exited.
 fn stop(group: Pid) {
     kill_process_group(group, Signal::TERM).ok();
 }
@@ -141,7 +142,7 @@ mod tests {
         let script = format!("(trap '' TERM; touch {}; sleep 60) & wait", ready.display());
         let group = std::thread::scope(|scope| {
             let interrupting = scope.spawn(move || {
-                // The program may be ready before `run` has stored its group.
+                // The child process may be ready before `run` has stored its group.
                 let group = loop {
                     let running = other.state().running;
                     match running {

@@ -1,4 +1,4 @@
-//! Downloads the libraries of the programs in a folder of `e2e/`, such as `languages`, and builds those in Go.
+//! Downloads the libraries of the programs in a directory of `e2e/`, such as `languages`, and builds those in Go.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -27,11 +27,11 @@ const SOURCES: [&str; 9] = [
 const INTERPRETERS: [(&str, &str); 2] =
     [("python/requirements.txt", "python3"), ("node/package.json", "node")];
 
-/// Returns a folder for the programs in `e2e/<name>`. It has the program `go` if there is one, and the folders
+/// Returns a directory for the programs in `e2e/<name>`. It has the program `go` if there is one, and the directories
 /// `python`, `java` and `node` with libraries.
 ///
 /// # Errors
-/// When a registry does not answer, or the build fails.
+/// When a registry does not respond, or the build fails.
 pub fn ensure_built(name: &str, title: &str, progress: &Progress) -> Result<PathBuf> {
     let source = host::workspace().join("e2e").join(name);
     let files: Vec<PathBuf> =

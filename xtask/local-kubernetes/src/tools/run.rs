@@ -1,17 +1,17 @@
-//! Runs programs. The errors contain the command and the end of its output.
+//! Runs subprocesses. Errors include the command line and the tail of its output.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-/// How many bytes of a failed program's output an error quotes.
+/// How many bytes of a failed command's output an error quotes.
 const QUOTED_BYTES: usize = 4096;
 
-/// Runs a program and returns its standard output.
+/// Runs a command and returns its standard output.
 ///
 /// # Errors
-/// When the program cannot start or fails; the message quotes the command and the end of its output.
+/// When the command cannot start or fails; the message quotes the command and the end of its output.
 pub fn output(command: &mut Command) -> Result<String> {
     let command_line = command_line(command);
     let output =
@@ -25,18 +25,18 @@ pub fn output(command: &mut Command) -> Result<String> {
     Ok(text)
 }
 
-/// Runs a program whose output goes to the user's terminal.
+/// Runs a command whose output goes to the user's terminal.
 ///
 /// # Errors
-/// When the program cannot start or fails.
+/// When the command cannot start or fails.
 pub fn inherit_output(command: &mut Command) -> Result<()> {
     inherit_terminal(command.stdin(Stdio::null()))
 }
 
-/// Runs a program whose input and output are the user's terminal.
+/// Runs a command whose input and output are the user's terminal.
 ///
 /// # Errors
-/// When the program cannot start or fails.
+/// When the command cannot start or fails.
 pub fn inherit_terminal(command: &mut Command) -> Result<()> {
     let command_line = command_line(command);
     let status = command.status().with_context(|| format!("starting `{command_line}`"))?;

@@ -1,11 +1,11 @@
-//! Checks the operator's pods in the chart: their machines, their user, and the namespaces that they watch.
+//! Checks the operator's pods in the chart: their placement, their user, and the namespaces they watch.
 
 use anyhow::{Result, bail};
 use groupcache_local_kubernetes::cluster::Cluster;
 
 use crate::test::chart::template;
 
-/// Values of the chart, texts that the rendered objects must then contain, and texts that they must not contain.
+/// Chart values, with strings that the rendered objects must and must not contain.
 const EXPECTED: [(&[&str], &[&str], &[&str]); 4] = [
     (
         &[],
@@ -28,7 +28,7 @@ const EXPECTED: [(&[&str], &[&str], &[&str]); 4] = [
 /// Compares the rendered text, because an API server would also accept the wrong values.
 ///
 /// # Errors
-/// When a text is missing, or there although it must not be.
+/// When an expected string is missing, or a forbidden one is present.
 pub(super) fn check(cluster: &Cluster) -> Result<()> {
     for (values, present, absent) in EXPECTED {
         let objects = template(cluster, values)?;
@@ -36,7 +36,7 @@ pub(super) fn check(cluster: &Cluster) -> Result<()> {
             bail!("with {values:?}, {part} is missing");
         }
         if let Some(part) = absent.iter().find(|part| objects.contains(**part)) {
-            bail!("with {values:?}, {part} must not be there");
+            bail!("with {values:?}, {part} must be absent");
         }
     }
     Ok(())

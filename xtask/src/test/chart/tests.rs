@@ -1,4 +1,4 @@
-//! Checks that the steps of the tier `chart` cover every value of the chart.
+//! Checks that the steps of the `chart` tier cover every value of the chart.
 
 use groupcache_local_kubernetes::tools::host;
 
@@ -16,7 +16,7 @@ fn every_value_of_the_chart_is_rendered_by_some_test() {
     assert_eq!(self::unrendered("a:\n  # why\n  b: 1\nreplicas: 2\n"), ["a.b"]);
 }
 
-/// Catches: an example for Artifact Hub that is no tested example.
+/// Catches: an Artifact Hub example that differs from the tested one.
 #[test]
 fn artifact_hub_shows_a_tested_example() {
     let chart = fs::read_to_string(install::chart().join("Chart.yaml")).unwrap();
@@ -30,8 +30,7 @@ fn artifact_hub_shows_a_tested_example() {
     );
 }
 
-/// The values of the chart, each as `a.b`, that neither [`RENDERED`] nor [`MONITORED`] sets. Nothing would notice if
-/// they were broken.
+/// The chart values, as `a.b`, that neither [`RENDERED`] nor [`MONITORED`] sets, and that are therefore untested.
 fn unrendered(values: &str) -> Vec<String> {
     let rendered = RENDERED.iter().flat_map(|(_, values)| values.iter()).chain(MONITORED);
     let set: Vec<&str> = rendered.filter_map(|value| value.split('=').next()).collect();
@@ -43,7 +42,7 @@ fn unrendered(values: &str) -> Vec<String> {
     leaves(values).into_iter().filter(|path| !is_set(path)).collect()
 }
 
-/// The paths of the values that have no further values below them.
+/// The paths of all leaf values.
 fn leaves(values: &str) -> Vec<String> {
     let indent = |line: &str| line.len() - line.trim_start().len();
     let lines: Vec<&str> = values

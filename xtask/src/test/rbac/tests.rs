@@ -34,7 +34,7 @@ fn used(lines: &[String]) -> Vec<String> {
     account(lines).used.iter().map(ToString::to_string).collect()
 }
 
-/// The rights of the operator when one role with these rules is bound to it, and other roles to other accounts.
+/// The permissions of the operator when one role with these rules is bound to it, and other roles to other accounts.
 fn roles(rules: &Value) -> BTreeSet<(Right, String)> {
     let binding = |name: &str, account: &str| {
         json!({
@@ -68,7 +68,7 @@ fn the_requests_of_the_account_are_read_from_the_log() {
     assert_eq!(used(&lines), ["get pods", "create pods/eviction"]);
 }
 
-/// Catches: reporting the right to create as unused, because server-side apply creates objects by a patch.
+/// Catches: reporting the permission to create as unused, because server-side apply creates objects by a patch.
 #[test]
 fn an_apply_that_creates_the_object_uses_the_right_to_create() {
     let patch = |code| [line(USER, "patch", "statefulsets", code, "allow")];
@@ -77,7 +77,7 @@ fn an_apply_that_creates_the_object_uses_the_right_to_create() {
     assert_eq!(used(&patch(200)), ["patch statefulsets (apps)"]);
 }
 
-/// Catches: a missing right that goes unnoticed, and a request into a namespace under deletion that is taken for one.
+/// Catches: an unnoticed missing permission, and a request to a terminating namespace being mistaken for one.
 #[test]
 fn only_requests_that_the_roles_forbid_are_faults() {
     let account =
@@ -89,7 +89,7 @@ fn only_requests_that_the_roles_forbid_are_faults() {
     assert!(faults[0].starts_with("forbidden: list nodes, at 2026"), "{faults:?}");
 }
 
-/// Catches: an unused right that passes, or one that is reported although only some scenarios have run.
+/// Catches: an unused permission that passes, or one that is reported although only some scenarios have run.
 #[test]
 fn an_unused_right_is_a_fault_of_a_full_run() {
     let granted = roles(&json!([
@@ -105,12 +105,12 @@ fn an_unused_right_is_a_fault_of_a_full_run() {
 
     assert_eq!(full_run.len(), 2, "{full_run:?}");
     assert!(full_run[0].starts_with("granted and never used: delete pods, by the role ours"), "{full_run:?}");
-    // A star grants more than any account can use.
+    // A wildcard grants more than any account can use.
     assert!(full_run[1].starts_with("granted and never used: patch * (apps)"), "{full_run:?}");
     assert_eq!(faults(&account, &granted, None), Vec::<String>::new());
 }
 
-/// Catches: an excuse without effect, and one that stays when no role grants its right any more.
+/// Catches: an allowlist entry that has no effect, or that outlives its permission.
 #[test]
 fn an_unused_right_is_excused_while_it_is_granted() {
     let granted = roles(&json!([{"apiGroups": [""], "resources": ["pods/eviction"], "verbs": ["create"]}]));
@@ -118,7 +118,7 @@ fn an_unused_right_is_excused_while_it_is_granted() {
 
     assert_eq!(faults(&AccountRequests::default(), &granted, Some(&may_be_unused)), Vec::<String>::new());
     let stale = faults(&AccountRequests::default(), &BTreeSet::new(), Some(&may_be_unused));
-    assert!(stale.len() == 1 && stale[0].contains("excuses create pods/eviction"), "{stale:?}");
+    assert!(stale.len() == 1 && stale[0].contains("allowlists create pods/eviction"), "{stale:?}");
 }
 
 #[test]
