@@ -7,7 +7,7 @@ mod kubernetes;
 mod local;
 mod postgres;
 mod results;
-mod show;
+mod steps;
 mod target;
 
 use anyhow::{Context, Result, bail};
@@ -22,7 +22,7 @@ use crate::demo::results::Results;
 use crate::demo::target::Choice;
 
 /// The binaries that the local demo runs.
-const PROGRAMS: [&str; 2] = ["groupcache-node", "groupcachectl"];
+const BINARIES: [&str; 2] = ["groupcache-node", "groupcachectl"];
 
 /// The options of `cargo xtask demo`.
 #[derive(Args)]
@@ -73,28 +73,29 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
         tools::ensure_postgres(progress)?;
     }
     let packages = ["groupcache-node", "groupcache-client"];
-    let packages_with_programs: Vec<_> = packages.into_iter().zip(PROGRAMS).collect();
+    let targets: Vec<_> = packages.into_iter().zip(BINARIES).collect();
     let title = "building the node and groupcachectl";
-    let programs =
-        progress.step(title, || cargo::local_programs(&packages_with_programs, command.release))?;
-    let [node, groupcachectl] = programs.as_slice() else { bail!("cargo did not report two binaries") };
+    let binaries = progress.step(title, || cargo::local_programs(&targets, command.release))?;
+    let [node, groupcachectl] = binaries.as_slice() else { bail!("cargo did not report two binaries") };
     interrupt.check()?;
     if command.postgres {
-        let shown = postgres::run(node, groupcachectl, progress)?;
+        let results = postgres::run(node, groupcachectl, progress)?;
         match command.output {
-            Output::Json => println!("{:#}", shown.json()),
-            Output::Text => println!("\n{}{}", speed_hint(command.release), shown.text()),
+            Output::Json => println!("{:#}", results.json()),
+            Output::Text => println!("\n{}{}", debug_build_warning(command.release), results.text()),
         }
         return Ok(());
     }
     let nodes =
         progress.step("starting three nodes and a loader", || LocalNodes::start(node, groupcachectl, &[]))?;
-    let results = show::run(&nodes, progress)?;
-    print_results(&results, command.output, speed_hint(command.release), || local::next_commands(node))
+    let results = steps::run(&nodes, progress)?;
+    print_results(&results, command.output, debug_build_warning(command.release), || {
+        local::next_commands(node)
+    })
 }
 
 /// Warns that results from debug builds do not reflect the cache's performance.
-fn speed_hint(optimised: bool) -> &'static str {
+fn debug_build_warning(optimised: bool) -> &'static str {
     if optimised { "" } else { "This is a debug build. Use --release to measure performance.\n\n" }
 }
 
@@ -107,10 +108,10 @@ fn print_results(
 ) -> Result<()> {
     if output == Output::Json {
         println!("{:#}", results.json());
-        return results.check_promises();
+        return results.check_guarantees();
     }
     println!("\n{heading}{}", results.table());
-    results.check_promises()?;
+    results.check_guarantees()?;
     println!("{}", next_commands());
     Ok(())
 }

@@ -126,7 +126,7 @@ mod tests {
 
     /// Catches: row names that are validated only by the benchmark binary, which takes minutes to build.
     #[test]
-    fn an_unknown_row_is_refused_before_the_build() {
+    fn an_unknown_row_is_rejected_before_the_build() {
         let bench = |row| Arguments::try_parse_from(["cargo xtask", "bench", "--only", row]);
         assert!(bench("hit,owner").is_ok());
         assert!(bench("hti").is_err());

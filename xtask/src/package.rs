@@ -17,7 +17,7 @@ use tar::Builder;
 use walkdir::WalkDir;
 
 /// The binaries that users run on their own machines.
-const PROGRAMS: [&str; 3] = ["groupcache-node", "groupcachectl", PLUGIN.program];
+const BINARIES: [&str; 3] = ["groupcache-node", "groupcachectl", PLUGIN.program];
 
 /// The kubectl plugin. It is built like the binaries in the images, but has no image.
 const PLUGIN: ImageDefinition =
@@ -35,7 +35,7 @@ pub(crate) struct PackageCommand {
 #[derive(Debug)]
 pub(crate) struct Package {
     /// An archive with static binaries.
-    pub(crate) programs: PathBuf,
+    pub(crate) binaries: PathBuf,
     /// The chart, for `helm install`.
     pub(crate) chart: PathBuf,
     /// One archive for each image, for `docker load`, `kind load image-archive` and `ctr images import`.
@@ -52,7 +52,7 @@ pub(crate) fn run(command: &PackageCommand, progress: &Progress) -> Result<()> {
         None => cargo::target_folder()?.join("package"),
     };
     let package = write(&folder, progress)?;
-    for file in [&package.programs, &package.chart].into_iter().chain(&package.images) {
+    for file in [&package.binaries, &package.chart].into_iter().chain(&package.images) {
         println!("{:>6.1} MB  {}", fs::metadata(file)?.len() as f64 / 1e6, file.display());
     }
     println!("\n{}", usage(&package));
@@ -60,13 +60,13 @@ pub(crate) fn run(command: &PackageCommand, progress: &Progress) -> Result<()> {
 }
 
 fn usage(package: &Package) -> String {
-    let Package { programs, chart, images } = package;
+    let Package { binaries, chart, images } = package;
     let images = images.first().and_then(|image| image.parent()).unwrap_or(Path::new("."));
     format!(
         "On a machine:   tar xzf {} && groupcache-{}/groupcache-node dev\n\
          On a cluster:   kind load image-archive {}/*.tar, or on each Kubernetes node ctr --namespace k8s.io images import FILE\n\
          \x20               helm install groupcache-operator {} --namespace groupcache-system --create-namespace",
-        programs.display(),
+        binaries.display(),
         version(),
         images.display(),
         chart.display()
@@ -87,16 +87,16 @@ pub(crate) fn write(folder: &Path, progress: &Progress) -> Result<Package> {
     progress.step(&format!("writing {}", folder.display()), || {
         fs::create_dir_all(folder.join("images"))?;
         let name = format!("groupcache-{}", version());
-        let mut programs = Builder::new(Vec::new());
-        for program in PROGRAMS {
+        let mut binaries = Builder::new(Vec::new());
+        for program in BINARIES {
             let path = built.get(program).context("a binary is missing from the build")?;
-            append(&mut programs, &format!("{name}/{program}"), &fs::read(path)?, 0o755)?;
+            append(&mut binaries, &format!("{name}/{program}"), &fs::read(path)?, 0o755)?;
         }
         let licence = fs::read(host::workspace().join("LICENSE"))?;
-        append(&mut programs, &format!("{name}/LICENSE"), &licence, 0o644)?;
+        append(&mut binaries, &format!("{name}/LICENSE"), &licence, 0o644)?;
         let target = cargo::host_target()?;
-        let programs =
-            write_compressed(&folder.join(format!("{name}-{target}.tar.gz")), &programs.into_inner()?)?;
+        let binaries =
+            write_compressed(&folder.join(format!("{name}-{target}.tar.gz")), &binaries.into_inner()?)?;
 
         let chart = format!("{}-{}.tgz", install::RELEASE, version());
         let chart = write_compressed(&folder.join(chart), &chart_files()?)?;
@@ -107,7 +107,7 @@ pub(crate) fn write(folder: &Path, progress: &Progress) -> Result<Package> {
             fs::write(&file, image(definition, program)?.bytes)?;
             written.push(file);
         }
-        Ok(Package { programs, chart, images: written })
+        Ok(Package { binaries, chart, images: written })
     })
 }
 

@@ -1,11 +1,10 @@
 //! `cargo xtask tidy`: checks the repository conventions that the compiler and Clippy do not.
 
-mod captions;
+mod allowed_dependencies;
 mod crates;
 mod cycles;
 mod dead;
-mod directions;
-mod fault;
+mod headers;
 mod ignored;
 mod imports;
 mod length;
@@ -16,17 +15,18 @@ mod modules;
 mod names;
 pub(crate) mod quotes;
 pub(crate) mod tree;
+mod violation;
 
 use std::path::Path;
 
 use anyhow::{Result, bail};
 
-use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;
+use crate::tidy::violation::Violation;
 
 /// The rules that need only the files. The rules for dependencies between crates also need cargo.
-const RULES: &[fn(&Tree) -> Vec<Fault>] = &[
-    captions::check,
+const RULES: &[fn(&Tree) -> Vec<Violation>] = &[
+    headers::check,
     length::check,
     names::check,
     dead::check,
@@ -45,25 +45,25 @@ const RULES: &[fn(&Tree) -> Vec<Fault>] = &[
 /// # Errors
 /// When a rule is violated, or the workspace cannot be read.
 pub(crate) fn run(workspace: &Path) -> Result<()> {
-    let faults = faults(workspace)?;
-    for fault in &faults {
-        println!("{fault}");
+    let violations = violations(workspace)?;
+    for violation in &violations {
+        println!("{violation}");
     }
-    match faults.len() {
+    match violations.len() {
         0 => Ok(()),
         count => bail!("{count} violations; each line above gives the location and the fix"),
     }
 }
 
-fn faults(workspace: &Path) -> Result<Vec<Fault>> {
+fn violations(workspace: &Path) -> Result<Vec<Violation>> {
     let tree = Tree::read(workspace)?;
-    let mut faults = tree.unreadable();
-    faults.extend(RULES.iter().flat_map(|rule| rule(&tree)));
-    let (directions, unreadable) = directions::read(&tree);
-    faults.extend(unreadable);
-    faults.extend(crates::check(workspace, &directions)?);
-    faults.sort();
-    Ok(faults)
+    let mut violations = tree.unreadable();
+    violations.extend(RULES.iter().flat_map(|rule| rule(&tree)));
+    let (allowed, unreadable) = allowed_dependencies::read(&tree);
+    violations.extend(unreadable);
+    violations.extend(crates::check(workspace, &allowed)?);
+    violations.sort();
+    Ok(violations)
 }
 
 #[cfg(test)]
@@ -72,9 +72,9 @@ mod tests {
     use groupcache_local_kubernetes::tools::host;
 
     #[test]
-    fn the_workspace_keeps_the_house_rules() {
-        let faults = faults(host::workspace()).unwrap();
-        let lines: Vec<String> = faults.iter().map(ToString::to_string).collect();
+    fn the_workspace_has_no_violations() {
+        let violations = violations(host::workspace()).unwrap();
+        let lines: Vec<String> = violations.iter().map(ToString::to_string).collect();
         assert!(lines.is_empty(), "\n{}\n", lines.join("\n"));
     }
 }

@@ -1,19 +1,19 @@
 //! A local multi-node Kubernetes cluster, with each node in its own network namespace.
 
+mod api_proxy;
 mod boot;
 mod certificates;
 mod cgroup;
 pub mod command;
 mod control_plane;
 mod daemon;
-mod door;
 mod kernel;
 mod network;
 mod node;
 pub mod plan;
 mod registry;
 mod status;
-mod sweep;
+mod teardown;
 
 use std::ffi::OsStr;
 use std::fs;
@@ -51,7 +51,7 @@ impl Cluster {
         Plan::new(name, 0, nodes.unwrap_or(DEFAULT_NODES))?;
         let tools = tools::ensure_cluster_tools(progress)?;
         let _lock = registry::lock(name, progress)?;
-        if let Some(plan) = registry::find(name)?.filter(status::all_programs_run) {
+        if let Some(plan) = registry::find(name)?.filter(status::all_components_running) {
             if let Some(requested) = nodes.filter(|requested| *requested != plan.nodes) {
                 bail!(
                     "cluster {name} runs with {} nodes, not {requested}: remove it first with \
@@ -63,9 +63,9 @@ impl Cluster {
             boot::make_ready(&plan, &tools, progress)?;
             return Ok(Self { plan, tools });
         }
-        if sweep::exists(name) {
+        if teardown::exists(name) {
             progress.say(&format!("some components of cluster {name} have exited: recreating the cluster"));
-            sweep::stop(name, progress)?;
+            teardown::stop(name, progress)?;
         }
         Self::boot(name, nodes.unwrap_or(DEFAULT_NODES), tools, progress)
     }
@@ -79,7 +79,7 @@ impl Cluster {
             .and_then(|()| boot::start(&plan, listener, &tools, progress));
         if let Err(error) = booted {
             // A partially started cluster is useless. Its logs are kept.
-            sweep::stop(name, progress)
+            teardown::stop(name, progress)
                 .context(format!("the cluster did not start ({error:#}), and could not be removed"))?;
             return Err(error);
         }
@@ -90,14 +90,14 @@ impl Cluster {
     ///
     /// # Errors
     /// When there is no such cluster, or a component does not start.
-    pub fn mend(name: &str, progress: &Progress) -> Result<Vec<String>> {
+    pub fn repair(name: &str, progress: &Progress) -> Result<Vec<String>> {
         plan::check_name(name)?;
         let plan = registry::find(name)?.with_context(|| {
             format!("there is no cluster {name}: start it with `cargo xtask cluster up --name {name}`")
         })?;
         let tools = tools::ensure_cluster_tools(progress)?;
         let _lock = registry::lock(name, progress)?;
-        boot::mend(&plan, &tools, progress)
+        boot::repair(&plan, &tools, progress)
     }
 
     /// Finds a running cluster.
@@ -108,7 +108,7 @@ impl Cluster {
         plan::check_name(name)?;
         let start = format!("start it with `cargo xtask cluster up --name {name}`");
         let plan = registry::find(name)?.with_context(|| format!("there is no cluster {name}: {start}"))?;
-        if !status::all_programs_run(&plan) {
+        if !status::all_components_running(&plan) {
             bail!("some components of cluster {name} have exited: {start}");
         }
         let cluster = Self { plan, tools: tools::ensure_kubernetes(progress)? };
@@ -118,7 +118,7 @@ impl Cluster {
 
     /// Whether any part of the cluster exists on this machine, running or not.
     pub fn exists(name: &str) -> bool {
-        sweep::exists(name)
+        teardown::exists(name)
     }
 
     /// Stops and removes a cluster in any state. Its logs are removed, too, unless `keep_logs` is set.
@@ -129,12 +129,12 @@ impl Cluster {
         plan::check_name(name)?;
         tools::host::require_root_on_linux()?;
         let _lock = registry::lock(name, progress)?;
-        if sweep::exists(name) {
-            sweep::stop(name, progress)?;
+        if teardown::exists(name) {
+            teardown::stop(name, progress)?;
         } else {
             progress.say(&format!("there is no cluster {name}"));
         }
-        if keep_logs { Ok(()) } else { sweep::remove_logs(name) }
+        if keep_logs { Ok(()) } else { teardown::remove_logs(name) }
     }
 
     /// A kubectl command for this cluster.

@@ -19,7 +19,7 @@ pub enum Availability {
     /// kind and Docker are installed, and Docker responds.
     Available,
     /// Docker does not respond. It may have a stopped cluster.
-    NoAnswer,
+    Unresponsive,
     /// kind or Docker is not installed.
     NotInstalled,
 }
@@ -35,7 +35,7 @@ fn classify(are_installed: bool, docker_answers: impl FnOnce() -> bool) -> Avail
     match are_installed {
         false => Availability::NotInstalled,
         true if docker_answers() => Availability::Available,
-        true => Availability::NoAnswer,
+        true => Availability::Unresponsive,
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn kind_is_available_if_it_is_installed_and_docker_answers() {
         assert_eq!(classify(true, || true), Availability::Available);
-        assert_eq!(classify(true, || false), Availability::NoAnswer);
+        assert_eq!(classify(true, || false), Availability::Unresponsive);
         assert_eq!(classify(false, || unreachable!("Docker is not asked")), Availability::NotInstalled);
     }
 

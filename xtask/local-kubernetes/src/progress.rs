@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 /// A running step prints a heartbeat after this long without output, because CI kills commands that print nothing.
-const SILENCE: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Columns by which the lines of a step are indented.
 const INDENT: usize = 4;
@@ -18,10 +18,10 @@ const INDENT: usize = 4;
 /// Prints the steps of one command to standard error. Standard output is for the result of the command.
 pub struct Progress {
     started: Instant,
-    state: Mutex<State>,
+    state: Mutex<ProgressState>,
 }
 
-struct State {
+struct ProgressState {
     /// When the last line was printed. Nested steps share it, so that only one of them prints a heartbeat.
     last_line: Instant,
     /// The number of running steps, for the indentation.
@@ -33,7 +33,7 @@ struct State {
 impl Default for Progress {
     fn default() -> Self {
         let started = Instant::now();
-        Self { started, state: Mutex::new(State { last_line: started, depth: 0, logs: None }) }
+        Self { started, state: Mutex::new(ProgressState { last_line: started, depth: 0, logs: None }) }
     }
 }
 
@@ -46,7 +46,7 @@ impl Progress {
         self.line(&format!("==> {title}"));
         self.state().depth += 1;
         let started = Instant::now();
-        let result = self.with_signs_of_life(title, started, work);
+        let result = self.with_heartbeat(title, started, work);
         let seconds = started.elapsed().as_secs_f64();
         match &result {
             Ok(_) => self.say(&format!("done in {seconds:.1} s")),
@@ -79,13 +79,13 @@ impl Progress {
         ExitCode::FAILURE
     }
 
-    fn with_signs_of_life<T>(&self, title: &str, started: Instant, work: impl FnOnce() -> T) -> T {
+    fn with_heartbeat<T>(&self, title: &str, started: Instant, work: impl FnOnce() -> T) -> T {
         thread::scope(|scope| {
             // Dropping `done` ends the thread, even if `work` panics.
             let (done, done_rx) = mpsc::channel::<()>();
             scope.spawn(move || {
                 while done_rx.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
-                    if self.state().last_line.elapsed() >= SILENCE {
+                    if self.state().last_line.elapsed() >= HEARTBEAT_INTERVAL {
                         self.say(&format!(
                             "still running: {title}, {} s so far",
                             started.elapsed().as_secs()
@@ -112,7 +112,7 @@ impl Progress {
         state.last_line = Instant::now();
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, ProgressState> {
         // A panic while the lock was held can only have left an old time behind, which does no harm.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -12,9 +12,9 @@ use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use crate::demo::cache::{COLD_KEY, DemoCache, Traffic};
 use crate::demo::jobs::Job;
 use crate::demo::results::Report;
-use crate::demo::show;
+use crate::demo::steps;
 use crate::demo::target::{Choice, Target};
-use crate::demo::{print_results, speed_hint};
+use crate::demo::{debug_build_warning, print_results};
 use crate::quickstart::CLUSTER_FILE;
 
 /// The name of the `CacheCluster` in `examples/quickstart`.
@@ -42,9 +42,9 @@ pub(crate) fn run(choice: Choice, optimised: bool, output: Output, progress: &Pr
     })?;
     progress.step("waiting for the cluster", || wait_available(&target))?;
     interrupt.check()?;
-    let results = show::run(&Quickstart { target: &target, images: &images }, progress)?;
+    let results = steps::run(&Quickstart { target: &target, images: &images }, progress)?;
     let columns = target.kubectl(&["get", "cachecluster", NAME])?;
-    print_results(&results, output, &format!("{columns}\n{}", speed_hint(optimised)), || {
+    print_results(&results, output, &format!("{columns}\n{}", debug_build_warning(optimised)), || {
         target.next_commands(COLD_KEY, &images)
     })
 }

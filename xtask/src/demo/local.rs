@@ -17,7 +17,7 @@ use serde_json::Value;
 use crate::demo::cache::{COLD_KEY, DemoCache, Traffic};
 use crate::demo::http;
 use crate::demo::results::Report;
-use crate::demo::show::NODES;
+use crate::demo::steps::NODES;
 
 /// The default ports of `groupcache-node dev` for data and metrics. The demo uses them if they are free.
 const PORTS: (u16, u16) = (8080, 9090);

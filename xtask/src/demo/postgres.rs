@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::demo::http;
 use crate::demo::local::LocalNodes;
-use crate::demo::show::NODES;
+use crate::demo::steps::NODES;
 
 /// The cluster's manifest. It refers to the database, table, role and publication below.
 const FILE: &str = "examples/postgres/cachecluster.yaml";
@@ -39,7 +39,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The results of the PostgreSQL demo.
-pub(crate) struct Shown {
+pub(crate) struct PostgresResults {
     /// The value before the commits, and after them.
     rows: [String; 2],
     /// The number of queries caused by Gets of the unchanged row.
@@ -52,7 +52,7 @@ pub(crate) struct Shown {
 ///
 /// # Errors
 /// When a step fails, or a node keeps serving a stale row.
-pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Result<Shown> {
+pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Result<PostgresResults> {
     let server = progress.step("creating a PostgreSQL database with a users table", start_database)?;
     let nodes = progress.step(&format!("starting the nodes from {FILE}"), || {
         let file = host::workspace().join(FILE).display().to_string();
@@ -83,7 +83,7 @@ pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Res
             (1..=COMMITS).map(commit).collect()
         })?;
     delays.sort();
-    Ok(Shown { rows: [before, get(0)?], queries, delays })
+    Ok(PostgresResults { rows: [before, get(0)?], queries, delays })
 }
 
 fn start_database() -> Result<Server> {
@@ -119,7 +119,7 @@ fn wait_for(action: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<(
     Ok(())
 }
 
-impl Shown {
+impl PostgresResults {
     /// The median and maximum delay, in milliseconds.
     fn milliseconds(&self) -> [f64; 2] {
         [COMMITS / 2, COMMITS - 1].map(|at| self.delays[at].as_secs_f64() * 1_000.0)
@@ -127,7 +127,8 @@ impl Shown {
 
     /// The results as text.
     pub(crate) fn text(&self) -> String {
-        let (Shown { rows: [before, after], queries, .. }, [median, longest]) = (self, self.milliseconds());
+        let (PostgresResults { rows: [before, after], queries, .. }, [median, longest]) =
+            (self, self.milliseconds());
         format!(
             "initial row              {before}\n\
              queries for 1,000 Gets   {queries}\n\

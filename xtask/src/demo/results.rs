@@ -99,7 +99,7 @@ impl Results {
             "loads": self.loads,
             "removes": {"succeeded": succeeded, "checked": checked, "stale": stale},
             "node_killed": {"report": self.node_killed.0},
-            "promises_kept": self.check_promises().is_ok(),
+            "promises_kept": self.check_guarantees().is_ok(),
         })
     }
 
@@ -107,7 +107,7 @@ impl Results {
     ///
     /// # Errors
     /// When a guarantee was violated; the message names it and the measured value.
-    pub(crate) fn check_promises(&self) -> Result<()> {
+    pub(crate) fn check_guarantees(&self) -> Result<()> {
         if self.cold_loads != 1 {
             bail!("the cold key was loaded {} times instead of once", self.cold_loads);
         }
@@ -155,16 +155,16 @@ mod tests {
     }
 
     #[test]
-    fn the_table_shows_every_figure() {
+    fn the_table_shows_every_result() {
         let table = results(0, 1).table();
 
-        for figure in ["1,000", "70.0 %", "12.0 ms", "0.8 ms", "90.0 ms", " 7\n"] {
-            assert!(table.contains(figure), "{figure} is not in\n{table}");
+        for expected in ["1,000", "70.0 %", "12.0 ms", "0.8 ms", "90.0 ms", " 7\n"] {
+            assert!(table.contains(expected), "{expected} is not in\n{table}");
         }
     }
 
     #[test]
-    fn the_json_has_the_figures_and_whether_promises_were_kept() {
+    fn the_json_has_the_results_and_whether_the_guarantees_held() {
         let (kept, broken) = (results(0, 1).json(), results(0, 2).json());
 
         assert_eq!(
@@ -175,12 +175,12 @@ mod tests {
     }
 
     #[test]
-    fn a_second_load_a_failed_get_or_a_stale_value_breaks_a_promise() {
-        results(0, 1).check_promises().unwrap();
-        assert!(results(0, 2).check_promises().is_err());
-        assert!(results(0, 0).check_promises().is_err());
-        assert!(results(1, 1).check_promises().is_err());
+    fn a_second_load_a_failed_get_or_a_stale_read_violates_a_guarantee() {
+        results(0, 1).check_guarantees().unwrap();
+        assert!(results(0, 2).check_guarantees().is_err());
+        assert!(results(0, 0).check_guarantees().is_err());
+        assert!(results(1, 1).check_guarantees().is_err());
         let stale = Results { removes: Removes { stale: 1, ..Removes::default() }, ..results(0, 1) };
-        assert!(stale.check_promises().unwrap_err().to_string().contains("1 of 0 Gets"));
+        assert!(stale.check_guarantees().unwrap_err().to_string().contains("1 of 0 Gets"));
     }
 }

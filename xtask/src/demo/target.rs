@@ -52,7 +52,7 @@ impl Choice {
                     kind::up(nodes, progress)?;
                     Self::new(Some(kind::CONTEXT), None, nodes).up(progress)
                 }
-                Availability::NoAnswer | Availability::NotInstalled => {
+                Availability::Unresponsive | Availability::NotInstalled => {
                     Ok(Target::Local(Box::new(Cluster::up(DEFAULT_NAME, nodes, progress)?)))
                 }
             },
@@ -78,12 +78,12 @@ impl Choice {
             }
             return match kind {
                 Availability::Available => kind::down(progress),
-                Availability::NoAnswer if !is_ours => {
+                Availability::Unresponsive if !is_ours => {
                     bail!(
                         "Docker is not responding, but may hold the demo's cluster: start Docker and try again"
                     )
                 }
-                Availability::NoAnswer | Availability::NotInstalled => Ok(()),
+                Availability::Unresponsive | Availability::NotInstalled => Ok(()),
             };
         }
         let target = self.up(progress)?;

@@ -113,7 +113,7 @@ const MONITORED: &[&str] = &[
 ];
 
 /// Values that the schema must reject, each with a fragment of the expected error.
-const REFUSED: &[(&str, &str)] = &[
+const REJECTED: &[(&str, &str)] = &[
     ("replicas=none", "replicas"),
     ("replicas=6", "replicas"),
     ("replcas=2", "replcas"),
@@ -154,7 +154,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     progress.step("alerts and the PodMonitor are rendered", || check_monitoring(cluster))?;
     progress.step("the dashboard is rendered unchanged", || check_dashboard(cluster))?;
     progress.step("another chart can include this one, and disable it", || check_dependency(cluster))?;
-    for (value, expected) in REFUSED {
+    for (value, expected) in REJECTED {
         progress.step(&format!("the schema rejects: {value}"), || {
             let Err(error) = template(cluster, &[value]) else { bail!("accepted: {value}") };
             let text = format!("{error:#}");

@@ -28,19 +28,19 @@ pub(crate) fn run(cluster: &Cluster, progress: &Progress) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let package = package::write(folder.path(), progress)?;
     progress
-        .step("the packaged binaries serve a Get from an empty directory", || check_programs(&package))?;
+        .step("the packaged binaries serve a Get from an empty directory", || check_binaries(&package))?;
     progress.step("the packaged chart and images work on a cluster", || {
         let result = check_chart(cluster, &package);
         result.and(uninstall(cluster))
     })
 }
 
-fn check_programs(package: &Package) -> Result<()> {
+fn check_binaries(package: &Package) -> Result<()> {
     let folder = tempfile::tempdir()?;
-    run::output(Command::new("tar").arg("xzf").arg(&package.programs).current_dir(&folder))?;
-    let programs = folder.path().join(format!("groupcache-{}", package::version()));
-    run::output(Command::new(programs.join("kubectl-groupcache")).arg("--help"))?;
-    let mut nodes = Command::new(programs.join("groupcache-node"));
+    run::output(Command::new("tar").arg("xzf").arg(&package.binaries).current_dir(&folder))?;
+    let binaries = folder.path().join(format!("groupcache-{}", package::version()));
+    run::output(Command::new(binaries.join("kubectl-groupcache")).arg("--help"))?;
+    let mut nodes = Command::new(binaries.join("groupcache-node"));
     // Not the default ports, on which a demo may be running.
     nodes.args(["dev", "--output=json", "--port=18080", "--admin-port=19090"]).current_dir(&folder);
     let mut nodes = nodes.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
@@ -52,7 +52,7 @@ fn check_programs(package: &Package) -> Result<()> {
     // The process would exit if it wrote to a closed pipe.
     thread::spawn(move || lines.for_each(drop));
     let get = ["--address=127.0.0.1:18080", "get", "unicode", "U+1F980"];
-    let value = run::output(Command::new(programs.join("groupcachectl")).args(get));
+    let value = run::output(Command::new(binaries.join("groupcachectl")).args(get));
     nodes.kill()?;
     nodes.wait()?;
     let value = value?;

@@ -11,7 +11,7 @@ use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::tools::run;
 use serde_json::Value;
 
-/// Permissions that may be unused in a full run, formatted as [`Right`] prints them, each with a reason.
+/// Permissions that may be unused in a full run, formatted as [`Permission`] prints them, each with a reason.
 const MAY_BE_UNUSED: &[(&str, &str)] = &[];
 
 /// Requests that may be forbidden. An uninstall deletes the roles first, while the operator keeps renewing its Lease
@@ -26,14 +26,14 @@ const ADVICE: &str = "the roles are in charts/groupcache-operator/templates/rbac
 
 /// A verb on a resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Right {
+struct Permission {
     group: String,
     /// With a subresource, as in `pods/eviction`.
     resource: String,
     verb: String,
 }
 
-impl fmt::Display for Right {
+impl fmt::Display for Permission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.verb, self.resource)?;
         if self.group.is_empty() { Ok(()) } else { write!(f, " ({})", self.group) }
@@ -44,9 +44,9 @@ impl fmt::Display for Right {
 #[derive(Debug, Default)]
 struct AccountRequests {
     /// The permissions that allowed requests have used.
-    used: BTreeSet<Right>,
+    used: BTreeSet<Permission>,
     /// The permissions that were missing, each with the time and the object of the request.
-    forbidden: BTreeSet<(Right, String)>,
+    forbidden: BTreeSet<(Permission, String)>,
 }
 
 /// Compares the requests of the operator since the start of the cluster with the roles that are bound to its account.
@@ -72,8 +72,8 @@ pub(crate) fn check(cluster: &Cluster, all_scenarios: bool) -> Result<()> {
         serde_json::from_str(&json).with_context(|| format!("reading {what}"))
     };
     let granted = granted(&get("clusterrolebindings,rolebindings")?, &get("clusterroles,roles")?);
-    let faults = faults(&requests, &granted, if all_scenarios { Some(MAY_BE_UNUSED) } else { None });
-    if faults.is_empty() { Ok(()) } else { bail!("{}\n{ADVICE}", faults.join("\n")) }
+    let violations = violations(&requests, &granted, if all_scenarios { Some(MAY_BE_UNUSED) } else { None });
+    if violations.is_empty() { Ok(()) } else { bail!("{}\n{ADVICE}", violations.join("\n")) }
 }
 
 /// The texts of the audit log and of its rotated files.
@@ -110,7 +110,7 @@ impl AccountRequests {
             return;
         }
         let subresource = object["subresource"].as_str().map_or(String::new(), |name| format!("/{name}"));
-        let right = Right {
+        let permission = Permission {
             group: text(&object["apiGroup"]),
             resource: text(&object["resource"]) + &subresource,
             verb: text(&event["verb"]),
@@ -119,19 +119,19 @@ impl AccountRequests {
         if event["annotations"]["authorization.k8s.io/decision"] == "forbid" {
             let time = text(&event["requestReceivedTimestamp"]);
             let request = format!("{time} {}/{}", text(&object["namespace"]), text(&object["name"]));
-            self.forbidden.insert((right, request));
+            self.forbidden.insert((permission, request));
             return;
         }
         // A server-side apply that creates the object also needs the permission to create it.
-        if right.verb == "patch" && event["responseStatus"]["code"] == 201 {
-            self.used.insert(Right { verb: "create".to_owned(), ..right.clone() });
+        if permission.verb == "patch" && event["responseStatus"]["code"] == 201 {
+            self.used.insert(Permission { verb: "create".to_owned(), ..permission.clone() });
         }
-        self.used.insert(right);
+        self.used.insert(permission);
     }
 }
 
 /// The permissions that the roles of the operator's account grant, each with the name of the role.
-fn granted(bindings: &Value, roles: &Value) -> BTreeSet<(Right, String)> {
+fn granted(bindings: &Value, roles: &Value) -> BTreeSet<(Permission, String)> {
     let items = |list: &Value| list["items"].as_array().cloned().unwrap_or_default();
     let words = |list: &Value| -> Vec<String> {
         list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
@@ -158,8 +158,9 @@ fn granted(bindings: &Value, roles: &Value) -> BTreeSet<(Right, String)> {
                 for group in words(&rule["apiGroups"]) {
                     for resource in words(&rule["resources"]) {
                         granted.extend(words(&rule["verbs"]).into_iter().map(|verb| {
-                            let right = Right { group: group.clone(), resource: resource.clone(), verb };
-                            (right, name.to_owned())
+                            let permission =
+                                Permission { group: group.clone(), resource: resource.clone(), verb };
+                            (permission, name.to_owned())
                         }));
                     }
                 }
@@ -171,28 +172,33 @@ fn granted(bindings: &Value, roles: &Value) -> BTreeSet<(Right, String)> {
 
 /// The violations, one per line. Unused permissions are reported only if `may_be_unused` is given and does not list
 /// them.
-fn faults(
+fn violations(
     requests: &AccountRequests,
-    granted: &BTreeSet<(Right, String)>,
+    granted: &BTreeSet<(Permission, String)>,
     may_be_unused: Option<&[(&str, &str)]>,
 ) -> Vec<String> {
     let forbidden = requests
         .forbidden
         .iter()
-        .filter(|(right, _)| !FORBIDDEN_AT_UNINSTALL.contains(&right.to_string().as_str()));
-    let mut faults: Vec<String> =
-        forbidden.map(|(right, request)| format!("forbidden: {right}, at {request}")).collect();
-    let Some(may_be_unused) = may_be_unused else { return faults };
-    let excused = |right: &Right| may_be_unused.iter().any(|(name, _)| *name == right.to_string());
-    let unused = granted.iter().filter(|(right, _)| !requests.used.contains(right) && !excused(right));
-    faults.extend(unused.map(|(right, role)| format!("granted and never used: {right}, by the role {role}")));
+        .filter(|(permission, _)| !FORBIDDEN_AT_UNINSTALL.contains(&permission.to_string().as_str()));
+    let mut violations: Vec<String> =
+        forbidden.map(|(permission, request)| format!("forbidden: {permission}, at {request}")).collect();
+    let Some(may_be_unused) = may_be_unused else { return violations };
+    let excused =
+        |permission: &Permission| may_be_unused.iter().any(|(name, _)| *name == permission.to_string());
+    let unused =
+        granted.iter().filter(|(permission, _)| !requests.used.contains(permission) && !excused(permission));
+    violations.extend(
+        unused.map(|(permission, role)| format!("granted and never used: {permission}, by the role {role}")),
+    );
     // An allowlist entry for a permission that no role grants could hide an unused permission later.
-    let stale =
-        may_be_unused.iter().filter(|(name, _)| !granted.iter().any(|(right, _)| right.to_string() == *name));
-    faults.extend(
+    let stale = may_be_unused
+        .iter()
+        .filter(|(name, _)| !granted.iter().any(|(permission, _)| permission.to_string() == *name));
+    violations.extend(
         stale.map(|(name, _)| format!("xtask/src/test/rbac.rs allowlists {name}, which no role grants")),
     );
-    faults
+    violations
 }
 
 #[cfg(test)]

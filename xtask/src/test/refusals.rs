@@ -60,14 +60,18 @@ pub(crate) fn run(cluster: &Cluster, namespace: &str, node: &Path, progress: &Pr
             fs::write(file.path(), object(path, value.clone())?.to_string())?;
             let apply =
                 ["apply", "--namespace", namespace, "--dry-run=server", "--validate=strict", "--filename"];
-            let server_errors = refusal(cluster.kubectl().args(apply).arg(file.path()))?;
-            let node_errors = refusal(Command::new(node).args(["dev", "--check"]).arg(file.path()))?;
-            let faults: Vec<&str> =
+            let server_errors = expect_failure(cluster.kubectl().args(apply).arg(file.path()))?;
+            let node_errors = expect_failure(Command::new(node).args(["dev", "--check"]).arg(file.path()))?;
+            let error_lines: Vec<&str> =
                 node_errors.lines().filter_map(|line| line.trim().strip_prefix("* ")).collect();
-            if let Some(fault) = faults.iter().find(|fault| !server_errors.contains(**fault)) {
-                bail!("{path} = {value}: groupcache-node says {fault:?}, the API server {server_errors:?}");
+            if let Some(error_line) =
+                error_lines.iter().find(|error_line| !server_errors.contains(**error_line))
+            {
+                bail!(
+                    "{path} = {value}: groupcache-node says {error_line:?}, the API server {server_errors:?}"
+                );
             }
-            if faults.is_empty() {
+            if error_lines.is_empty() {
                 bail!("{path} = {value}: groupcache-node reports no validation error: {node_errors}");
             }
         }
@@ -76,7 +80,7 @@ pub(crate) fn run(cluster: &Cluster, namespace: &str, node: &Path, progress: &Pr
 }
 
 /// The error output of a command that must fail.
-fn refusal(command: &mut Command) -> Result<String> {
+fn expect_failure(command: &mut Command) -> Result<String> {
     let command_line = run::command_line(command);
     let output = command.output().with_context(|| format!("starting `{command_line}`"))?;
     if output.status.success() {

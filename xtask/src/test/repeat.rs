@@ -17,7 +17,7 @@ use crate::fuzz;
 use crate::test::batch::Batch;
 
 /// Busy threads per CPU. With two, a test gets about a third of the CPU time, as it would during a build.
-const LOAD_PER_PROCESSOR: usize = 2;
+const THREADS_PER_CPU: usize = 2;
 
 /// How often to repeat the tests.
 #[derive(Args, Clone, Debug)]
@@ -115,13 +115,13 @@ impl Tally {
 
     /// A line for each test that failed, and one for all others.
     fn table(&self) -> String {
-        let steady: Vec<u32> = self
+        let stable: Vec<u32> = self
             .runs
             .iter()
             .filter(|(test, _)| !self.failures.contains_key(*test))
             .map(|(_, runs)| *runs)
             .collect();
-        let others = format!("tests that never failed: {}", steady.len());
+        let others = format!("tests that never failed: {}", stable.len());
         let width = self.failures.keys().chain([&others]).map(String::len).max().unwrap_or_default();
         let mut text = format!("\n{:<width$}  runs  failures  output of the first failure\n", "test");
         let mut line = |test: &str, runs: u32, failures: u32, file: &Path| {
@@ -131,7 +131,7 @@ impl Tally {
         for (test, failures) in &self.failures {
             line(test, self.runs.get(test).copied().unwrap_or_default(), failures.count, &failures.first);
         }
-        line(&others, steady.into_iter().min().unwrap_or_default(), 0, Path::new("-"));
+        line(&others, stable.into_iter().min().unwrap_or_default(), 0, Path::new("-"));
         text
     }
 }
@@ -145,7 +145,7 @@ impl Load {
     fn start() -> Self {
         let is_over = Arc::new(AtomicBool::new(false));
         let processors = thread::available_parallelism().map_or(1, usize::from);
-        for _ in 0..processors * LOAD_PER_PROCESSOR {
+        for _ in 0..processors * THREADS_PER_CPU {
             let is_over = Arc::clone(&is_over);
             thread::spawn(move || {
                 while !is_over.load(Ordering::Relaxed) {

@@ -213,7 +213,7 @@ mod tests {
 
     /// Catches: a rarely violated guarantee being dismissed as a flaky test.
     #[test]
-    fn a_scenario_of_a_promise_is_never_repeated() {
+    fn a_scenario_that_tests_a_guarantee_is_never_retried() {
         let (result, ran) = retried(&["drain::sigterm", "herd::cold"], &[]);
 
         assert!(result.is_err() && !ran);

@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use cargo_metadata::{CargoOpt, DependencyKind, Metadata, MetadataCommand, PackageId};
 use groupcache_local_kubernetes::tools::cargo;
 
-use crate::tidy::directions::{Directions, PAGE};
-use crate::tidy::fault::Fault;
+use crate::tidy::allowed_dependencies::{AllowedDependencies, PAGE};
+use crate::tidy::violation::Violation;
 
 /// The names of our crates are this prefix and the name of their directory.
 const PREFIX: &str = "groupcache-";
@@ -31,7 +31,7 @@ const RING_DEPENDENCY: &str = "thiserror";
 ///
 /// # Errors
 /// When cargo cannot list the dependencies.
-pub(crate) fn check(root: &Path, directions: &Directions) -> Result<Vec<Fault>> {
+pub(crate) fn check(root: &Path, dependencies: &AllowedDependencies) -> Result<Vec<Violation>> {
     let metadata = MetadataCommand::new()
         .manifest_path(root.join("Cargo.toml"))
         .features(CargoOpt::AllFeatures)
@@ -41,7 +41,7 @@ pub(crate) fn check(root: &Path, directions: &Directions) -> Result<Vec<Fault>> 
         .context("reading the dependencies from cargo")?;
     let ours: Vec<String> =
         metadata.workspace_packages().iter().map(|package| package.name.to_string()).collect();
-    Ok(compare(&crates(&metadata), &ours, directions))
+    Ok(compare(&crates(&metadata), &ours, dependencies))
 }
 
 /// The direct dependencies of every crate, including third-party ones. The value is true for a dev-dependency.
@@ -79,16 +79,16 @@ fn shortest_path<'a>(crates: &'a Crates, from: &'a str, to: &str) -> Option<Vec<
     None
 }
 
-fn compare(crates: &Crates, ours: &[String], directions: &Directions) -> Vec<Fault> {
-    let mut faults = Vec::new();
-    let mut fault = |krate: &str, problem: String, remedy: &str| {
-        faults.push(Fault::new(&format!("{krate}/Cargo.toml"), 1, problem, remedy));
+fn compare(crates: &Crates, ours: &[String], dependencies: &AllowedDependencies) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    let mut violation = |krate: &str, problem: String, remedy: &str| {
+        violations.push(Violation::new(&format!("{krate}/Cargo.toml"), 1, problem, remedy));
     };
     for (krate, direct) in
         ours.iter().filter_map(|name| Some((name.strip_prefix(PREFIX)?, crates.get(name)?)))
     {
-        let Some(allowed) = directions.get(krate) else {
-            fault(krate, format!("the table of crates in {PAGE} has no row for `{krate}/`"), "add one");
+        let Some(allowed) = dependencies.get(krate) else {
+            violation(krate, format!("the table of crates in {PAGE} has no row for `{krate}/`"), "add one");
             continue;
         };
         for dependency in direct.keys().filter_map(|name| name.strip_prefix(PREFIX)) {
@@ -97,7 +97,7 @@ fn compare(crates: &Crates, ours: &[String], directions: &Directions) -> Vec<Fau
                 let problem = format!(
                     "`{krate}` must not depend on `{dependency}`: its row in {PAGE} does not name it"
                 );
-                fault(krate, problem, "reverse the dependency, or change the row");
+                violation(krate, problem, "reverse the dependency, or change the row");
             }
         }
     }
@@ -106,7 +106,7 @@ fn compare(crates: &Crates, ours: &[String], directions: &Directions) -> Vec<Fau
             if let Some(path) = shortest_path(crates, &format!("{PREFIX}{krate}"), name) {
                 let problem =
                     format!("`{krate}` must not depend on `{name}` ({}): {reason}", path.join(" -> "));
-                fault(krate, problem, "remove a dependency of this chain");
+                violation(krate, problem, "remove a dependency of this chain");
             }
         }
     }
@@ -114,10 +114,10 @@ fn compare(crates: &Crates, ours: &[String], directions: &Directions) -> Vec<Fau
         if !for_tests && name != RING_DEPENDENCY {
             let problem =
                 format!("`ring` must not depend on `{name}`: it uses only std and {RING_DEPENDENCY}");
-            fault("ring", problem, "remove the dependency");
+            violation("ring", problem, "remove the dependency");
         }
     }
-    faults
+    violations
 }
 
 #[cfg(test)]
@@ -127,15 +127,15 @@ mod tests {
     /// The violations with a table that has no row for `extras`, and in which only the operator may depend on another
     /// crate.
     fn lines(edges: &[(&str, &[&str])]) -> Vec<String> {
-        let mut directions: Directions =
+        let mut dependencies: AllowedDependencies =
             ["ring", "group", "process"].map(|krate| (krate.to_owned(), BTreeSet::new())).into();
-        directions.insert("operator".to_owned(), BTreeSet::from(["process".to_owned()]));
+        dependencies.insert("operator".to_owned(), BTreeSet::from(["process".to_owned()]));
         let direct = |to: &[&str]| to.iter().map(|name| ((*name).to_owned(), false)).collect();
         let crates = edges.iter().map(|(from, to)| ((*from).to_owned(), direct(to))).collect();
         // A third-party crate may have the same prefix.
         let ours: Vec<String> =
             edges.iter().map(|(from, _)| (*from).to_owned()).filter(|from| from != "groupcache-pb").collect();
-        compare(&crates, &ours, &directions).iter().map(ToString::to_string).collect()
+        compare(&crates, &ours, &dependencies).iter().map(ToString::to_string).collect()
     }
 
     #[test]

@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::tidy::fault::Fault;
 use crate::tidy::imports::{self, Import, Target};
 use crate::tidy::tree::Tree;
+use crate::tidy::violation::Violation;
 
 type Module = Vec<String>;
 
 /// The imports between the modules of one compilation unit, each with its file and line.
 type Graph = BTreeMap<Module, BTreeMap<Module, (String, usize)>>;
 
-pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
-    graphs(tree).values().flat_map(faults).collect()
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
+    graphs(tree).values().flat_map(violations).collect()
 }
 
 fn graphs(tree: &Tree) -> BTreeMap<String, Graph> {
@@ -42,8 +42,8 @@ fn target(import: &Import, known: &BTreeSet<Module>) -> Option<Module> {
     (1..=path.len()).rev().map(|length| path[..length].to_vec()).find(|module| known.contains(module))
 }
 
-fn faults(graph: &Graph) -> Vec<Fault> {
-    let mut faults = Vec::new();
+fn violations(graph: &Graph) -> Vec<Violation> {
+    let mut violations = Vec::new();
     let mut reported = BTreeSet::new();
     for start in graph.keys().filter(|start| !reported.contains(*start)).cloned().collect::<Vec<_>>() {
         let Some(cycle) = shortest_cycle(graph, &start) else { continue };
@@ -53,10 +53,15 @@ fn faults(graph: &Graph) -> Vec<Fault> {
         let (file, line) = &graph[&cycle[0]][&cycle[1]];
         let names: Vec<String> = cycle.iter().map(|module| module.join("::")).collect();
         let problem = format!("these modules import each other in a cycle: {}", names.join(" -> "));
-        faults.push(Fault::new(file, *line, problem, "move the shared code into a module that both import"));
+        violations.push(Violation::new(
+            file,
+            *line,
+            problem,
+            "move the shared code into a module that both import",
+        ));
         reported.extend(cycle);
     }
-    faults
+    violations
 }
 
 /// The shortest cycle through `start`, by breadth-first search.
@@ -106,10 +111,10 @@ mod tests {
             ("crates/group/src/c.rs", "//! A.\n\nuse crate::a::A;\n"),
         ]);
 
-        let faults = check(&tree);
+        let violations = check(&tree);
 
-        assert_eq!(faults.len(), 1, "{faults:?}");
-        assert!(faults[0].to_string().contains(
+        assert_eq!(violations.len(), 1, "{violations:?}");
+        assert!(violations[0].to_string().contains(
             "crates/group/src/a.rs:2: these modules import each other in a cycle: a -> b -> c -> a"
         ));
     }

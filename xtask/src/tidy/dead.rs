@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::tidy::fault::Fault;
 use crate::tidy::tree::{File, Tree, parts_of_crate};
+use crate::tidy::violation::Violation;
 
-pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let mut declared = BTreeSet::new();
     for (file, syntax) in tree.rust() {
         declare(&folder_of_modules(&file.path), &file.path, &syntax.items, &mut declared);
@@ -16,7 +16,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
         .filter(dead)
         .map(|file| {
             let remedy = "declare it with `mod`, or delete it";
-            Fault::new(&file.path, 1, "no `mod` declares this file, so it is not compiled", remedy)
+            Violation::new(&file.path, 1, "no `mod` declares this file, so it is not compiled", remedy)
         })
         .collect()
 }
@@ -81,10 +81,14 @@ mod tests {
             ("crates/ring/src/hash/tests.rs", "//! A.\n"),
         ]);
 
-        let faults = check(&tree);
+        let violations = check(&tree);
 
-        assert_eq!(faults.len(), 1);
-        assert!(faults[0].to_string().starts_with("crates/ring/src/hash/tests.rs:1:"), "{}", faults[0]);
+        assert_eq!(violations.len(), 1);
+        assert!(
+            violations[0].to_string().starts_with("crates/ring/src/hash/tests.rs:1:"),
+            "{}",
+            violations[0]
+        );
     }
 
     #[test]

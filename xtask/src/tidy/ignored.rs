@@ -2,20 +2,20 @@
 
 use syn::visit::{self, Visit};
 
-use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;
+use crate::tidy::violation::Violation;
 
-pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
-    let mut faults = Vec::new();
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
+    let mut violations = Vec::new();
     for (file, syntax) in tree.rust() {
-        Attributes { path: &file.path, faults: &mut faults }.visit_file(syntax);
+        Attributes { path: &file.path, violations: &mut violations }.visit_file(syntax);
     }
-    faults
+    violations
 }
 
 struct Attributes<'a> {
     path: &'a str,
-    faults: &'a mut Vec<Fault>,
+    violations: &'a mut Vec<Violation>,
 }
 
 impl<'a> Visit<'a> for Attributes<'_> {
@@ -23,7 +23,7 @@ impl<'a> Visit<'a> for Attributes<'_> {
         if attribute.path().is_ident("ignore") {
             let line = attribute.pound_token.spans[0].start().line;
             let remedy = "make it run in its tier, or assert what happens today and say why that is wrong";
-            self.faults.push(Fault::new(self.path, line, "an ignored test never runs", remedy));
+            self.violations.push(Violation::new(self.path, line, "an ignored test never runs", remedy));
         }
         visit::visit_attribute(self, attribute);
     }
@@ -37,9 +37,9 @@ mod tests {
     fn an_ignored_test_is_found_with_and_without_a_reason() {
         let text = "//! A.\n#[test]\n#[ignore]\nfn a() {}\n#[test]\n#[ignore = \"slow\"]\nfn b() {}\n";
 
-        let faults = check(&Tree::of(&[("crates/ring/src/a.rs", text)]));
+        let violations = check(&Tree::of(&[("crates/ring/src/a.rs", text)]));
 
-        assert_eq!(faults.len(), 2);
-        assert!(faults[1].to_string().starts_with("crates/ring/src/a.rs:6:"), "{}", faults[1]);
+        assert_eq!(violations.len(), 2);
+        assert!(violations[1].to_string().starts_with("crates/ring/src/a.rs:6:"), "{}", violations[1]);
     }
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use syn::visit::{self, Visit};
 
-use crate::tidy::fault::Fault;
-use crate::tidy::tree::{File, Place, Tree};
+use crate::tidy::tree::{File, Location, Tree};
+use crate::tidy::violation::Violation;
 
 /// One path in the code: `use a::b`, or `a::b()` in an expression.
 #[derive(Clone, Debug)]
@@ -13,7 +13,7 @@ pub(crate) struct Import {
     /// The file with the path.
     pub(crate) file: String,
     pub(crate) line: usize,
-    pub(crate) from: Place,
+    pub(crate) from: Location,
     pub(crate) to: Target,
     /// Whether the path is inside `#[cfg(test)]` or a file of tests.
     pub(crate) in_test: bool,
@@ -32,7 +32,7 @@ pub(crate) enum Target {
 pub(crate) fn of(tree: &Tree) -> Vec<Import> {
     let mut imports = Vec::new();
     for (file, syntax) in tree.rust() {
-        let Some(from) = file.place() else { continue };
+        let Some(from) = file.location() else { continue };
         let children = vec![declared(&syntax.items)];
         let (current, in_test) = (from.module.clone(), from.is_test());
         let mut paths = Paths { file, current, children, in_test, from, found: &mut imports };
@@ -45,19 +45,19 @@ pub(crate) fn of(tree: &Tree) -> Vec<Import> {
 pub(crate) fn modules(tree: &Tree) -> BTreeMap<String, BTreeSet<Vec<String>>> {
     let mut modules: BTreeMap<String, BTreeSet<Vec<String>>> = BTreeMap::new();
     for (file, syntax) in tree.rust() {
-        let Some(place) = file.place() else { continue };
-        let unit = modules.entry(place.unit).or_default();
-        if place.module.is_empty() {
+        let Some(location) = file.location() else { continue };
+        let unit = modules.entry(location.unit).or_default();
+        if location.module.is_empty() {
             unit.extend(declared(&syntax.items).into_iter().map(|name| vec![name]));
         } else {
-            unit.insert(place.module);
+            unit.insert(location.module);
         }
     }
     modules
 }
 
 /// Finds imports that go through the importing crate's root.
-pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let modules = modules(tree);
     let through_root = |import: &Import| {
         let Target::Inside(path) = &import.to else { return None };
@@ -70,14 +70,14 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
             return None;
         }
         let problem = format!("`{name}` is imported through the crate's root");
-        Some(Fault::new(&import.file, import.line, problem, "import it from the module that defines it"))
+        Some(Violation::new(&import.file, import.line, problem, "import it from the module that defines it"))
     };
     of(tree).iter().filter_map(through_root).collect()
 }
 
 struct Paths<'a> {
     file: &'a File,
-    from: Place,
+    from: Location,
     /// The module of the visited code, with modules that are declared in the file.
     current: Vec<String>,
     /// The modules that the visited code and the code around it declare, the innermost last: a path may begin with one.

@@ -1,7 +1,7 @@
 //! Rule: limits on file length and comment width. Clippy checks function length.
 
-use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;
+use crate::tidy::violation::Violation;
 
 /// A longer file does more than one thing.
 const MAX_FILE_LINES: usize = 400;
@@ -9,22 +9,22 @@ const MAX_FILE_LINES: usize = 400;
 /// rustfmt wraps only code, so this rule checks the comments.
 const MAX_COMMENT_COLUMNS: usize = 120;
 
-pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
-    let mut faults = Vec::new();
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
+    let mut violations = Vec::new();
     for (file, _) in tree.rust() {
         let lines: Vec<&str> = file.text.lines().collect();
         if lines.len() > MAX_FILE_LINES {
             let problem = format!("the file has {} lines, the limit is {MAX_FILE_LINES}", lines.len());
-            faults.push(Fault::new(&file.path, MAX_FILE_LINES + 1, problem, "split it by topic"));
+            violations.push(Violation::new(&file.path, MAX_FILE_LINES + 1, problem, "split it by topic"));
         }
         let wide =
             |line: &str| line.trim_start().starts_with("//") && line.chars().count() > MAX_COMMENT_COLUMNS;
-        faults.extend(lines.iter().enumerate().filter(|(_, line)| wide(line)).map(|(at, _)| {
+        violations.extend(lines.iter().enumerate().filter(|(_, line)| wide(line)).map(|(at, _)| {
             let problem = format!("a comment is wider than {MAX_COMMENT_COLUMNS} columns");
-            Fault::new(&file.path, at + 1, problem, "wrap it")
+            Violation::new(&file.path, at + 1, problem, "wrap it")
         }));
     }
-    faults
+    violations
 }
 
 #[cfg(test)]

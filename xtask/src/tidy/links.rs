@@ -2,22 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;
+use crate::tidy::violation::Violation;
 
 /// Prefixes of links that leave the repository. They are not checked.
 const EXTERNAL: [&str; 3] = ["https://", "http://", "mailto:"];
 
-pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
-    let mut faults = Vec::new();
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
+    let mut violations = Vec::new();
     for file in tree.files.iter().filter(|file| file.path.ends_with(".md")) {
         for (line, target) in links(&file.text) {
             if let Some(problem) = problem(tree, &file.path, &target) {
-                faults.push(Fault::new(&file.path, line, problem, "correct the link"));
+                violations.push(Violation::new(&file.path, line, problem, "correct the link"));
             }
         }
     }
-    faults
+    violations
 }
 
 /// Describes why a link is broken, or returns `None` if it is valid.

@@ -2,15 +2,15 @@
 
 use std::env;
 
-use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;
+use crate::tidy::violation::Violation;
 
 /// Directories with the homes of users.
 const HOMES: [&str; 2] = ["/home/", "/Users/"];
 /// Users in images and in examples of pages, not on a developer's machine.
 const ALLOWED_USERS: [&str; 2] = ["nonroot", "you"];
 
-pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let home = env::var("HOME").unwrap_or_default();
     let own: Vec<String> = [tree.root.as_str(), &home]
         .iter()
@@ -18,12 +18,12 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
         .filter(|folder| folder.len() > 2)
         .map(|folder| format!("{}/", folder.trim_end_matches('/')))
         .collect();
-    let mut faults = Vec::new();
+    let mut violations = Vec::new();
     for file in &tree.files {
         for (index, line) in file.text.lines().enumerate() {
             if own.iter().any(|folder| line.contains(folder.as_str())) || names_a_home(line) {
                 let remedy = "write a path relative to the workspace, or `~` for a home";
-                faults.push(Fault::new(
+                violations.push(Violation::new(
                     &file.path,
                     index + 1,
                     "this path exists only on one machine",
@@ -32,7 +32,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
             }
         }
     }
-    faults
+    violations
 }
 
 fn names_a_home(line: &str) -> bool {

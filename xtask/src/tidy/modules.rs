@@ -1,8 +1,8 @@
 //! Rule: certain modules do not import each other, or certain parts of other crates and of std.
 
-use crate::tidy::fault::Fault;
 use crate::tidy::imports::{self, Import, Target};
-use crate::tidy::tree::{Place, Tree};
+use crate::tidy::tree::{Location, Tree};
+use crate::tidy::violation::Violation;
 
 /// Sibling modules that must not import each other. Only `joined_by` combines them.
 struct Independent {
@@ -72,31 +72,31 @@ const RESTRICTED: &[Restricted] = &[
     },
 ];
 
-pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let imports: Vec<Import> = imports::of(tree).into_iter().filter(|import| !import.in_test).collect();
-    let mut faults: Vec<Fault> = imports
+    let mut violations: Vec<Violation> = imports
         .iter()
         .flat_map(|import| INDEPENDENT.iter().filter_map(|rule| sibling_import(rule, import)))
         .collect();
-    faults.extend(
+    violations.extend(
         imports.iter().flat_map(|import| RESTRICTED.iter().filter_map(|rule| forbidden_path(rule, import))),
     );
-    faults.extend(stale_rules(tree));
-    faults
+    violations.extend(stale_rules(tree));
+    violations
 }
 
-fn sibling_import(rule: &Independent, import: &Import) -> Option<Fault> {
+fn sibling_import(rule: &Independent, import: &Import) -> Option<Violation> {
     let Target::Inside(path) = &import.to else { return None };
     let from = import.from.module.first().filter(|_| import.from.unit == rule.unit)?;
     let to = path.first()?;
     let both = [from, to].iter().all(|name| rule.modules.contains(&name.as_str()));
     (both && from != to).then(|| {
         let problem = format!("`{from}` imports from `{to}`, but the two must be independent");
-        Fault::new(&import.file, import.line, problem, format!("use both in `{}`", rule.joined_by))
+        Violation::new(&import.file, import.line, problem, format!("use both in `{}`", rule.joined_by))
     })
 }
 
-fn forbidden_path(rule: &Restricted, import: &Import) -> Option<Fault> {
+fn forbidden_path(rule: &Restricted, import: &Import) -> Option<Violation> {
     let Target::Outside(path) = &import.to else { return None };
     if import.from.unit != rule.unit || !belongs(&import.from, rule.module) {
         return None;
@@ -106,11 +106,11 @@ fn forbidden_path(rule: &Restricted, import: &Import) -> Option<Fault> {
         rule.forbidden.iter().find(|prefix| path == **prefix || path.starts_with(&format!("{prefix}::")))?;
     let problem = format!("`{}` must not use `{forbidden}`", import.from.module.join("::"));
     let remedy = format!("make the value a parameter: {}", rule.reason);
-    Some(Fault::new(&import.file, import.line, problem, remedy))
+    Some(Violation::new(&import.file, import.line, problem, remedy))
 }
 
-fn belongs(place: &Place, module: &str) -> bool {
-    module.is_empty() || place.module.starts_with(&path(module))
+fn belongs(location: &Location, module: &str) -> bool {
+    module.is_empty() || location.module.starts_with(&path(module))
 }
 
 /// The parts of a module's path, such as `report::status`.
@@ -119,7 +119,7 @@ fn path(module: &str) -> Vec<String> {
 }
 
 /// Finds rules that name a module that no longer exists, and so check nothing.
-fn stale_rules(tree: &Tree) -> Vec<Fault> {
+fn stale_rules(tree: &Tree) -> Vec<Violation> {
     let known = imports::modules(tree);
     let named = INDEPENDENT
         .iter()
@@ -133,7 +133,7 @@ fn stale_rules(tree: &Tree) -> Vec<Fault> {
         })
         .map(|(unit, module)| {
             let problem = format!("a rule names the module `{module}` of {unit}, which does not exist");
-            Fault::new("xtask/src/tidy/modules.rs", 1, problem, "correct the rule, or remove it")
+            Violation::new("xtask/src/tidy/modules.rs", 1, problem, "correct the rule, or remove it")
         })
         .collect()
 }
@@ -171,13 +171,13 @@ mod tests {
 
     #[test]
     fn a_rule_for_a_missing_module_is_found() {
-        let faults = check(&Tree::of(&[("crates/group/src/hot.rs", "//! A.\n")]));
+        let violations = check(&Tree::of(&[("crates/group/src/hot.rs", "//! A.\n")]));
 
         assert!(
-            faults
-                .iter()
-                .any(|fault| fault.to_string().contains("names the module `flight` of crates/group/src")),
-            "{faults:?}"
+            violations.iter().any(|violation| violation
+                .to_string()
+                .contains("names the module `flight` of crates/group/src")),
+            "{violations:?}"
         );
     }
 }

@@ -1,21 +1,31 @@
 //! Rule: no file, directory or module has a meaningless name such as `util`, and there is no `mod.rs`.
 
-use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;
+use crate::tidy::violation::Violation;
 
 /// Names that do not say what is in a file.
 const MEANINGLESS: [&str; 6] = ["util", "utils", "common", "helper", "helpers", "misc"];
 
-pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
-    let mut faults = Vec::new();
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
+    let mut violations = Vec::new();
     for path in &tree.paths {
         let name = path.rsplit('/').next().unwrap_or(path);
         if name == "mod.rs" {
-            faults.push(Fault::new(path, 1, "the file is a mod.rs", "name it `x.rs` beside the folder `x/`"));
+            violations.push(Violation::new(
+                path,
+                1,
+                "the file is a mod.rs",
+                "name it `x.rs` beside the folder `x/`",
+            ));
         }
         let stem = name.split('.').next().unwrap_or(name);
         if MEANINGLESS.contains(&stem) {
-            faults.push(Fault::new(path, 1, format!("the name {stem:?} is meaningless"), "name the content"));
+            violations.push(Violation::new(
+                path,
+                1,
+                format!("the name {stem:?} is meaningless"),
+                "name the content",
+            ));
         }
     }
     for (file, syntax) in tree.rust() {
@@ -25,7 +35,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
                 && MEANINGLESS.iter().any(|name| module.ident == name)
             {
                 let problem = format!("the module name {:?} is meaningless", module.ident.to_string());
-                faults.push(Fault::new(
+                violations.push(Violation::new(
                     &file.path,
                     module.ident.span().start().line,
                     problem,
@@ -34,7 +44,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
             }
         }
     }
-    faults
+    violations
 }
 
 #[cfg(test)]

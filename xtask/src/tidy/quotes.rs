@@ -1,13 +1,13 @@
 //! Rule: code blocks in certain pages are exact copies of files in this repository.
 
-use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;
+use crate::tidy::violation::Violation;
 
 /// The pages, and the languages of their blocks, to which the rule applies.
 const PAGES: [&str; 4] = ["README.md", "docs/clients.md", "docs/from-go.md", "docs/your-own-loader.md"];
 const LANGUAGES: [&str; 4] = ["go", "python", "yaml", "json"];
 
-pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
+pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let pages = tree.files.iter().filter(|file| PAGES.contains(&file.path.as_str()));
     let blocks = pages.flat_map(|page| blocks(&page.text).into_iter().map(move |block| (page, block)));
     blocks
@@ -15,7 +15,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Fault> {
         .filter(|(_, block)| !tree.files.iter().any(|file| file.text == block.text))
         .map(|(page, block)| {
             let problem = format!("this {} block matches no file in the repository", block.language);
-            Fault::new(
+            Violation::new(
                 &page.path,
                 block.line,
                 problem,
@@ -60,15 +60,15 @@ pub(crate) fn blocks(text: &str) -> Vec<Block<'_>> {
 mod tests {
     use super::*;
 
-    fn faults(file: &str) -> usize {
+    fn violations(file: &str) -> usize {
         let page = "text\n```yaml\nname: a\n```\n```sh\nrm it\n```\n";
         check(&Tree::of(&[(PAGES[0], page), ("examples/a.yaml", file)])).len()
     }
 
     #[test]
     fn a_block_that_differs_from_its_file_is_found() {
-        assert_eq!(faults("name: a\n"), 0);
-        assert_eq!(faults("name: b\n"), 1);
+        assert_eq!(violations("name: a\n"), 0);
+        assert_eq!(violations("name: b\n"), 1);
     }
 
     #[test]

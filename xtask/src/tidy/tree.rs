@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use walkdir::WalkDir;
 
-use crate::tidy::fault::Fault;
+use crate::tidy::violation::Violation;
 
 /// Directories to which the rules do not apply.
 const SKIPPED_FOLDERS: [&str; 3] = [".git", "target", "generated"];
@@ -34,7 +34,7 @@ pub(crate) struct File {
 
 /// The location of a Rust file in its crate's module tree.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     /// The library, binary or test that the file is compiled into: `crates/group/src`, `e2e/tests/process`,
     /// `crds/src/bin/crdgen`.
     pub(crate) unit: String,
@@ -81,10 +81,10 @@ impl Tree {
     }
 
     /// The violations of Rust files that do not parse.
-    pub(crate) fn unreadable(&self) -> Vec<Fault> {
+    pub(crate) fn unreadable(&self) -> Vec<Violation> {
         let broken = |file: &File| {
             let error = file.rust.as_ref()?.as_ref().err()?;
-            Some(Fault::new(
+            Some(Violation::new(
                 &file.path,
                 error.span().start().line,
                 format!("does not parse ({error})"),
@@ -101,12 +101,12 @@ impl File {
         Self { path: path.to_owned(), text, rust }
     }
 
-    pub(crate) fn place(&self) -> Option<Place> {
-        Place::of(&self.path)
+    pub(crate) fn location(&self) -> Option<Location> {
+        Location::of(&self.path)
     }
 }
 
-impl Place {
+impl Location {
     /// Derives the location from a path. Returns `None` for files outside `src`, `tests`, `examples` and `benches`.
     pub(crate) fn of(path: &str) -> Option<Self> {
         let parts: Vec<&str> = path.strip_suffix(".rs")?.split('/').collect();
@@ -153,16 +153,24 @@ mod tests {
             ("e2e/tests/kubernetes/herd.rs", "e2e/tests/kubernetes", "herd"),
             ("crates/group/tests/cluster.rs", "crates/group/tests/cluster", ""),
         ] {
-            let place = Place::of(path).unwrap();
-            assert_eq!((place.unit.as_str(), place.module.join("::").as_str()), (unit, module), "{path}");
+            let location = Location::of(path).unwrap();
+            assert_eq!(
+                (location.unit.as_str(), location.module.join("::").as_str()),
+                (unit, module),
+                "{path}"
+            );
         }
-        assert_eq!(Place::of("docs/example.rs"), None);
+        assert_eq!(Location::of("docs/example.rs"), None);
     }
 
     #[test]
-    fn rust_that_does_not_parse_is_a_fault() {
-        let faults = Tree::of(&[("crates/ring/src/a.rs", "//! A.\n\nfn {")]).unreadable();
+    fn rust_that_does_not_parse_is_a_violation() {
+        let violations = Tree::of(&[("crates/ring/src/a.rs", "//! A.\n\nfn {")]).unreadable();
 
-        assert!(faults[0].to_string().starts_with("crates/ring/src/a.rs:3: does not parse"), "{}", faults[0]);
+        assert!(
+            violations[0].to_string().starts_with("crates/ring/src/a.rs:3: does not parse"),
+            "{}",
+            violations[0]
+        );
     }
 }

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use crate::cluster::cgroup::Cgroups;
-use crate::cluster::daemon::{self, Daemon, Program};
+use crate::cluster::daemon::{self, Component, Daemon};
 use crate::cluster::plan::{NodePlan, Plan};
 use crate::cluster::{certificates, control_plane, network, node};
 use crate::images::archive::{self, Archive, Content};
@@ -73,17 +73,17 @@ pub(crate) fn make_ready(plan: &Plan, tools: &KubernetesTools, progress: &Progre
 ///
 /// # Errors
 /// When a component does not start, or the cluster is not Ready in time.
-pub(crate) fn mend(plan: &Plan, tools: &KubernetesTools, progress: &Progress) -> Result<Vec<String>> {
+pub(crate) fn repair(plan: &Plan, tools: &KubernetesTools, progress: &Progress) -> Result<Vec<String>> {
     let daemons = daemon::all(&plan.paths());
     let mut boot = Boot { plan, tools, cgroups: Cgroups::detect()?, daemons };
     let mut restarted = Vec::new();
-    for program in programs(plan, tools)? {
-        if boot.daemons.iter().any(|daemon| daemon.name == program.name && daemon.is_running()) {
+    for component in components(plan, tools)? {
+        if boot.daemons.iter().any(|daemon| daemon.name == component.name && daemon.is_running()) {
             continue;
         }
-        boot.daemons.retain(|daemon| daemon.name != program.name);
-        restarted.push(program.name.clone());
-        boot.start(program)?;
+        boot.daemons.retain(|daemon| daemon.name != component.name);
+        restarted.push(component.name.clone());
+        boot.start(component)?;
     }
     if let Some(ended) = boot.daemons.iter().find(|daemon| !daemon.is_running()) {
         bail!(
@@ -97,18 +97,18 @@ pub(crate) fn mend(plan: &Plan, tools: &KubernetesTools, progress: &Progress) ->
 
 /// All restartable components, in start order. Excludes the API proxy (`host-door`), whose listener closes when it
 /// exits.
-fn programs(plan: &Plan, tools: &KubernetesTools) -> Result<Vec<Program>> {
-    let mut programs = vec![control_plane::etcd(plan)?, control_plane::api_server(plan, tools)];
+fn components(plan: &Plan, tools: &KubernetesTools) -> Result<Vec<Component>> {
+    let mut components = vec![control_plane::etcd(plan)?, control_plane::api_server(plan, tools)];
     for node in plan.all_nodes() {
-        programs.push(node::containerd(plan, &node)?);
+        components.push(node::containerd(plan, &node)?);
     }
-    programs.push(control_plane::controller_manager(plan, tools));
-    programs.push(control_plane::scheduler(plan, tools));
-    programs.push(control_plane::coredns(plan, tools));
+    components.push(control_plane::controller_manager(plan, tools));
+    components.push(control_plane::scheduler(plan, tools));
+    components.push(control_plane::coredns(plan, tools));
     for node in plan.all_nodes() {
-        programs.extend([node::kubelet(plan, &node, tools), node::proxy(plan, &node, tools)]);
+        components.extend([node::kubelet(plan, &node, tools), node::proxy(plan, &node, tools)]);
     }
-    Ok(programs)
+    Ok(components)
 }
 
 impl Boot<'_> {
@@ -127,7 +127,7 @@ impl Boot<'_> {
     fn start_api_server(&mut self, listener: TcpListener) -> Result<()> {
         self.start(control_plane::etcd(self.plan)?)?;
         self.start(control_plane::api_server(self.plan, self.tools))?;
-        self.start(control_plane::host_door(self.plan, listener)?)?;
+        self.start(control_plane::api_proxy(self.plan, listener)?)?;
         for node in self.plan.all_nodes() {
             self.start(node::containerd(self.plan, &node)?)?;
         }
@@ -192,8 +192,8 @@ impl Boot<'_> {
         run::output(&mut command).map(|_| ())
     }
 
-    fn start(&mut self, program: Program) -> Result<()> {
-        self.daemons.push(daemon::start(program, &self.plan.paths(), &self.cgroups)?);
+    fn start(&mut self, component: Component) -> Result<()> {
+        self.daemons.push(daemon::start(component, &self.plan.paths(), &self.cgroups)?);
         Ok(())
     }
 

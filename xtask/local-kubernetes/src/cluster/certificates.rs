@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn every_program_and_node_has_a_different_token() {
+    fn every_component_and_node_has_a_different_token() {
         let plan = Plan::new("some", 0, 2).unwrap();
 
         let identities = identities(&plan).unwrap();

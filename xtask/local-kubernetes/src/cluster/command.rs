@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
 
-use crate::cluster::{Cluster, DEFAULT_NAME, door, registry, status};
+use crate::cluster::{Cluster, DEFAULT_NAME, api_proxy, registry, status};
 use crate::output::Output;
 use crate::progress::Progress;
 use crate::tools::run;
@@ -93,7 +93,7 @@ pub fn run(command: ClusterCommand, progress: &Progress) -> Result<()> {
         }
         Action::Down { keep_logs } => Cluster::down(name, keep_logs, progress),
         Action::Mend => {
-            match Cluster::mend(name, progress)?.as_slice() {
+            match Cluster::repair(name, progress)?.as_slice() {
                 [] => progress.say("all components are running"),
                 restarted => progress.say(&format!("restarted: {}", restarted.join(", "))),
             }
@@ -123,6 +123,6 @@ pub fn run(command: ClusterCommand, progress: &Progress) -> Result<()> {
         Action::Helm { arguments } => {
             run::inherit_terminal(Cluster::find(name, progress)?.helm().args(arguments))
         }
-        Action::HostDoor { target } => door::serve(&target),
+        Action::HostDoor { target } => api_proxy::serve(&target),
     }
 }

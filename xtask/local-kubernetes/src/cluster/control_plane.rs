@@ -9,7 +9,7 @@ use std::process::Stdio;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use crate::cluster::daemon::Program;
+use crate::cluster::daemon::Component;
 use crate::cluster::plan::Plan;
 use crate::tools::KubernetesTools;
 use crate::tools::host;
@@ -27,10 +27,10 @@ pub(crate) fn write_files(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn etcd(plan: &Plan) -> Result<Program> {
+pub(crate) fn etcd(plan: &Plan) -> Result<Component> {
     let data = plan.paths().state.join("etcd");
     let path = host::find_program("etcd").context("etcd is not installed")?;
-    Ok(Program::new("etcd", &plan.control_plane_namespace(), path)
+    Ok(Component::new("etcd", &plan.control_plane_namespace(), path)
         .argument(format!("--data-dir={}", data.display()))
         .argument("--listen-client-urls=http://127.0.0.1:2379")
         .argument("--advertise-client-urls=http://127.0.0.1:2379")
@@ -39,11 +39,11 @@ pub(crate) fn etcd(plan: &Plan) -> Result<Program> {
         .argument("--unsafe-no-fsync"))
 }
 
-pub(crate) fn api_server(plan: &Plan, tools: &KubernetesTools) -> Program {
+pub(crate) fn api_server(plan: &Plan, tools: &KubernetesTools) -> Component {
     let state = plan.paths().state;
     let file = |name: &str| state.join(name).display().to_string();
     let audit = plan.paths().logs.join("audit.log");
-    Program::new("kube-apiserver", &plan.control_plane_namespace(), tools.components.join("kube-apiserver"))
+    Component::new("kube-apiserver", &plan.control_plane_namespace(), tools.components.join("kube-apiserver"))
         .argument("--etcd-servers=http://127.0.0.1:2379")
         .argument(format!("--advertise-address={}", plan.control_plane()))
         .argument("--bind-address=0.0.0.0")
@@ -69,11 +69,11 @@ pub(crate) fn api_server(plan: &Plan, tools: &KubernetesTools) -> Program {
         .argument("--profiling=false")
 }
 
-pub(crate) fn controller_manager(plan: &Plan, tools: &KubernetesTools) -> Program {
+pub(crate) fn controller_manager(plan: &Plan, tools: &KubernetesTools) -> Component {
     let state = plan.paths().state;
     let file = |name: &str| state.join(name).display().to_string();
     let name = "kube-controller-manager";
-    Program::new(name, &plan.control_plane_namespace(), tools.components.join(name))
+    Component::new(name, &plan.control_plane_namespace(), tools.components.join(name))
         .argument(format!("--kubeconfig={}", file("kube-controller-manager.kubeconfig")))
         .argument("--use-service-account-credentials=true")
         .argument(format!("--root-ca-file={}", file("ca.pem")))
@@ -86,10 +86,10 @@ pub(crate) fn controller_manager(plan: &Plan, tools: &KubernetesTools) -> Progra
         .argument("--node-monitor-grace-period=20s")
 }
 
-pub(crate) fn scheduler(plan: &Plan, tools: &KubernetesTools) -> Program {
+pub(crate) fn scheduler(plan: &Plan, tools: &KubernetesTools) -> Component {
     let state = plan.paths().state;
     let name = "kube-scheduler";
-    Program::new(name, &plan.control_plane_namespace(), tools.components.join(name))
+    Component::new(name, &plan.control_plane_namespace(), tools.components.join(name))
         .argument(format!("--kubeconfig={}", state.join("kube-scheduler.kubeconfig").display()))
         .argument(format!("--cert-dir={}", state.join("scheduler").display()))
         .argument("--bind-address=127.0.0.1")
@@ -98,8 +98,8 @@ pub(crate) fn scheduler(plan: &Plan, tools: &KubernetesTools) -> Program {
 
 /// CoreDNS runs next to the control plane instead of in a pod, so that it keeps working when a test disconnects or
 /// drains a node.
-pub(crate) fn coredns(plan: &Plan, tools: &KubernetesTools) -> Program {
-    Program::new("coredns", &plan.control_plane_namespace(), tools.coredns.clone())
+pub(crate) fn coredns(plan: &Plan, tools: &KubernetesTools) -> Component {
+    Component::new("coredns", &plan.control_plane_namespace(), tools.coredns.clone())
         .argument("-conf")
         .argument(plan.paths().state.join("Corefile"))
 }
@@ -109,17 +109,17 @@ pub(crate) fn coredns(plan: &Plan, tools: &KubernetesTools) -> Program {
 ///
 /// # Errors
 /// When the running binary cannot be copied.
-pub(crate) fn host_door(plan: &Plan, listener: TcpListener) -> Result<Program> {
+pub(crate) fn api_proxy(plan: &Plan, listener: TcpListener) -> Result<Component> {
     // The cluster runs a copy of this binary, because the target directory may be cleaned. `/proc/self/exe` is the
     // running binary even if a new build has replaced its file.
     let copy: PathBuf = plan.paths().state.join("host-door");
     fs::copy("/proc/self/exe", &copy).with_context(|| format!("writing {}", copy.display()))?;
-    let mut program = Program::new("host-door", &plan.control_plane_namespace(), copy)
+    let mut component = Component::new("host-door", &plan.control_plane_namespace(), copy)
         .argument("cluster")
         .argument("host-door")
         .argument(format!("{}:6443", plan.control_plane()));
-    program.input = Stdio::from(OwnedFd::from(listener));
-    Ok(program)
+    component.input = Stdio::from(OwnedFd::from(listener));
+    Ok(component)
 }
 
 /// Logs all requests without their bodies, except health checks and the heartbeats of nodes.

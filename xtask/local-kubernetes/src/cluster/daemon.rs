@@ -24,7 +24,7 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 const QUOTED_LINES: usize = 8;
 
 /// A component to start.
-pub(crate) struct Program {
+pub(crate) struct Component {
     /// A unique name in the cluster, also for the pid file and the log.
     pub(crate) name: String,
     pub(crate) namespace: String,
@@ -34,7 +34,7 @@ pub(crate) struct Program {
     pub(crate) input: Stdio,
 }
 
-impl Program {
+impl Component {
     pub(crate) fn new(name: impl Into<String>, namespace: &str, path: PathBuf) -> Self {
         Self {
             name: name.into(),
@@ -65,31 +65,31 @@ pub(crate) struct Daemon {
 ///
 /// # Errors
 /// When the component does not start, or its pid file cannot be written.
-pub(crate) fn start(program: Program, paths: &Paths, cgroups: &Cgroups) -> Result<Daemon> {
-    let log = paths.logs.join(format!("{}.log", program.name));
+pub(crate) fn start(component: Component, paths: &Paths, cgroups: &Cgroups) -> Result<Daemon> {
+    let log = paths.logs.join(format!("{}.log", component.name));
     let output = File::options().create(true).append(true).open(&log)?;
-    let inner = network::enter(&program.namespace, &program.path);
+    let inner = network::enter(&component.namespace, &component.path);
     let mut child = Command::new("setsid")
         .arg(inner.get_program())
         .args(inner.get_args())
-        .args(&program.arguments)
+        .args(&component.arguments)
         // The components must not inherit proxy settings or Go's variables from the user's shell.
         .env_clear()
         .env("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
         .current_dir("/")
-        .stdin(program.input)
+        .stdin(component.input)
         .stdout(output.try_clone()?)
         .stderr(output)
         .spawn()
-        .with_context(|| format!("starting {}", program.path.display()))?;
+        .with_context(|| format!("starting {}", component.path.display()))?;
     let daemon = cgroups
         .enter(&paths.cgroup.join(GROUP), child.id())
         .and_then(|()| start_time(child.id()).context("the process has exited"))
         .with_context(|| {
             let end = run::last_lines(&log, QUOTED_LINES);
-            format!("{} did not start. The end of {}:\n{end}", program.name, log.display())
+            format!("{} did not start. The end of {}:\n{end}", component.name, log.display())
         })
-        .and_then(|started| write_pid_file(Daemon { name: program.name, pid: child.id(), started }, paths));
+        .and_then(|started| write_pid_file(Daemon { name: component.name, pid: child.id(), started }, paths));
     if daemon.is_err() {
         // Without a pid file, no later command would find the process. Killing fails if it has already exited.
         child.kill().ok();

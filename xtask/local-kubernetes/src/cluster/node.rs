@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use crate::cluster::daemon::Program;
+use crate::cluster::daemon::Component;
 use crate::cluster::plan::{NodePlan, Plan};
 use crate::images::archive::Archive;
 use crate::tools::KubernetesTools;
@@ -35,18 +35,18 @@ pub(crate) fn write_files(plan: &Plan, node: &NodePlan, pause_image: &str) -> Re
     Ok(())
 }
 
-pub(crate) fn containerd(plan: &Plan, node: &NodePlan) -> Result<Program> {
+pub(crate) fn containerd(plan: &Plan, node: &NodePlan) -> Result<Component> {
     let path = host::find_program("containerd").context("containerd is not installed")?;
     let config = folder(plan, node).join("containerd.toml");
-    Ok(Program::new(format!("containerd-{}", node.name), &node.namespace, path)
+    Ok(Component::new(format!("containerd-{}", node.name), &node.namespace, path)
         .argument("--config")
         .argument(config))
 }
 
-pub(crate) fn kubelet(plan: &Plan, node: &NodePlan, tools: &KubernetesTools) -> Program {
+pub(crate) fn kubelet(plan: &Plan, node: &NodePlan, tools: &KubernetesTools) -> Component {
     let folder = folder(plan, node);
     let kubeconfig = plan.paths().state.join(format!("{}.kubeconfig", node.name));
-    Program::new(format!("kubelet-{}", node.name), &node.namespace, tools.components.join("kubelet"))
+    Component::new(format!("kubelet-{}", node.name), &node.namespace, tools.components.join("kubelet"))
         .argument(format!("--config={}", folder.join("kubelet.json").display()))
         .argument(format!("--kubeconfig={}", kubeconfig.display()))
         .argument(format!("--hostname-override={}", node.name))
@@ -55,9 +55,9 @@ pub(crate) fn kubelet(plan: &Plan, node: &NodePlan, tools: &KubernetesTools) -> 
         .argument(format!("--cert-dir={}", folder.join("cert").display()))
 }
 
-pub(crate) fn proxy(plan: &Plan, node: &NodePlan, tools: &KubernetesTools) -> Program {
+pub(crate) fn proxy(plan: &Plan, node: &NodePlan, tools: &KubernetesTools) -> Component {
     let config = folder(plan, node).join("kube-proxy.json");
-    Program::new(format!("kube-proxy-{}", node.name), &node.namespace, tools.components.join("kube-proxy"))
+    Component::new(format!("kube-proxy-{}", node.name), &node.namespace, tools.components.join("kube-proxy"))
         .argument(format!("--config={}", config.display()))
 }
 

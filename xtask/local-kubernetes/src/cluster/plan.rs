@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_names_are_refused() {
+    fn invalid_names_are_rejected() {
         for name in ["", "A", "1a", "a/b", "..", "a.b", "a_b", "a-name-that-is-too-long"] {
             assert!(check_name(name).is_err(), "{name:?} was accepted");
         }

@@ -10,20 +10,20 @@ use serde_json::Value;
 use crate::cluster::boot;
 use crate::cluster::daemon;
 use crate::cluster::plan::Plan;
-use crate::cluster::{Cluster, registry, sweep};
+use crate::cluster::{Cluster, registry, teardown};
 use crate::progress::Progress;
 use crate::tools::run;
 
 /// etcd, the API server and its proxy, the controller manager, the scheduler and CoreDNS: see `boot`.
-const CONTROL_PLANE_PROGRAMS: usize = 6;
+const CONTROL_PLANE_COMPONENTS: usize = 6;
 /// containerd, kubelet and kube-proxy.
-const NODE_PROGRAMS: usize = 3;
+const NODE_COMPONENTS: usize = 3;
 
 /// The state of a cluster.
 #[derive(Debug, Serialize)]
 pub(crate) struct Status {
     name: String,
-    state: State,
+    state: ClusterState,
     nodes: Vec<Node>,
     /// The names of components that were started and have exited.
     ended_programs: Vec<String>,
@@ -33,7 +33,7 @@ pub(crate) struct Status {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-enum State {
+enum ClusterState {
     /// Every component runs and every node is Ready.
     Ready,
     /// Every component runs, but a node is not Ready, or the API server does not respond.
@@ -52,9 +52,9 @@ struct Node {
 }
 
 /// Whether all components of a cluster were started and are running.
-pub(crate) fn all_programs_run(plan: &Plan) -> bool {
+pub(crate) fn all_components_running(plan: &Plan) -> bool {
     let daemons = daemon::all(&plan.paths());
-    daemons.len() == CONTROL_PLANE_PROGRAMS + NODE_PROGRAMS * usize::from(plan.nodes)
+    daemons.len() == CONTROL_PLANE_COMPONENTS + NODE_COMPONENTS * usize::from(plan.nodes)
         && daemons.iter().all(daemon::Daemon::is_running)
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn all_programs_run(plan: &Plan) -> bool {
 /// When the plan of the cluster cannot be read.
 pub(crate) fn read(name: &str, progress: &Progress) -> Result<Status> {
     let Some(plan) = registry::find(name)? else {
-        let state = if sweep::exists(name) { State::Broken } else { State::Absent };
+        let state = if teardown::exists(name) { ClusterState::Broken } else { ClusterState::Absent };
         return Ok(Status {
             name: name.to_owned(),
             state,
@@ -77,16 +77,16 @@ pub(crate) fn read(name: &str, progress: &Progress) -> Result<Status> {
     let daemons = daemon::all(&plan.paths());
     let ended_programs =
         daemons.into_iter().filter(|daemon| !daemon.is_running()).map(|daemon| daemon.name).collect();
-    let nodes = if all_programs_run(&plan) {
+    let nodes = if all_components_running(&plan) {
         nodes(&Cluster::find(name, progress)?).unwrap_or_default()
     } else {
         Vec::new()
     };
     let all_ready = nodes.len() == usize::from(plan.nodes) && nodes.iter().all(|node| node.ready);
-    let state = match (all_programs_run(&plan), all_ready) {
-        (false, _) => State::Broken,
-        (true, true) => State::Ready,
-        (true, false) => State::Unready,
+    let state = match (all_components_running(&plan), all_ready) {
+        (false, _) => ClusterState::Broken,
+        (true, true) => ClusterState::Ready,
+        (true, false) => ClusterState::Unready,
     };
     let paths = plan.paths();
     Ok(Status {
@@ -122,7 +122,7 @@ fn nodes(cluster: &Cluster) -> Result<Vec<Node>> {
 
 impl Status {
     pub(crate) fn is_ready(&self) -> bool {
-        self.state == State::Ready
+        self.state == ClusterState::Ready
     }
 
     pub(crate) fn json(&self) -> Result<String> {
@@ -136,13 +136,13 @@ impl Status {
     pub(crate) fn text(&self) -> Result<String> {
         let mut text = String::new();
         let state = match self.state {
-            State::Ready => "ready",
-            State::Unready => "running, but not every node is Ready",
-            State::Broken => {
+            ClusterState::Ready => "ready",
+            ClusterState::Unready => "running, but not every node is Ready",
+            ClusterState::Broken => {
                 "broken, because components have exited: `cluster mend` restarts them, `cluster up` starts a new cluster, \
                  `cluster down` removes this one"
             }
-            State::Absent => "does not exist: `cluster up` starts it",
+            ClusterState::Absent => "does not exist: `cluster up` starts it",
         };
         writeln!(text, "cluster {}: {state}", self.name)?;
         for node in &self.nodes {

@@ -211,7 +211,7 @@ mod tests {
     use crate::tools::host;
 
     #[test]
-    fn an_image_above_its_limit_is_refused_with_both_sizes() {
+    fn an_oversized_image_is_rejected_with_both_sizes() {
         let archive = archive::pack("large", &Content::new(&["/large"])).unwrap();
         let large = Archive { layer_bytes: 30_100_000, ..archive };
 

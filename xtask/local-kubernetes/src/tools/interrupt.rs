@@ -14,11 +14,11 @@ const EXIT_CODE: i32 = 130;
 /// Whether the user has interrupted the command. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Interrupt {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<InterruptState>>,
 }
 
 #[derive(Default)]
-struct State {
+struct InterruptState {
     interrupted: bool,
     /// The process group of the running child.
     running: Option<Pid>,
@@ -95,7 +95,7 @@ impl Interrupt {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, InterruptState> {
         // No code panics while it holds the lock.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -35,7 +35,7 @@ fn used(lines: &[String]) -> Vec<String> {
 }
 
 /// The permissions of the operator when one role with these rules is bound to it, and other roles to other accounts.
-fn roles(rules: &Value) -> BTreeSet<(Right, String)> {
+fn roles(rules: &Value) -> BTreeSet<(Permission, String)> {
     let binding = |name: &str, account: &str| {
         json!({
             "metadata": {"name": name, "namespace": "groupcache-system"},
@@ -70,7 +70,7 @@ fn the_requests_of_the_account_are_read_from_the_log() {
 
 /// Catches: reporting the permission to create as unused, because server-side apply creates objects by a patch.
 #[test]
-fn an_apply_that_creates_the_object_uses_the_right_to_create() {
+fn an_apply_that_creates_the_object_uses_the_create_permission() {
     let patch = |code| [line(USER, "patch", "statefulsets", code, "allow")];
 
     assert_eq!(used(&patch(201)), ["create statefulsets (apps)", "patch statefulsets (apps)"]);
@@ -79,19 +79,19 @@ fn an_apply_that_creates_the_object_uses_the_right_to_create() {
 
 /// Catches: an unnoticed missing permission, and a request to a terminating namespace being mistaken for one.
 #[test]
-fn only_requests_that_the_roles_forbid_are_faults() {
+fn only_requests_that_the_roles_forbid_are_violations() {
     let account =
         account(&[line(USER, "create", "secrets", 403, "allow"), line(USER, "list", "nodes", 403, "forbid")]);
 
-    let faults = faults(&account, &BTreeSet::new(), None);
+    let violations = violations(&account, &BTreeSet::new(), None);
 
-    assert_eq!(faults.len(), 1, "{faults:?}");
-    assert!(faults[0].starts_with("forbidden: list nodes, at 2026"), "{faults:?}");
+    assert_eq!(violations.len(), 1, "{violations:?}");
+    assert!(violations[0].starts_with("forbidden: list nodes, at 2026"), "{violations:?}");
 }
 
 /// Catches: an unused permission that passes, or one that is reported although only some scenarios have run.
 #[test]
-fn an_unused_right_is_a_fault_of_a_full_run() {
+fn an_unused_permission_is_a_violation_in_a_full_run() {
     let granted = roles(&json!([
         {"apiGroups": [""], "resources": ["pods"], "verbs": ["get", "delete"]},
         {"apiGroups": ["apps"], "resources": ["*"], "verbs": ["patch"]},
@@ -101,37 +101,37 @@ fn an_unused_right_is_a_fault_of_a_full_run() {
         line(USER, "patch", "statefulsets", 200, "allow"),
     ]);
 
-    let full_run = faults(&account, &granted, Some(&[]));
+    let full_run = violations(&account, &granted, Some(&[]));
 
     assert_eq!(full_run.len(), 2, "{full_run:?}");
     assert!(full_run[0].starts_with("granted and never used: delete pods, by the role ours"), "{full_run:?}");
     // A wildcard grants more than any account can use.
     assert!(full_run[1].starts_with("granted and never used: patch * (apps)"), "{full_run:?}");
-    assert_eq!(faults(&account, &granted, None), Vec::<String>::new());
+    assert_eq!(violations(&account, &granted, None), Vec::<String>::new());
 }
 
 /// Catches: an allowlist entry that has no effect, or that outlives its permission.
 #[test]
-fn an_unused_right_is_excused_while_it_is_granted() {
+fn an_allowlist_entry_is_valid_while_its_permission_is_granted() {
     let granted = roles(&json!([{"apiGroups": [""], "resources": ["pods/eviction"], "verbs": ["create"]}]));
     let may_be_unused = [("create pods/eviction", "only a rollout evicts")];
 
-    assert_eq!(faults(&AccountRequests::default(), &granted, Some(&may_be_unused)), Vec::<String>::new());
-    let stale = faults(&AccountRequests::default(), &BTreeSet::new(), Some(&may_be_unused));
+    assert_eq!(violations(&AccountRequests::default(), &granted, Some(&may_be_unused)), Vec::<String>::new());
+    let stale = violations(&AccountRequests::default(), &BTreeSet::new(), Some(&may_be_unused));
     assert!(stale.len() == 1 && stale[0].contains("allowlists create pods/eviction"), "{stale:?}");
 }
 
 #[test]
 fn only_requests_for_the_lease_may_be_forbidden() {
-    let right = |resource: &str| Right {
+    let permission = |resource: &str| Permission {
         group: "coordination.k8s.io".to_owned(),
         resource: resource.to_owned(),
         verb: "update".to_owned(),
     };
-    let forbidden = ["leases", "others"].map(|resource| (right(resource), "then".to_owned())).into();
+    let forbidden = ["leases", "others"].map(|resource| (permission(resource), "then".to_owned())).into();
     let account = AccountRequests { forbidden, ..AccountRequests::default() };
     assert_eq!(
-        faults(&account, &BTreeSet::new(), None),
+        violations(&account, &BTreeSet::new(), None),
         ["forbidden: update others (coordination.k8s.io), at then"]
     );
 }

@@ -4,14 +4,14 @@ use std::fmt;
 
 /// Prints as `path:line: problem; remedy`, which editors turn into a link.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Fault {
+pub(crate) struct Violation {
     path: String,
     line: usize,
     problem: String,
     remedy: String,
 }
 
-impl Fault {
+impl Violation {
     /// Line numbers start at 1.
     pub(crate) fn new(
         path: &str,
@@ -23,7 +23,7 @@ impl Fault {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}: {}; {}", self.path, self.line, self.problem, self.remedy)
     }
@@ -34,9 +34,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_prints_in_the_format_of_compilers() {
-        let fault = Fault::new("crates/ring/src/hash.rs", 7, "too long", "split it");
+    fn a_violation_prints_like_a_compiler_error() {
+        let violation = Violation::new("crates/ring/src/hash.rs", 7, "too long", "split it");
 
-        assert_eq!(fault.to_string(), "crates/ring/src/hash.rs:7: too long; split it");
+        assert_eq!(violation.to_string(), "crates/ring/src/hash.rs:7: too long; split it");
     }
 }

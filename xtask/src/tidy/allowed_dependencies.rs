@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::tidy::fault::Fault;
 use crate::tidy::tree::Tree;
+use crate::tidy::violation::Violation;
 
 /// The page with the table.
 pub(crate) const PAGE: &str = "ARCHITECTURE.md";
@@ -11,10 +11,10 @@ pub(crate) const PAGE: &str = "ARCHITECTURE.md";
 const HEADER: &str = "| folder | holds | may depend on (ours) |";
 
 /// Maps each crate to the crates it may depend on, by directory name.
-pub(crate) type Directions = BTreeMap<String, BTreeSet<String>>;
+pub(crate) type AllowedDependencies = BTreeMap<String, BTreeSet<String>>;
 
 /// Reads the table, and reports invalid rows.
-pub(crate) fn read(tree: &Tree) -> (Directions, Vec<Fault>) {
+pub(crate) fn read(tree: &Tree) -> (AllowedDependencies, Vec<Violation>) {
     let text = tree.files.iter().find(|file| file.path == PAGE).map_or("", |file| &file.text);
     let numbered = text.lines().enumerate().map(|(index, line)| (index + 1, line));
     // The second row is the line below the header.
@@ -23,24 +23,24 @@ pub(crate) fn read(tree: &Tree) -> (Directions, Vec<Fault>) {
     if rows.is_empty() {
         let problem = format!("there is no table that begins with `{HEADER}`");
         return (
-            Directions::new(),
-            vec![Fault::new(PAGE, 1, problem, "restore the table, which `cargo xtask tidy` reads")],
+            AllowedDependencies::new(),
+            vec![Violation::new(PAGE, 1, problem, "restore the table, which `cargo xtask tidy` reads")],
         );
     }
     let folders: BTreeSet<&str> = rows.iter().filter_map(|(_, row)| folder(row)).collect();
-    let (mut directions, mut faults) = (Directions::new(), Vec::new());
+    let (mut dependencies, mut violations) = (AllowedDependencies::new(), Vec::new());
     for (line, row) in &rows {
         match parse_row(row, &folders) {
             Ok((folder, allowed)) => {
-                directions.insert(folder.to_owned(), allowed.into_iter().map(str::to_owned).collect());
+                dependencies.insert(folder.to_owned(), allowed.into_iter().map(str::to_owned).collect());
             }
             Err(problem) => {
                 let remedy = "write \"| `folder/` | what it holds | a, b |\"";
-                faults.push(Fault::new(PAGE, *line, problem, remedy));
+                violations.push(Violation::new(PAGE, *line, problem, remedy));
             }
         }
     }
-    (directions, faults)
+    (dependencies, violations)
 }
 
 fn cells(row: &str) -> Vec<&str> {
@@ -73,19 +73,19 @@ fn parse_row<'a>(row: &'a str, folders: &BTreeSet<&'a str>) -> Result<(&'a str, 
 mod tests {
     use super::*;
 
-    fn read_rows(rows: &str) -> (Directions, Vec<String>) {
-        let (directions, faults) =
+    fn read_rows(rows: &str) -> (AllowedDependencies, Vec<String>) {
+        let (dependencies, violations) =
             read(&Tree::of(&[(PAGE, &format!("Words.\n\n{HEADER}\n|---|---|---|\n{rows}\n\n| a |\n"))]));
-        (directions, faults.iter().map(ToString::to_string).collect())
+        (dependencies, violations.iter().map(ToString::to_string).collect())
     }
 
     #[test]
     fn a_row_lists_the_allowed_dependencies_of_a_crate() {
         let rows = "| `crates/ring/` | owners | nothing |\n| `proto/` | the wire | ring |\n| `tests/bench/` | figures | all |";
-        let (directions, faults) = read_rows(rows);
+        let (dependencies, violations) = read_rows(rows);
 
-        assert_eq!(faults, Vec::<String>::new());
-        let allowed = |krate: &str| directions[krate].iter().map(String::as_str).collect::<Vec<_>>();
+        assert_eq!(violations, Vec::<String>::new());
+        let allowed = |krate: &str| dependencies[krate].iter().map(String::as_str).collect::<Vec<_>>();
         assert_eq!(
             (allowed("ring"), allowed("proto"), allowed("bench")),
             (vec![], vec!["ring"], vec!["bench", "proto", "ring"])
@@ -99,9 +99,12 @@ mod tests {
             ("| `crates/ring/` | owners |", "does not have three cells"),
             ("| `crates/ring/` | owners | proto and tls |", "names \"proto and tls\""),
         ] {
-            let (_, faults) = read_rows(row);
-            assert!(faults.len() == 1 && faults[0].starts_with("ARCHITECTURE.md:5: "), "{faults:?}");
-            assert!(faults[0].contains(problem), "{faults:?}");
+            let (_, violations) = read_rows(row);
+            assert!(
+                violations.len() == 1 && violations[0].starts_with("ARCHITECTURE.md:5: "),
+                "{violations:?}"
+            );
+            assert!(violations[0].contains(problem), "{violations:?}");
         }
     }
 

@@ -12,7 +12,7 @@ pub(crate) const NODES: usize = 3;
 /// Runs all steps.
 ///
 /// # Errors
-/// When a step fails. A violated guarantee is not an error here; [`Results::check_promises`] reports it.
+/// When a step fails. A violated guarantee is not an error here; [`Results::check_guarantees`] reports it.
 pub(crate) fn run(cache: &dyn DemoCache, progress: &Progress) -> Result<Results> {
     let (before, cold_before) = (cache.loads(None)?, cache.loads(Some(COLD_KEY))?);
     if cold_before > 0 {
