@@ -1,16 +1,16 @@
-# The images of this project. `cargo xtask images` makes the same images without Docker.
+# The project's container images. `cargo xtask images` builds the same images without Docker.
 #
 #   docker build --target groupcache-node --tag groupcache-node .
 #
-# One target for each image: groupcache-operator, groupcache-unicode-loader, groupcachectl, groupcache-node.
+# One target per image: groupcache-operator, groupcache-unicode-loader, groupcachectl, groupcache-node.
 
 ARG RUST=1.95
 
 FROM rust:${RUST}-slim-bookworm AS build
 WORKDIR /source
 COPY . .
-# The programs are static, because the images have no libraries. With an explicit target the flag does not apply to
-# build scripts and macros.
+# The binaries are statically linked, because the images have no shared libraries. An explicit --target keeps the flag
+# from applying to build scripts and proc macros.
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
     && RUSTFLAGS="-C target-feature=+crt-static" cargo build --release --locked --target "$target" \
         --package groupcache-node --bin groupcache-node \
@@ -36,7 +36,7 @@ COPY --from=build /programs/groupcachectl /groupcachectl
 USER 65532:65532
 ENTRYPOINT ["/groupcachectl"]
 
-# The last stage is the default of `docker build`.
+# The last stage is the default target of `docker build`.
 FROM scratch AS groupcache-node
 COPY --from=build /programs/groupcache-node /groupcache-node
 USER 65532:65532

@@ -1,5 +1,5 @@
-# A loader that wants to know its callers. Nodes present a token, headers and a certificate; leave out what you do not
-# need. They come from Secrets, and follow them without a restart.
+# A loader that requires authentication. Nodes present a bearer token, headers and a client certificate; omit any you
+# do not need. Credentials are read from Secrets and reloaded without a restart.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -29,9 +29,9 @@ spec:
         headers:
           - name: X-Api-Key
             valueFrom: { secretName: billing-access, key: api-key }
-          # A value that is not secret.
+          # A literal value, for headers that are not secret.
           - name: X-Team
             value: shop
-        # A Secret with tls.crt and tls.key, such as that of a cert-manager Certificate:
+        # A Secret with tls.crt and tls.key, such as one created by a cert-manager Certificate:
         #   kubectl create secret tls billing-client --cert=client.pem --key=client.key
         clientCertificate: { secretName: billing-client }

@@ -1,5 +1,5 @@
-# A loader behind TLS whose certificate is signed by your own authority. Replace caBundle with the certificate of your
-# authority. It is public, so it needs no Secret. Changes apply to running nodes.
+# A loader that serves TLS with a certificate from your own certificate authority (CA). Replace caBundle with your CA
+# certificate, which is public and needs no Secret. Changes apply to running nodes.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:
@@ -16,7 +16,7 @@ spec:
       grpc:
         target: accounts.shop.svc:9000
       tls:
-        # The name in the loader's certificate. Default: the host of target.
+        # The name in the loader's certificate. Defaults to the host in target.
         serverName: accounts.shop.example
         caBundle: |
           -----BEGIN CERTIFICATE-----

@@ -1,4 +1,4 @@
-# A cache in front of the table "users" of a PostgreSQL database. It needs no loader service.
+# A read-through cache for the PostgreSQL table "users". No loader service is needed.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -24,13 +24,13 @@ spec:
     - name: users
       sql:
         database: shop
-        # $1 stands for the keys. The column "key" says which key a row is for.
+        # $1 is the array of requested keys. The "key" column maps each row to its key.
         query: select id as key, name, email from users where id = any($1)
   databases:
     - name: shop
       address: postgres.shop.svc:5432
       secretName: shop-login
-  # When a row of the table is added, changed or deleted, its key is removed from the group.
+  # Inserting, updating or deleting a row invalidates that row's key in the group.
   changeFeeds:
     - database: shop
       publication: groupcache

@@ -1,4 +1,4 @@
-"""An HTTP loader: a cache node asks it for a key that no node holds. Standard library only."""
+"""An HTTP loader, which cache nodes call on a cache miss. Uses only the standard library."""
 import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import unquote_to_bytes
@@ -6,8 +6,8 @@ from urllib.parse import unquote_to_bytes
 USERS = {b"ada": b"Ada Lovelace", b"grace": b"Grace Hopper", "jürgen/1".encode(): "Jürgen".encode()}
 
 class Loader(BaseHTTPRequestHandler):
-    protocol_version = "HTTP/1.1"     # connections stay open between loads
-    disable_nagle_algorithm = True    # and answer without delay
+    protocol_version = "HTTP/1.1"     # keep connections alive between loads
+    disable_nagle_algorithm = True    # send responses immediately
 
     def do_GET(self):
         value = USERS.get(unquote_to_bytes(self.path.removeprefix("/users/")))
@@ -18,7 +18,7 @@ class Loader(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(value or b"")
 
-    def do_PUT(self):                 # not for the cache: so that you can change a value
+    def do_PUT(self):                 # lets you change a value; the cache never calls this
         body = self.rfile.read(int(self.headers["Content-Length"]))
         USERS[unquote_to_bytes(self.path.removeprefix("/users/"))] = body
         self.send_response(204)

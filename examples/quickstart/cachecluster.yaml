@@ -1,4 +1,4 @@
-# A cache of three nodes in front of the loader in loader.yaml. Applications point at dns:///quickstart:8080.
+# A three-node cache in front of the loader in loader.yaml. Clients connect to dns:///quickstart:8080.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:
