@@ -1,7 +1,7 @@
-//! Converts the settings of a spec into the configuration for nodes, and back.
+//! Converts the settings of a spec to the node configuration, and back.
 //!
-//! The configuration has the groups and loaders as in the spec. It also has them in the form of the first release
-//! (`earlier`), which new settings are not added to.
+//! The configuration carries the groups and loaders twice: as in the spec, and in the frozen format of the first
+//! release (`legacy`).
 
 use groupcache_proto::cluster;
 use groupcache_ring::{Library, SharedRing};
@@ -21,18 +21,18 @@ use serde_json::{Value, json};
 mod access;
 mod earlier;
 
-/// The default staleness bound: after this time without a heartbeat, a node has certainly stopped serving copies.
+/// The default staleness bound: a node's read lease expires this long after its last heartbeat.
 pub const STALENESS_BOUND_MS: u64 = DEFAULT_STALENESS_BOUND_SECONDS as u64 * 1000;
-/// The default time limit of a purge at one node.
+/// The default timeout of a purge at one node.
 pub const PURGE_TIMEOUT_MS: u64 = DEFAULT_PURGE_TIMEOUT_MILLISECONDS as u64;
 
-/// Checks the settings of a spec, and converts them into the configuration for nodes.
+/// Validates the settings of a spec and converts them to the node configuration.
 ///
-/// The rules of the CustomResourceDefinition refuse most faults at `kubectl apply`. They are checked again here,
-/// because the definition in a cluster may be older than this program.
+/// The CustomResourceDefinition rejects most errors at `kubectl apply`. They are checked again here, because the
+/// installed definition may be older than this binary.
 ///
 /// # Errors
-/// All faults, each with the field and the rule.
+/// Every violation, with its field and rule.
 pub fn configuration(settings: &Settings) -> Result<cluster::Configuration, Vec<String>> {
     let mut faults = settings.faults();
     faults.extend(settings.loaders.iter().filter_map(|loader| certificate(loader).err()).flatten());
@@ -49,7 +49,7 @@ pub fn to_wire(settings: &Settings) -> cluster::Configuration {
         loaders: settings.loaders.iter().map(earlier::loader).collect(),
         staleness_bound_ms: settings.invalidation.staleness_bound_seconds.millis(),
         purge_timeout_ms: u64::from(settings.invalidation.purge_timeout_milliseconds.unsigned_abs()),
-        // The ledger adds it, because it knows which earlier bounds still matter.
+        // Set by the ledger, which knows which previous bounds are still in effect.
         longest_staleness_bound_ms: 0,
         access: Some(access::rules(settings.access.as_ref())),
         settings: settings_json(settings).to_string(),
@@ -76,7 +76,7 @@ fn settings_json(settings: &Settings) -> Value {
     written
 }
 
-/// The groups in a uniform notation: sizes in bytes, and always with the name of the loader.
+/// The groups in canonical form: sizes in bytes, and an explicit loader name.
 fn normalized(settings: &Settings) -> Vec<Group> {
     let bytes =
         |size: &Quantity| size.whole().map_or_else(|| size.clone(), |bytes| Quantity(bytes.to_string()));
@@ -92,7 +92,7 @@ fn normalized(settings: &Settings) -> Vec<Group> {
     settings.groups.iter().map(normalized).collect()
 }
 
-/// True if both mean the same, although different releases may have written them. Earlier staleness bounds are ignored.
+/// Whether two configurations are equivalent, even if different releases wrote them. Ignores previous staleness bounds.
 #[must_use]
 pub fn is_equivalent(one: &cluster::Configuration, other: &cluster::Configuration) -> bool {
     let normalized = |wire: &cluster::Configuration| {
@@ -120,7 +120,7 @@ pub fn settings(wire: &cluster::Configuration) -> Result<Settings, Vec<String>> 
     Ok(settings)
 }
 
-/// The Go processes that own keys beside the nodes, if the settings name any.
+/// The ring shared with Go processes, if the settings list any.
 #[must_use]
 pub fn fleet(settings: &Settings) -> Option<SharedRing> {
     let peers = settings.go_peers.as_ref()?;
@@ -136,7 +136,7 @@ pub fn fleet(settings: &Settings) -> Option<SharedRing> {
 /// The certificate that nodes expect from a loader. `None` if the loader uses no TLS, or its address is invalid.
 ///
 /// # Errors
-/// The faults of the loader's `tls`.
+/// The errors of the loader's `tls`.
 pub fn certificate(loader: &Loader) -> Result<Option<ServerRequirements>, Vec<String>> {
     let Some(tls) = &loader.tls else { return Ok(None) };
     let template = loader.http.as_ref().and_then(|http| UrlTemplate::parse(&http.url).ok());
@@ -160,7 +160,7 @@ pub fn certificate(loader: &Loader) -> Result<Option<ServerRequirements>, Vec<St
 /// The certificate that nodes expect from a database's server. `None` if connections are not encrypted.
 ///
 /// # Errors
-/// The faults of the database's `tls`.
+/// The errors of the database's `tls`.
 pub fn database_certificate(database: &Database) -> Result<Option<ServerRequirements>, Vec<String>> {
     let path = format!("databases[{}]", database.name);
     database.tls.as_ref().map(|tls| requirements(tls, &database.address, &path)).transpose()

@@ -11,8 +11,8 @@ pub struct Endpoint {
     pub address: String,
     /// The zone in which it runs; empty if unknown.
     pub zone: String,
-    /// Whether its readiness probe succeeds. (`ready` is always true on a Service that publishes the addresses of pods
-    /// that are not ready.)
+    /// Whether its readiness probe succeeds. The endpoint's `ready` field cannot be used: it is always true on a
+    /// Service that publishes not-ready addresses.
     pub serving: bool,
     /// Whether it is being stopped.
     pub terminating: bool,

@@ -8,7 +8,7 @@ use crate::ledger::Ledger;
 /// The version of the ring.
 pub(crate) const V: Version = Version::new(1, 7);
 
-/// The nodes `a` and `b` in these states; `a` is the grantor.
+/// The nodes `a` and `b` in these states; `a` is the voter.
 pub(crate) fn ledger(states: [State; 2], settled: Version) -> Ledger {
     let member = |(name, state): (&str, State)| Member {
         state,

@@ -1,9 +1,8 @@
-//! The ledger: the membership and configuration in force, with their version.
+//! The ledger: the current membership and configuration, and their version.
 //!
-//! On Kubernetes the operator stores it in a ConfigMap, and overwrites only the state that it has read. Only the
-//! content of the ledger is pushed to nodes. An operator that takes over writes under a higher epoch than those in the
-//! ledger, in the status and at the nodes. So a ledger that was lost, or restored from an old copy, catches up by
-//! itself, and a former operator that still writes is recognised.
+//! On Kubernetes the operator stores it in a ConfigMap with compare-and-swap, and pushes only what it has stored. A new
+//! leader picks an epoch above those in the ledger, in the status and on the nodes. A lost or restored ledger therefore
+//! catches up automatically, and a deposed leader is detected. See `docs/design/membership.md`.
 
 pub mod chain;
 pub mod recovery;
@@ -21,15 +20,14 @@ use thiserror::Error;
 
 use crate::configuration::{PURGE_TIMEOUT_MS, STALENESS_BOUND_MS, is_equivalent};
 
-/// The highest valid epoch and sequence. No operator ever counts that far. It is far below the largest number, so that
-/// the next versions do not overflow.
+/// The highest valid epoch and sequence. It is never reached in practice, and leaves ample headroom against overflow.
 const MAX_COUNT: u64 = i64::MAX as u64 / 2;
 /// The highest epoch and sequence that are accepted from a status or a node. It is below [`MAX_COUNT`], because the
 /// ledger is written with a higher version, which must be valid, too.
 const MAX_REPORTED: u64 = MAX_COUNT / 2;
 
-/// The longest staleness bound that the definition of CacheClusters allows. Nodes accept up to ten minutes, because
-/// their configuration is signed.
+/// The longest staleness bound that the CacheCluster definition allows. Nodes accept up to ten minutes, because their
+/// configuration is signed.
 const LONGEST_BOUND: Duration = Duration::from_secs(60);
 
 /// The content of the ledger.
@@ -37,13 +35,13 @@ const LONGEST_BOUND: Duration = Duration::from_secs(60);
 pub struct Ledger {
     /// The membership.
     pub snapshot: Snapshot,
-    /// The groups and loaders. It also has `longest_bound` if that is longer than the present staleness bound.
+    /// The groups and loaders. Also carries `longest_bound` if that exceeds the current staleness bound.
     pub configuration: cluster::Configuration,
-    /// The first version of the present membership: since then the pods, their states and the grantors are the same.
+    /// The first version of the current membership: pods, states and voters have not changed since.
     pub membership_since: Version,
     /// The version in which the configuration last changed.
     pub configuration_since: Version,
-    /// The longest staleness bound of all versions since the settled one. Grants of these versions may last that long.
+    /// The longest staleness bound of any version since the settled one. Leases granted under them may last that long.
     pub longest_bound: Duration,
     /// The signature; `None` if it was not signed yet, or the cluster port is open.
     pub seal: Option<Seal>,
@@ -52,7 +50,7 @@ pub struct Ledger {
 /// The signature of a membership.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Seal {
-    /// The fingerprint of the authority.
+    /// The fingerprint of the CA.
     pub signer: String,
     /// The signature of the bytes that are pushed and stored.
     pub signature: Vec<u8>,
@@ -64,22 +62,22 @@ impl fmt::Debug for Seal {
     }
 }
 
-/// The wanted content of the ledger.
+/// The desired content of the ledger.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WantedLedger {
     /// The uid of the CacheCluster.
     pub cluster_uid: String,
     /// The members.
     pub members: Vec<Member>,
-    /// The groups and loaders; `None` if the spec is invalid, and the configuration in force stays.
+    /// The groups and loaders; `None` if the spec is invalid, which keeps the current configuration.
     pub configuration: Option<cluster::Configuration>,
     /// The newest version that is settled.
     pub settled: Version,
-    /// The fingerprint of the authority that signs the membership; `None` if it is not signed.
+    /// The fingerprint of the CA that signs the membership; `None` if it is not signed.
     pub signer: Option<String>,
 }
 
-/// The versions that are known from other places than the ledger. A new version is higher than all of them.
+/// Versions observed outside the ledger. A new version must be higher than all of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ObservedVersions {
     /// The version in the object's status.
@@ -88,7 +86,7 @@ pub struct ObservedVersions {
     pub reported: Version,
     /// The version that this process wrote last for this cluster.
     pub written: Option<Version>,
-    /// Whether the membership in force was recovered from the nodes, and the ledger does not have it yet.
+    /// Whether the current membership was recovered from the nodes and is not in the ledger yet.
     pub recovered: bool,
 }
 
@@ -105,7 +103,7 @@ pub enum LedgerError {
         /// The epoch of this process.
         ours: u64,
     },
-    /// The members do not make a valid snapshot.
+    /// The members do not form a valid snapshot.
     #[error("the membership is invalid: {0}")]
     Invalid(String),
     /// Signing failed.
@@ -137,10 +135,10 @@ pub fn next(
     let members_changed =
         ledger.is_none_or(|l| l.snapshot.members() != draft.members || l.snapshot.voters() != draft.voters);
     let configuration_changed = ledger.is_none_or(|l| l.configuration != draft.configuration);
-    // A version that is written only to publish what has settled does not start a new membership. So it need not settle
-    // itself, and causes no further version.
+    // A version that only publishes the settled version does not start a new membership. It need not settle, so it
+    // triggers no further version.
     let newly_settled = ledger.is_some_and(|l| l.snapshot.settled() < settled);
-    // Another signer needs a new version: nodes keep a version that they have adopted, with its signature.
+    // A new signer needs a new version, because nodes never replace the signature of an adopted version.
     let signer_changed =
         signer.is_some() && ledger.is_some_and(|ledger| ledger.signer() != signer.as_deref());
     let stored = highest <= current && !known.recovered;
@@ -178,7 +176,7 @@ struct Draft {
     members: Vec<Member>,
     voters: Vec<String>,
     configuration: cluster::Configuration,
-    /// Whether it binds every node like the version before.
+    /// Whether it has the same quorums as the previous version.
     has_same_quorums: bool,
     previous_memberships: Vec<PreviousMembership>,
     longest_bound: Duration,
@@ -206,8 +204,8 @@ impl Draft {
         if draft.previous_memberships.len() <= MAX_PREVIOUS_MEMBERSHIPS {
             return draft;
         }
-        // There are more earlier memberships than a snapshot may have. The members do not change until one has settled;
-        // the configuration may.
+        // A snapshot cannot hold more previous memberships. Freeze the members until one has settled; the configuration
+        // may still change.
         let (members, voters) = (ledger.snapshot.members().to_vec(), ledger.snapshot.voters().to_vec());
         let shorter = bound_of(&draft.configuration) < ledger.bound();
         let configuration = if shorter { ledger.configuration.clone() } else { draft.configuration };
@@ -248,7 +246,7 @@ fn bound_of(configuration: &cluster::Configuration) -> Duration {
     }
 }
 
-/// Adds the longest bound if it is longer than the present one. A grantor must know it after a restart (G4).
+/// Adds the longest bound if it exceeds the current one. A voter needs it after a restart (G4).
 fn with_longest_bound(
     configuration: cluster::Configuration,
     longest_bound: Duration,
@@ -277,7 +275,7 @@ impl ObservedVersions {
 }
 
 impl Ledger {
-    /// A membership and a configuration that are both in force since this version, without a signature.
+    /// Creates an unsigned ledger whose membership and configuration both start at the snapshot's version.
     #[must_use]
     pub fn new(snapshot: Snapshot, configuration: cluster::Configuration) -> Self {
         let (since, longest_bound) = (snapshot.version(), bound_of(&configuration));
@@ -291,32 +289,31 @@ impl Ledger {
         }
     }
 
-    /// The version in force.
+    /// The current version.
     #[must_use]
     pub fn version(&self) -> Version {
         self.snapshot.version()
     }
 
-    /// The fingerprint of the authority that signed it.
+    /// The fingerprint of the CA that signed it.
     #[must_use]
     pub fn signer(&self) -> Option<&str> {
         self.seal.as_ref().map(|seal| seal.signer.as_str())
     }
 
-    /// The staleness bound in force.
+    /// The current staleness bound.
     #[must_use]
     pub fn bound(&self) -> Duration {
         bound_of(&self.configuration)
     }
 
-    /// True if this is the configuration in force. The longest bound, which the ledger adds, is ignored.
+    /// Whether `other` is equivalent to the current configuration, ignoring the longest bound that the ledger adds.
     #[must_use]
     pub fn is_configured_as(&self, other: &cluster::Configuration) -> bool {
         is_equivalent(&self.configuration, other)
     }
 
-    /// True if the members cannot change before a membership has settled, because a snapshot cannot have more earlier
-    /// memberships.
+    /// Whether the limit on previous memberships is reached, so that members cannot change until one has settled.
     #[must_use]
     pub fn has_max_previous(&self) -> bool {
         chain::previous_memberships(self, self.snapshot.settled(), false).len() > MAX_PREVIOUS_MEMBERSHIPS
@@ -348,8 +345,7 @@ impl Ledger {
         Ledger::from_signed(&signed, Some((membership_since, configuration_since)), longest_bound)
     }
 
-    /// `since` has the versions since which the membership and the configuration are in force. If it is `None`, they
-    /// count as new in this version.
+    /// `since` holds the versions at which the membership and the configuration took effect. `None` means this version.
     fn from_signed(
         signed: &cluster::SignedSnapshot,
         since: Option<(Version, Version)>,
@@ -370,7 +366,7 @@ impl Ledger {
             return Err(format!("it is at {version} and refers to the later version {since}"));
         }
         let signed_bound = Duration::from_millis(ledger.configuration.longest_staleness_bound_ms);
-        // `longest_bound` is not signed: every account that may write ConfigMaps may have changed it.
+        // `longest_bound` is not signed, so anyone with write access to ConfigMaps could have changed it.
         let longest_bound = longest_bound.unwrap_or_default().max(signed_bound).min(LONGEST_BOUND);
         ledger.longest_bound = ledger.bound().max(longest_bound);
         ledger.seal = (!signed.key_id.is_empty())

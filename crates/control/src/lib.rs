@@ -1,21 +1,23 @@
-//! The decisions of a control plane. Pure: this crate uses no API server, socket, file or clock of its own.
+//! Control plane decisions as pure functions: this crate uses no API server, socket, file or clock.
 //!
-//! Start at [`mod@step`], which has the order of all decisions. Their input:
+//! This crate is internal to the project and has no stable API. `docs/design/membership.md` explains the design.
+//!
+//! Start at [`mod@step`], which runs the decisions in order. Inputs:
 //!
 //! * [`endpoint`]: a node with an address.
 //! * [`report`]: what each node last reported.
 //!
-//! The decisions:
+//! Decisions:
 //!
-//! * [`roster`]: the members of the ring, and the state of each.
-//! * [`ledger`]: the next membership and configuration, and when a membership is settled.
-//! * [`configuration`]: converts the settings of a spec into the configuration for nodes, and back.
-//! * [`secrets`]: the values of Secrets that nodes need for databases and loaders.
-//! * [`writer`]: the member that writes memberships where no operator does.
-//! * [`rest`]: whether the ring is at rest, so that a rollout may go on.
-//! * [`surplus`]: when a StatefulSet may be scaled down.
+//! * [`roster`]: the members of the ring and their states.
+//! * [`ledger`]: the next membership and configuration, and when a membership has settled.
+//! * [`configuration`]: converts the settings of a spec to the node configuration, and back.
+//! * [`secrets`]: the Secret values that nodes need for databases and loaders.
+//! * [`writer`]: leader election for clusters without an operator.
+//! * [`quiescence`]: whether the ring is quiescent, so that a rollout may continue.
+//! * [`scale_down`]: when a StatefulSet may be scaled down.
 //!
-//! The operator carries out these decisions with pods, `groupcache-node dev` with nodes in its own process.
+//! The operator applies these decisions to pods, and `groupcache-node dev` to in-process nodes.
 
 pub mod configuration;
 pub mod endpoint;

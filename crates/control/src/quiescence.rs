@@ -1,4 +1,4 @@
-//! Checks whether a ring is at rest, so that a rollout may replace the next pod. Pure.
+//! Checks whether a ring is quiescent, so that a rollout may replace the next pod.
 
 use std::collections::HashMap;
 
@@ -7,16 +7,16 @@ use groupcache_ring::State;
 use crate::ledger::Ledger;
 use crate::report::Report;
 
-/// True if no member joins or leaves, and no entries are being handed over. Otherwise the next pod to be replaced could
-/// be lost with entries that were just handed to it.
+/// Whether no member is joining or leaving and no handoff is running. Replacing a pod any earlier could lose entries
+/// that were just handed off to it.
 #[must_use]
 pub fn is_quiescent(ledger: &Ledger, reports: &HashMap<String, Report>) -> bool {
     let mut members = ledger.snapshot.members().iter();
     members.all(|member| member.state == State::Active) && has_taken_over(ledger, reports)
 }
 
-/// True if the membership in force has settled, and every owner has it and has taken over its entries. Nodes take over
-/// for a minute at most, so the wait for this is limited, too.
+/// Whether the current membership has settled, and every owner has adopted it and finished its handoff. A handoff takes
+/// at most a minute, so this wait is bounded too.
 #[must_use]
 pub fn has_taken_over(ledger: &Ledger, reports: &HashMap<String, Report>) -> bool {
     let mut owners = ledger.snapshot.members().iter().filter(|member| member.state == State::Active);

@@ -1,4 +1,4 @@
-//! The last report of each node about the snapshots that it was sent. Pushes write the reports, decisions read them.
+//! Each node's latest report on the snapshots pushed to it. Pushes write the reports and decisions read them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -6,22 +6,22 @@ use std::sync::Arc;
 use groupcache_ring::Version;
 use parking_lot::Mutex;
 
-/// The last report of a node. It is empty until the node was reached.
+/// The latest report of a node. Empty until the node has been reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// The membership in force at the node.
+    /// The current membership at the node.
     pub applied: Option<Applied>,
-    /// Why the node refused the last snapshot.
+    /// Why the node rejected the last snapshot.
     pub refusal: Option<Refusal>,
     /// Why it cannot be reached now.
     pub unreachable: Option<String>,
-    /// The fingerprints of its certificate and of the authorities that it trusts.
+    /// The fingerprints of its certificate and of the CAs that it trusts.
     pub fingerprints: Option<(String, String)>,
-    /// Whether it is taking over entries from their former owners.
+    /// Whether it is receiving a handoff from previous owners.
     pub taking_over: bool,
-    /// The names of the files with values of Secrets that it has.
+    /// The names of the Secret files that it has.
     pub secrets: Vec<String>,
-    /// Whether the loaders answer this node, by group and loader.
+    /// Whether the loaders respond to this node, by group and loader.
     pub loaders: BTreeMap<(String, String), Reach>,
     /// Its change feeds, by database.
     pub feeds: BTreeMap<String, FeedReport>,
@@ -30,25 +30,24 @@ pub struct Report {
 /// The state of a change feed at one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeedReport {
-    /// Whether all changes that are older than a few seconds were removed.
+    /// Whether the feed is caught up: every change older than a few seconds has been invalidated.
     pub whole: bool,
-    /// What is wrong, and what to type.
+    /// The problems found, with the commands that fix them.
     pub findings: Vec<String>,
 }
 
-/// Whether a loader answers one node.
+/// Whether a loader is reachable from one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reach {
     /// The node has not called it yet.
     NotAsked,
-    /// It answers.
+    /// It responds.
     Answers,
-    /// It fails, with the first error since it last answered. Later errors are not stored, so that they do not change
-    /// the status.
+    /// It is failing. Holds the first error since the last success; later errors are dropped to keep the status stable.
     Fails(String),
 }
 
-/// The membership in force at a node.
+/// The current membership at a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
     /// The version.
@@ -59,17 +58,17 @@ pub struct Applied {
     pub boot: u64,
 }
 
-/// A snapshot that a node refused.
+/// A snapshot that a node rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// The version of the snapshot.
     pub version: Version,
-    /// The faults that the node found.
+    /// The errors that the node found.
     pub faults: Vec<String>,
 }
 
 impl Report {
-    /// True if the node has reported this version or a later one.
+    /// Whether the node has reported this version or a later one.
     #[must_use]
     pub fn has(&self, version: Version) -> bool {
         self.applied.is_some_and(|applied| applied.version >= version)
@@ -79,12 +78,12 @@ impl Report {
 /// The reports of one cluster's nodes, by pod uid. Cheap to clone; clones share the reports.
 #[derive(Clone, Debug, Default)]
 pub struct Reports {
-    /// Locked for single statements, never while waiting.
+    /// Only held briefly, never across an await.
     by_uid: Arc<Mutex<HashMap<String, Report>>>,
 }
 
 impl Reports {
-    /// Changes the report of a node. Returns true if it is different now.
+    /// Updates the report of a node, and returns whether it changed.
     #[must_use]
     pub fn update(&self, uid: &str, change: impl FnOnce(&mut Report)) -> bool {
         let mut reports = self.by_uid.lock();
@@ -94,7 +93,7 @@ impl Reports {
         *report != before
     }
 
-    /// Removes the reports of other nodes.
+    /// Keeps only the reports whose uid matches `keep`.
     pub fn retain(&self, keep: impl Fn(&str) -> bool) {
         self.by_uid.lock().retain(|uid, _| keep(uid));
     }
@@ -106,7 +105,7 @@ impl Reports {
     }
 }
 
-/// The highest version in force at any of these nodes.
+/// The highest version that any of these nodes has adopted.
 #[must_use]
 pub fn highest(reports: &HashMap<String, Report>) -> Version {
     let applied = reports.values().filter_map(|report| report.applied);

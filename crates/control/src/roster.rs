@@ -1,12 +1,12 @@
-//! Decides on the members of the ring, from the endpoints, the members before, and the nodes' reports. Pure.
+//! Computes the members of the ring from the endpoints, the previous members and the nodes' reports.
 //!
-//! A pod is Joining as soon as it has an address. It becomes Active once a membership in which it is Joining has
-//! settled, and it has acknowledged the newest version; it need not be ready for that. It is Draining as soon as it
-//! terminates or is surplus, and no member when it is gone.
+//! A pod is Joining as soon as it has an address. It becomes Active, ready or not, once a membership that lists it as
+//! Joining has settled and it has acknowledged the latest version. It is Draining when it is terminating or is an
+//! excess pod, and is removed when it is gone.
 //!
-//! A member that is not ready keeps its keys for [`HOLD_DOWN`], so that a short delay of a node does not move keys to
-//! other owners. If more than half of the Active members would be lost at once, the endpoints may be wrong: the members
-//! are kept for [`GUARD_TIMEOUT`]. While no member is ready, those that have a pod keep their keys.
+//! A member that is not ready keeps its keys for [`HOLD_DOWN`], so that a brief stall does not trigger rebalancing. If
+//! more than half of the Active members would be lost at once, the endpoints may be wrong, so a guard keeps them for
+//! [`GUARD_TIMEOUT`]. While no member is ready, those whose pods exist keep their keys.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -18,26 +18,23 @@ use crate::endpoint;
 use crate::endpoint::Endpoint;
 use crate::report::Report;
 
-/// How long an Active member may be not ready before it loses its keys.
+/// How long an Active member may be unready before it loses its keys.
 pub const HOLD_DOWN: Duration = Duration::from_secs(30);
-/// How long the first members of a ring wait for each other, so that the ring starts with one membership and not with
-/// several in a row.
+/// How long the first members wait for each other, so that a ring starts with one membership instead of several.
 pub const FIRST_MEMBERS_WAIT: Duration = Duration::from_secs(5);
 /// How long most of the ring must be missing before the missing members lose their keys.
 pub const GUARD_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The timers of the roster, kept between two steps. A new operator starts without them, and waits the full times
-/// again.
+/// Roster timers that persist between steps. A new leader restarts them.
 #[derive(Clone, Debug, Default)]
 pub struct RosterTimers {
     not_serving_since: HashMap<String, Instant>,
-    /// The time since when there is a member that could be the first to own keys.
+    /// When a member first became eligible to be the ring's first owner.
     first_since: Option<Instant>,
     /// The uids of members that lost their keys because they were not ready. They must be ready to get them back.
     demoted: HashSet<String>,
     guard_since: Option<Instant>,
-    /// The time since when no member is ready. When the first is ready again, `guard_since` starts, and gives the
-    /// others the full time.
+    /// When the last member became unready. Once one recovers, `guard_since` starts and gives the others the full time.
     none_serves_since: Option<Instant>,
     /// The uids of the members that the guard kept in the last step.
     guarded: HashSet<String>,
@@ -46,7 +43,7 @@ pub struct RosterTimers {
 /// The input for a roster.
 #[derive(Clone, Copy, Debug)]
 pub struct RosterInput<'a> {
-    /// The present time.
+    /// The current time.
     pub now: Instant,
     /// The members in the ledger.
     pub before: &'a [Member],
@@ -54,13 +51,13 @@ pub struct RosterInput<'a> {
     pub version: Version,
     /// The uids of the pods that every acting node knows as Joining. Only these may become owners.
     pub known_joining: &'a HashSet<String>,
-    /// Every endpoint, from a live list.
+    /// Every endpoint, from an up-to-date list.
     pub endpoints: &'a [Endpoint],
     /// The last report of each node, by pod uid.
     pub reports: &'a HashMap<String, Report>,
-    /// The wanted number of members.
+    /// The desired number of members.
     pub replicas: usize,
-    /// Pods from this ordinal on are surplus: they drain, and hand over before they end.
+    /// Pods with this ordinal or higher are excess pods: they drain and hand off their entries before they stop.
     pub staying: usize,
 }
 
@@ -94,9 +91,9 @@ pub fn roster(input: &RosterInput<'_>, holds: &mut RosterTimers) -> Roster {
     Roster { members: members.into_values().collect(), recheck_after: timers.nearest(), guarded }
 }
 
-/// The likely members if the ledger was lost while nodes run: every node that is ready, as an owner.
+/// The best guess at the members if the ledger was lost while nodes are running: every ready node, as an owner.
 ///
-/// Starting with an empty ring would take every key from its owner for a moment.
+/// Starting from an empty ring would briefly take every key from its owner.
 #[must_use]
 pub fn serving_members(endpoints: &[Endpoint], reports: &HashMap<String, Report>) -> Vec<Member> {
     let present = one_per_name(endpoints, &[]);
@@ -104,8 +101,8 @@ pub fn serving_members(endpoints: &[Endpoint], reports: &HashMap<String, Report>
     serving.map(|endpoint| member(endpoint, State::Active, None, reports)).collect()
 }
 
-/// The endpoint for each name. Two pods may have one name for a moment: then it is not the terminating pod, and of two
-/// others it is the newer one.
+/// Picks one endpoint per name. If two pods briefly share a name, prefers the one that is not terminating, and then the
+/// newer one.
 fn one_per_name<'a>(endpoints: &'a [Endpoint], before: &[Member]) -> BTreeMap<&'a str, &'a Endpoint> {
     let known: HashSet<&str> = before.iter().map(|member| member.pod_uid.as_str()).collect();
     let rank = |e: &Endpoint| (!e.terminating, !known.contains(e.pod_uid.as_str()), e.pod_uid.clone());
@@ -132,7 +129,7 @@ fn next_state(
     }
     match before.map(|member| member.state) {
         Some(State::Active) => active_or_demoted(endpoint, holds, timers),
-        // The node has begun to hand over its keys, so it joins again like a new one.
+        // The node has started to hand off its keys, so it rejoins like a new one.
         Some(State::Draining) => State::Joining,
         Some(State::Joining) if may_start && may_own(endpoint, input, holds) => State::Active,
         Some(State::Joining) | None => State::Joining,
@@ -169,8 +166,8 @@ pub fn is_excess(name: &str, replicas: usize) -> bool {
     endpoint::ordinal(name).is_some_and(|ordinal| ordinal >= replicas)
 }
 
-/// Whether Joining members may become Active. False only while no member owns keys yet and the first ones wait for the
-/// others, for [`FIRST_MEMBERS_WAIT`] at most.
+/// Whether Joining members may become Active. False only while the ring has no owners and its first members are waiting
+/// for the others, for at most [`FIRST_MEMBERS_WAIT`].
 fn may_start(
     input: &RosterInput<'_>,
     present: &BTreeMap<&str, &Endpoint>,
@@ -200,7 +197,7 @@ impl RosterInput<'_> {
     }
 }
 
-/// Keeps Active members in the ring if too many would be lost at once. Returns their names.
+/// Keeps Active members in the ring if too many would be lost at once, and returns their names.
 fn guard(
     input: &RosterInput<'_>,
     members: &mut BTreeMap<String, Member>,
@@ -211,9 +208,8 @@ fn guard(
     let is_active = |m: &&Member| m.state == State::Active;
     let active_before = input.before.iter().filter(is_active).count();
     let active_now = members.values().filter(is_active).count();
-    // If another pod has a member's name, the member is gone for certain: the StatefulSet creates the new pod only
-    // then. A member that terminates must leave, because it would hand over nothing otherwise. Only the last owner
-    // stays.
+    // If another pod has a member's name, the member is certainly gone: only then does the StatefulSet create a new
+    // pod. A terminating member must leave, or it would never hand off its entries. Only the last owner stays.
     let may_drain = |now: &Member| now.state == State::Draining && active_now > 0;
     let lost: Vec<&Member> = input
         .before
@@ -230,8 +226,7 @@ fn guard(
     let serving = members.values().filter(is_active).filter(|m| input.serves(&m.pod_uid)).count();
     let is_wanted = active_now >= input.replicas;
     let most_lost = lost.len() * 2 > active_before;
-    // If all probes fail, they do not fail at the same moment. So members that are not ready count here, too, although
-    // their hold-down is still running.
+    // Probes do not all fail at the same moment, so unready members count here even during their hold-down.
     let most_silent = (active_before - serving.min(active_before)) * 2 > active_before;
     if is_wanted || !(most_lost || (most_silent && !demoted.is_empty())) {
         (holds.guard_since, holds.none_serves_since) = (None, None);
@@ -255,7 +250,7 @@ fn guard(
     if is_over && !none_serves {
         return Vec::new();
     }
-    // A ring without owners answers no Get. So members that have a pod stay owners for as long as no member is ready.
+    // A ring without owners cannot serve, so members whose pods exist stay owners while no member is ready.
     let only_demoted = is_over || !most_lost;
     let addresses: HashSet<String> = members.values().map(|m| m.address.clone()).collect();
     let mut guarded = Vec::new();
@@ -265,7 +260,7 @@ fn guard(
         let keeps = if only_demoted { demoted.contains(member.name.as_str()) } else { !moved };
         if keeps {
             holds.guarded.insert(member.pod_uid.clone());
-            // The condition Available reports the loss of an only node; no ring is missing a member then.
+            // The Available condition reports the loss of a single-node cluster, so it is not listed as guarded.
             if active_before > 1 {
                 guarded.push(member.name.clone());
             }
@@ -301,7 +296,7 @@ impl RosterTimers {
     }
 }
 
-/// Compares the ends of timers with the present time, and remembers the nearest one.
+/// Checks timers against the current time, and tracks the one that expires next.
 struct Timers {
     now: Instant,
     nearest: Option<Instant>,
@@ -318,7 +313,7 @@ impl Timers {
         self.is_running(since + length)
     }
 
-    /// Whether a timer with this end is still running.
+    /// Whether a timer that expires at `end` is still running.
     fn is_running(&mut self, end: Instant) -> bool {
         let is_running = end > self.now;
         if is_running {

@@ -1,4 +1,4 @@
-//! Delays the scale-down of a StatefulSet until the surplus pods have handed over, because it ends them. Pure.
+//! Delays a StatefulSet scale-down, which stops the excess pods, until they have handed off their entries.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,15 +11,15 @@ use crate::quiescence;
 use crate::report::Report;
 use crate::roster::is_excess;
 
-/// The time limit for the handover: a membership must settle, and nodes take over for a minute at most. It is reached
-/// only if a node cannot be reached.
+/// Timeout for the handoff: a membership must settle, and the transfer takes at most a minute. It only expires if a
+/// node is unreachable.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The running scale-down, if any, kept between two steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScaleDown(Option<Handover>);
 
-/// The handover of the surplus pods.
+/// The handoff of the excess pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Handover {
     /// The replicas in the spec.
@@ -29,10 +29,10 @@ struct Handover {
 }
 
 impl ScaleDown {
-    /// The replicas that the StatefulSet should have now. `present` is the number that it has.
+    /// The replica count that the StatefulSet should have now. `present` is its current count.
     #[must_use]
     pub fn replicas(&mut self, wanted: i32, present: i32, now: Instant) -> i32 {
-        // Without any node left, no node can take over.
+        // With zero replicas there is no node to hand off to.
         if wanted == 0 || wanted >= present {
             self.0 = None;
             return wanted;
@@ -43,8 +43,9 @@ impl ScaleDown {
         if handover.is_done || now >= handover.since + PATIENCE { wanted } else { present }
     }
 
-    /// Checks whether the surplus pods have handed over. Returns when the StatefulSet may be scaled down; `None` if it
-    /// already may, or nothing is surplus. If the API server refuses the change then, the normal retries apply.
+    /// Checks whether the excess pods have finished their handoff. Returns the time until the StatefulSet may be scaled
+    /// down; `None` if it already may, or there are no excess pods. If the API server then rejects the update, the
+    /// normal retries apply.
     pub fn update(
         &mut self,
         ledger: &Ledger,
@@ -78,7 +79,7 @@ mod tests {
         [("a".to_owned(), Report { applied, taking_over, ..Report::default() })].into()
     }
 
-    /// Catches: a StatefulSet that is scaled down while a remaining node is still taking over.
+    /// Catches: a StatefulSet that is scaled down while a remaining node is still receiving its handoff.
     #[tokio::test]
     async fn the_statefulset_is_scaled_down_after_the_handover() {
         let now = Instant::now();
@@ -96,7 +97,7 @@ mod tests {
         let drained = ledger(State::Draining, V);
         assert_eq!(scale_down.update(&drained, &reports(false), now), Some(Duration::ZERO));
         assert_eq!(scale_down.replicas(1, 2, now), 1);
-        // Catches: an operator that reconciles continuously while the API server refuses the StatefulSet.
+        // Catches: an operator that reconciles continuously while the API server rejects the StatefulSet.
         assert_eq!(scale_down.update(&drained, &reports(false), now), None);
         // The watch has not shown the change yet.
         assert_eq!(scale_down.replicas(1, 2, now), 1);

@@ -1,4 +1,4 @@
-//! Takes the values that nodes need for databases and loaders out of the user's Secrets.
+//! Extracts the values that nodes need for databases and loaders from the user's Secrets.
 
 use std::collections::BTreeMap;
 
@@ -10,11 +10,11 @@ use groupcache_tls::server_certificate::ServerCertificate;
 /// The content of a Secret, or of the files that nodes read.
 pub type Values = BTreeMap<String, Vec<u8>>;
 
-/// The most bytes of all values together: the API server accepts no larger Secret.
+/// Maximum total size of the values, which is the API server's limit for a Secret.
 pub const MAX_BYTES: usize = 1 << 20;
 
-/// The values that these settings need, by the name of their file, and the Secrets with a fault, as text. `secret`
-/// returns the content of one.
+/// Returns the values that these settings need, by file name, and an error message for each unusable Secret. `secret`
+/// looks up the content of a Secret.
 #[must_use]
 pub fn collect<'a>(
     settings: &Settings,
@@ -35,7 +35,7 @@ pub fn collect<'a>(
     (values, faults)
 }
 
-/// The bytes of all values together.
+/// The total size of the values, in bytes.
 #[must_use]
 pub fn size(values: &Values) -> usize {
     values.values().map(Vec::len).sum()
@@ -43,7 +43,7 @@ pub fn size(values: &Values) -> usize {
 
 const TOO_LARGE: &str = "is too large: the values for all databases and loaders may have 1 MiB together, which is the most of a Secret";
 
-/// The wanted values of a Secret, or why nodes cannot use them.
+/// The desired values of a Secret, or why nodes cannot use them.
 fn read(wanted: &SecretUse<'_>, secret: Option<&Values>) -> Result<Values, String> {
     let secret = secret.ok_or("does not exist")?;
     let mut found = Values::new();
@@ -58,7 +58,7 @@ fn read(wanted: &SecretUse<'_>, secret: Option<&Values>) -> Result<Values, Strin
 fn check(wanted: &SecretUse<'_>, found: &Values) -> Result<(), String> {
     match (wanted.kind, &found.values().collect::<Vec<_>>()[..]) {
         (SecretKind::Header, [value]) => {
-            // Nodes ignore it, too.
+            // Nodes also ignore a trailing newline.
             let end =
                 value.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r')).map_or(0, |last| last + 1);
             let fault = value_fault(&value[..end]);
@@ -91,7 +91,7 @@ databases:
         entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).into())).collect()
     }
 
-    /// Collects from these Secrets. Returns the names of the files, and the faults.
+    /// Collects from these Secrets. Returns the names of the files, and the errors.
     fn collected(yaml: &str, secrets: &[(&str, Values)]) -> (Vec<String>, Vec<String>) {
         let settings = serde_yaml::from_str(yaml).expect("settings");
         let (values, faults) =
@@ -111,7 +111,7 @@ databases:
         }
     }
 
-    /// Catches: a Secret that the API server refuses, so that no value reaches the nodes any more.
+    /// Catches: a Secret that the API server rejects, so that no value reaches the nodes any more.
     #[test]
     fn values_that_do_not_fit_together_are_left_out_and_reported() {
         let large = values(&[("username", "a"), ("password", &"x".repeat(MAX_BYTES - 1))]);
@@ -122,7 +122,7 @@ databases:
         assert!(!faults[0].contains("xx"));
     }
 
-    /// Catches: a value that makes all loads fail, in place of one that works.
+    /// Catches: a working value that is replaced by one that makes every load fail.
     #[test]
     fn a_value_that_nodes_cannot_use_is_reported_without_its_text() {
         let loader = "

@@ -15,13 +15,13 @@ use crate::roster::{Roster, RosterInput, RosterTimers, roster, serving_members};
 /// The input of a step.
 #[derive(Clone, Debug)]
 pub struct StepInput<'a> {
-    /// The present time.
+    /// The current time.
     pub now: Instant,
     /// The uid of the cluster.
     pub cluster_uid: String,
     /// The ledger; `None` if there is none yet, or it was lost.
     pub ledger: Option<&'a Ledger>,
-    /// The versions that are known from other places.
+    /// Versions observed outside the ledger.
     pub known: ObservedVersions,
     /// Every node that has an address.
     pub endpoints: &'a [Endpoint],
@@ -29,15 +29,15 @@ pub struct StepInput<'a> {
     pub reports: &'a HashMap<String, Report>,
     /// The uids of all existing pods and endpoints.
     pub alive: &'a HashSet<String>,
-    /// The wanted number of members.
+    /// The desired number of members.
     pub replicas: usize,
-    /// Pods from this ordinal on are surplus: they drain, and hand over before they end.
+    /// Pods with this ordinal or higher are excess pods: they drain and hand off their entries before they stop.
     pub staying: usize,
-    /// Whether the third owner of a ring need not wait for a membership to settle; see [`chain::third_owner`].
+    /// Whether the third owner of a ring may skip the wait for settling; see [`chain::third_owner`].
     pub third_owner_early: bool,
-    /// The groups and loaders; `None` if the spec is invalid, and the configuration in force stays.
+    /// The groups and loaders; `None` if the spec is invalid, which keeps the current configuration.
     pub configuration: Option<cluster::Configuration>,
-    /// The fingerprint of the authority that signs memberships; `None` if they are not signed.
+    /// The fingerprint of the CA that signs memberships; `None` if they are not signed.
     pub signer: Option<String>,
 }
 
@@ -50,7 +50,7 @@ pub struct Step {
     pub next: Option<Ledger>,
 }
 
-/// Takes a step. `settling` and `holds` have the state between two steps, and are updated.
+/// Runs one step. `settling` and `timers` carry state between steps, and are updated.
 ///
 /// # Errors
 /// See [`LedgerError`].

@@ -1,31 +1,31 @@
-//! Chooses the member that writes memberships where no control plane does. Pure.
+//! Leader election for clusters without an operator. The leader is called the writer, because it writes memberships.
 //!
-//! The writer is the Active member that is alive and first by name. It writes only while a majority of the electors of
-//! every binding membership follows it, and a node that follows a writer adopts no membership of an earlier one. So if
-//! two members both act as the writer, nodes serve only by the memberships of one of them.
+//! The leader is the live Active member whose name sorts first. It writes only while a majority of the electors of
+//! every membership in effect follow it, and a follower adopts no membership from an earlier leader. If two members
+//! both act as leader, nodes therefore serve under the memberships of only one. See `docs/design/membership.md`.
 
 use std::collections::BTreeSet;
 
 use groupcache_ring::{Member, PreviousMembership, Snapshot, State};
 
-/// The writer, if this snapshot is in force.
+/// The leader according to this snapshot.
 #[must_use]
 pub fn writer(snapshot: &Snapshot, is_alive: impl Fn(&Member) -> bool) -> Option<&Member> {
     let first = |state: State| {
         let members = snapshot.members().iter().filter(|member| member.state == state && is_alive(member));
         members.min_by(|one, other| one.name.cmp(&other.name))
     };
-    // A new ring has only Joining members, and a ring that ends has only Draining ones.
+    // A new ring has only Joining members, and one that is shutting down has only Draining members.
     first(State::Active).or_else(|| first(State::Joining)).or_else(|| first(State::Draining))
 }
 
-/// True if a majority of the electors of every binding membership follows a member. No other member can have one then.
+/// Whether a majority of the electors of every membership in effect follow a member. At most one member can have that.
 #[must_use]
 pub fn has_majority(snapshot: &Snapshot, follows: impl Fn(&Member) -> bool) -> bool {
     has_majority_of(binding(snapshot), follows)
 }
 
-/// The same for these memberships: a writer may know that earlier ones no longer bind.
+/// Like [`has_majority`], for the given memberships: a leader may know that older ones are no longer in effect.
 #[must_use]
 pub fn has_majority_of(
     memberships: impl IntoIterator<Item = PreviousMembership>,
@@ -34,7 +34,7 @@ pub fn has_majority_of(
     memberships.into_iter().all(|membership| margin(&membership, &follows).is_some())
 }
 
-/// The names of the electors that do not follow a member, of the binding memberships in which it has no majority.
+/// The names of the electors that do not follow a member, in those memberships in effect where it lacks a majority.
 #[must_use]
 pub fn missing_electors(snapshot: &Snapshot, follows: impl Fn(&Member) -> bool) -> BTreeSet<String> {
     let without_majority = binding(snapshot).filter(|membership| margin(membership, &follows).is_none());
@@ -45,24 +45,24 @@ pub fn missing_electors(snapshot: &Snapshot, follows: impl Fn(&Member) -> bool) 
     without_majority.flat_map(missing).collect()
 }
 
-/// True if the ring can lose as many members now as later, when it has settled and all its members are alive.
+/// Whether the ring already tolerates as many failures as it will once it has settled and all members are alive.
 ///
-/// Of three members, one may be lost. But after a restart an earlier membership of two still binds, and the loss of its
-/// only grantor would stop the ring.
+/// A ring of three tolerates one failure. After a restart, however, a previous membership of two is still in effect,
+/// and losing its only voter would stop the ring.
 #[must_use]
 pub fn tolerates_losses(snapshot: &Snapshot, is_alive: impl Fn(&Member) -> bool) -> bool {
     let later = margin(&snapshot.as_previous(), &|_| true);
     binding(snapshot).all(|membership| margin(&membership, &is_alive) >= later)
 }
 
-/// True if no member can ever have a majority again, because too many processes of electors have ended.
+/// Whether so many electors have terminated that no member can ever get a majority again.
 #[must_use]
 pub fn has_lost_majority(snapshot: &Snapshot, has_ended: impl Fn(&Member) -> bool) -> bool {
     !has_majority(snapshot, |member| !has_ended(member))
 }
 
-/// True if the members of `other` should join this ring, and not the other way round: this ring has more owners, or the
-/// same number and the lower uid.
+/// Whether the members of `other` should join this ring rather than the reverse. The ring with more owners wins, and
+/// the lower uid breaks ties.
 #[must_use]
 pub fn outranks(snapshot: &Snapshot, other: &Snapshot) -> bool {
     let owners =
@@ -74,14 +74,15 @@ fn binding(snapshot: &Snapshot) -> impl Iterator<Item = PreviousMembership> {
     snapshot.previous_memberships().iter().cloned().chain([snapshot.as_previous()])
 }
 
-/// The number of following electors that may be lost before the others are no majority; `None`: they are none now.
+/// How many following electors can be lost without losing the majority; `None` if there is no majority now.
 fn margin(membership: &PreviousMembership, follows: &impl Fn(&Member) -> bool) -> Option<usize> {
     let electors = electors(membership);
     let following = electors.iter().filter(|elector| follows(elector)).count();
     following.checked_sub(electors.len() / 2 + 1)
 }
 
-/// The grantors, because no node serves copies without a majority of them. If there are none yet, all members.
+/// The members that elect the leader: the voters, because no node holds a lease without a majority of them. If there
+/// are no voters yet, all members.
 fn electors(membership: &PreviousMembership) -> Vec<&Member> {
     let is_elector =
         |member: &&Member| membership.grantors.is_empty() || membership.grantors.contains(&member.name);
@@ -117,7 +118,7 @@ mod tests {
         assert_eq!(writer(""), None);
     }
 
-    /// Catches: a minority that goes on with a ring of its own.
+    /// Catches: a minority that continues with a ring of its own.
     #[test]
     fn two_writers_never_have_a_majority_each() {
         let active = [State::Active; 5];
@@ -161,7 +162,7 @@ mod tests {
             !tolerates_losses(&after(5, &["a", "b", "c", "d", "e"], &three), alive("abcde")),
             "only one loss"
         );
-        // Two members never tolerate the loss of the grantor, however long a node waits.
+        // Two members never tolerate the loss of the voter, however long a node waits.
         assert!(tolerates_losses(&after(2, &["a"], &["a"]), alive("ab")));
     }
 

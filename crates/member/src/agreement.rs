@@ -1,8 +1,8 @@
-//! Compares the fixed memberships of nodes, and reports nodes that refuse each other's calls.
+//! Detects nodes whose static memberships differ, and reports nodes that reject each other's calls.
 //!
-//! Each node reads its own list of members and its own file, so only the nodes themselves can compare them. Two nodes
-//! that differ refuse each other's calls. Otherwise a Remove could succeed without reaching a node, or a group, that
-//! only one of them knows.
+//! Each node reads its own member list and configuration file, so only the nodes can compare them. Nodes that differ
+//! reject each other's calls. Otherwise a Remove could succeed without reaching a node or group that only one of them
+//! knows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,20 +20,20 @@ use tokio::time::{Instant, sleep};
 use crate::configuration::{LoaderSettings, ValidConfiguration};
 use crate::membership::FIXED_CLUSTER_UID;
 
-/// Reasons for refusing the calls of a node. Nodes also recognize them in refusals by other nodes, so they must not
-/// change.
+/// Reasons for rejecting a node's calls. Peers match on these strings, so they must not change.
 const DIFFERS: &str = "it was started with another list of members, or with groups or times that differ";
 pub(crate) const SAME_NAME: &str = "two processes have the same name";
 
 /// Interval for updating the readiness condition.
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The hash of this node's fixed membership, and the members whose hash differs.
+/// The hash of this node's static membership, and the members whose hash differs.
 #[derive(Debug, Default)]
 pub struct Agreement {
     /// 0: the membership comes from an operator, so there is nothing to compare.
     own_hash: AtomicU64,
-    /// The nodes that refuse this one's calls or are refused here, each with the reason and the time of the last call.
+    /// The nodes that reject this node's calls or whose calls it rejects, with the reason and the time of the last
+    /// call.
     refusals: Mutex<BTreeMap<String, (&'static str, Instant)>>,
 }
 
@@ -44,7 +44,7 @@ impl Agreement {
         self.own_hash.store(if fixed { hash(view, configuration) } else { 0 }, Ordering::Relaxed);
     }
 
-    /// The hash of everything in which nodes must agree for a Remove to be reliable; 0: there is nothing to compare.
+    /// The hash of everything that nodes must agree on for invalidation to be safe; 0 if there is nothing to compare.
     #[must_use]
     pub fn number(&self) -> u64 {
         self.own_hash.load(Ordering::Relaxed)
@@ -53,7 +53,7 @@ impl Agreement {
     /// Compares the hash of a calling node with this node's.
     ///
     /// # Errors
-    /// If they differ: the reason for refusing the call.
+    /// If they differ: the reason for rejecting the call.
     pub fn check(&self, node: &str, theirs: u64) -> Result<(), String> {
         let own_hash = self.number();
         if own_hash == theirs || own_hash == 0 || theirs == 0 {
@@ -86,8 +86,8 @@ impl Agreement {
         }
     }
 
-    /// Keeps a readiness condition up to date: it is met unless at least half of the members refuse each other's calls.
-    /// A refused call counts for `memory`.
+    /// Maintains a readiness condition that is met unless this node is in conflict with at least half of the members. A
+    /// rejected call is remembered for `memory`.
     pub async fn update_readiness(
         &self,
         condition: Condition,
@@ -112,8 +112,8 @@ impl Agreement {
     }
 }
 
-/// Hashes the members, the names of groups and the times. Settings that affect one node only may differ: a ttl, a size,
-/// the address of a loader.
+/// Hashes the members, group names and timeouts. Node-local settings, such as a TTL, a size or a loader address, may
+/// differ.
 fn hash(view: &View, configuration: &ValidConfiguration) -> u64 {
     let mut members: Vec<&str> = view.snapshot().members().iter().map(|member| &*member.name).collect();
     members.sort_unstable();

@@ -7,11 +7,11 @@ use groupcache_tls::credentials::Credentials;
 use groupcache_tls::identity::Role;
 use groupcache_tls::reloader::Reloader;
 
-/// The certificate of the cluster port, and the authorities for its callers; `None`: the port accepts every caller, and
-/// a warning is logged.
+/// Loads the cluster port's certificate and trusted CAs. Without a directory, returns `None` and warns that the port
+/// accepts every caller.
 ///
 /// # Errors
-/// If the configured folder has no valid certificate of a node.
+/// If the directory has no valid node certificate.
 pub fn certificates(folder: Option<&Path>) -> anyhow::Result<Option<Reloader>> {
     let Some(folder) = folder else {
         tracing::warn!(

@@ -1,4 +1,4 @@
-//! A clock that continues while the machine is suspended.
+//! A clock that keeps running while the host is suspended.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use groupcache_group::clock::Clock;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
-/// The machine's boot-time clock, in instants of the tokio runtime.
+/// The host's boot-time clock, as tokio instants.
 ///
-/// A virtual machine that is resumed still has the old cache content. Unlike the monotonic clock, this one includes the
-/// time of the suspension, so that the content expires in time.
+/// A resumed virtual machine still has its old cache contents. Unlike the monotonic clock, this one counts suspended
+/// time, so those entries expire on time.
 #[must_use]
 pub fn boot_time() -> Clock {
     let (base, origin) = (Instant::now(), since_boot());

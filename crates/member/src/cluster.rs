@@ -36,10 +36,10 @@ mod parked;
 mod pending_answer;
 mod roles;
 
-/// Most keys in one GetMany or RemoveMany.
+/// Maximum number of keys in one GetMany or RemoveMany.
 pub const MAX_KEYS: usize = 1024;
 
-/// How long this node may take to fetch the caller's newer snapshot before it answers by its own.
+/// How long this node may spend fetching the caller's newer snapshot before it responds using its own.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
 /// Serves the cluster port.
@@ -56,7 +56,7 @@ impl std::fmt::Debug for ClusterServer {
     }
 }
 
-/// A stream of answers.
+/// A stream of responses.
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl ClusterServer {
@@ -66,7 +66,7 @@ impl ClusterServer {
         ClusterServer { groups, control, parked: ParkedAnswers::default() }
     }
 
-    /// Refuses calls that are meant for another node or process, and notes the caller's version.
+    /// Rejects calls meant for another node or process, and records the caller's version.
     fn check_caller(&self, caller: Option<&wire::Caller>) -> Result<(), Status> {
         let Some(caller) = caller else { return Ok(()) };
         let (name, boot) = (self.control.name(), self.control.boot());
@@ -85,7 +85,7 @@ impl ClusterServer {
         Ok(())
     }
 
-    /// The time of the groups' clock, which the times of entries refer to.
+    /// The current time on the groups' clock, which entry timestamps use.
     fn now(&self) -> Instant {
         self.groups.leases().clock().now()
     }
@@ -94,9 +94,9 @@ impl ClusterServer {
         Some(convert::version_to_wire(self.groups.version()))
     }
 
-    /// Converts a message to the call in it, with its caller.
+    /// Decodes a message into its caller and call.
     fn receive<M: RequestMessage>(&self, message: M) -> Result<(wire::Caller, Call), Status> {
-        // First, because a call for another process may seem to be invalid here.
+        // Check the caller first, because a call meant for another process may look invalid here.
         self.check_caller(message.caller())?;
         let (Head { caller, group, deadline_ms }, request) = message.into_request(self.now())?;
         let caller = caller.unwrap_or_default();
@@ -109,7 +109,7 @@ impl ClusterServer {
         Ok((caller, call))
     }
 
-    /// Answers a call from the groups. If the answer depends on a newer snapshot of the caller, it is fetched first.
+    /// Handles a call. If the response depends on a newer snapshot that the caller has, fetches that first.
     async fn answer(
         &self,
         caller: &wire::Caller,
@@ -131,7 +131,7 @@ impl ClusterServer {
         reply
     }
 
-    /// Answers a call, with the permit to send the answer.
+    /// Handles a call, and acquires a permit to send the response.
     async fn answer_with_permit(
         &self,
         caller: &wire::Caller,
@@ -142,7 +142,7 @@ impl ClusterServer {
         unsent.reserve_for(again().await?, call.deadline, again).await
     }
 
-    /// The message with an answer.
+    /// Encodes a reply as a response message.
     fn message_of<M: RequestMessage>(&self, reply: Reply) -> Result<M::Answer, Status> {
         let answer =
             M::Request::answer(reply.answer).ok_or_else(|| Status::internal("an answer to another call"))?;
@@ -154,7 +154,7 @@ impl ClusterServer {
         wire::PurgeResponse { boot: self.control.boot(), ..ack }
     }
 
-    /// Answers a message that needs no permit.
+    /// Handles a message whose response needs no permit.
     async fn respond<M: RequestMessage>(&self, request: Request<M>) -> Result<M::Answer, Status> {
         let (caller, call) = self.receive(request.into_inner())?;
         let reply = self.answer(&caller, call, usize::MAX).await;
@@ -350,7 +350,7 @@ impl ClusterService for ClusterServer {
     }
 }
 
-/// A response with several answers, which carries their permits.
+/// A streaming response that carries the permits of its messages.
 fn streaming_response<T>(answers: Answers<T>, permits: AttachedPermits) -> Response<Answers<T>> {
     let mut response = Response::new(answers);
     response.extensions_mut().insert(permits);

@@ -1,4 +1,4 @@
-//! The start configuration of a member.
+//! The startup configuration of a member.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use crate::join::Join;
 use crate::memory::{self, Memory};
 use crate::peers::IdleTimeout;
 
-/// The start configuration of a member.
+/// The startup configuration of a member.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The member's name; in Kubernetes the pod's name.
@@ -20,24 +20,24 @@ pub struct Config {
     pub cluster_address: SocketAddr,
     /// Host and port at which other nodes reach the cluster port; `None`: the address that it is bound to.
     pub advertise: Option<String>,
-    /// Folder for the newest snapshot; `None`: it is not stored.
+    /// Directory for the newest snapshot; `None`: it is not stored.
     pub snapshot_dir: Option<PathBuf>,
-    /// File with the operator's ledger, to start with; `None`: there is none.
+    /// File with the operator's ledger, used as the initial snapshot.
     pub ledger: Option<PathBuf>,
-    /// A fixed membership from the node's own flags; `None`: the membership comes from outside.
+    /// A static membership from the node's own flags; `None` if the membership comes from elsewhere.
     pub fixed: Option<SignedSnapshot>,
     /// How to find the other members by gossip; `None`: the membership is pushed or fixed.
     pub join: Option<Join>,
     /// Memory limit and budgets.
     pub memory: Memory,
-    /// Folder with the certificates of the cluster port; `None`: it accepts every caller, without TLS.
+    /// Directory with the certificates of the cluster port; `None`: it accepts every caller, without TLS.
     pub tls_dir: Option<PathBuf>,
-    /// How long to wait for a silent node.
+    /// How long to wait for an unresponsive peer.
     pub idle_timeout: IdleTimeout,
 }
 
 impl Config {
-    /// A member with a free port of the loopback address, for tests and trials.
+    /// A member on a free loopback port, for tests and local experiments.
     #[must_use]
     pub fn local(name: &str) -> Self {
         Config {

@@ -24,7 +24,7 @@ use groupcache_tls::expected::ServerRequirements;
 pub const MAX_PURGE_TIMEOUT: Duration =
     Duration::from_millis(MAX_PURGE_TIMEOUT_MILLISECONDS.unsigned_abs() as u64);
 
-/// Longer staleness bounds of earlier versions are cut to this.
+/// Cap on the staleness bounds of previous versions.
 const MAX_EARLIER_BOUND: Duration = Duration::from_secs(600);
 
 /// A validated configuration.
@@ -32,26 +32,26 @@ const MAX_EARLIER_BOUND: Duration = Duration::from_secs(600);
 pub struct ValidConfiguration {
     /// The groups, each with its loader, if it has one.
     pub groups: Vec<(Settings, Option<LoaderSettings>)>,
-    /// How long a grant is valid.
+    /// The duration of a read lease.
     pub staleness_bound: Duration,
-    /// The longest bound with which a grant may still be valid; at least `staleness_bound`.
+    /// The longest bound under which a lease may still be valid; at least `staleness_bound`.
     pub longest_bound: Duration,
     /// The access rules of the data port.
     pub access: AccessPolicy,
-    /// The tables whose changes remove entries, each list with its database.
+    /// The change feeds that invalidate entries, each with its database.
     pub change_feeds: Vec<(Database, ChangeFeed)>,
     /// Settings for Go processes that are peers of this node.
     pub go_peers: Option<GoPeers>,
     /// The ring that this cluster shares with Go processes.
     pub fleet: Option<SharedRing>,
-    /// The groups that clients of Redis mean if they name none.
+    /// The default groups for Redis clients that name none.
     pub redis: RedisPort,
 }
 
 /// The access rules of a configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum AccessPolicy {
-    /// The configuration has none. A port that requires tokens refuses every call.
+    /// The configuration has none. A port that requires tokens rejects every call.
     #[default]
     Unspecified,
     /// No token is required.
@@ -67,18 +67,18 @@ pub struct LoaderSettings {
     pub name: String,
     /// Its protocol and address.
     pub kind: LoaderKind,
-    /// The certificate that the loader must present. `None`: for an https URL a public certificate for its host; for
-    /// all others no TLS.
+    /// The certificate that the loader must present. If `None`, an https URL needs a publicly trusted certificate for
+    /// its host, and other addresses use no TLS.
     pub tls: Option<ServerRequirements>,
     /// What nodes present to the loader.
     pub credentials: Credentials,
-    /// Time limit of one load.
+    /// Timeout of one load.
     pub timeout: Duration,
     /// Maximum number of loads in flight for one group at this node.
     pub max_in_flight: usize,
-    /// Maximum number of loads of one group that wait for a place.
+    /// Maximum number of queued loads per group.
     pub max_queued: usize,
-    /// Maximum time that a load waits for a place.
+    /// Maximum time that a load waits in the queue.
     pub queue_timeout: Duration,
     /// Maximum number of attempts per load, including the first; all within the timeout.
     pub max_attempts: u32,
@@ -119,7 +119,7 @@ pub enum LoaderKind {
 }
 
 impl LoaderKind {
-    /// True for a query of this database.
+    /// Whether this loader queries the given database.
     #[must_use]
     pub fn queries(&self, other: &Database) -> bool {
         matches!(self, LoaderKind::Sql { database, .. } if database == other)
@@ -146,7 +146,7 @@ pub struct Database {
 /// Validates a configuration. `group_bytes` is the limit for the sum of the groups' budgets.
 ///
 /// # Errors
-/// All faults, each with its field.
+/// All errors, each with its field.
 pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidConfiguration, Vec<String>> {
     let settings = configuration::settings(wire)?;
     let mut faults = settings.faults();
@@ -175,7 +175,7 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
     }
     let purge_timeout = milliseconds(settings.invalidation.purge_timeout_milliseconds);
     let staleness_bound = settings.invalidation.staleness_bound_seconds.duration();
-    // A value that is too long is no reason to refuse the snapshot: at worst, Removes wait longer than necessary.
+    // An excessive value is no reason to reject the snapshot: at worst, Removes wait longer than necessary.
     let longest_bound = Duration::from_millis(wire.longest_staleness_bound_ms).min(MAX_EARLIER_BOUND);
     let groups = settings.groups.iter().filter_map(|group| {
         if group.is_key_value() {

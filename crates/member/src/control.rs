@@ -1,5 +1,5 @@
-//! Handles the cluster port's requests about memberships: pushes, and versions that peers mention. `processes` decides
-//! which process is a member.
+//! Handles membership requests on the cluster port: pushed snapshots, and newer versions seen from peers. `processes`
+//! decides which process acts as a member.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -29,10 +29,10 @@ use crate::program::Program;
 
 mod processes;
 
-/// Time limit for fetching a snapshot from peers.
+/// Timeout for fetching a snapshot from peers.
 const PULL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How many other members are asked for a snapshot if the member that mentioned it is not known here yet.
+/// How many other members to ask for a snapshot if the node that reported it is not known here yet.
 const OTHER_SOURCES: usize = 3;
 
 /// Answers requests about this node's membership, and keeps it up to date with that of its peers.
@@ -44,7 +44,7 @@ pub struct NodeControl {
     /// Members that still know an earlier process of this node. They get an announcement with the new boot id.
     outdated_peers: Mutex<BTreeSet<String>>,
     outdated_peer_added: Notify,
-    /// Since when members were not heard while another process claims their name.
+    /// When each member stopped responding while another process claims its name.
     unheard_since: Mutex<HashMap<String, Instant>>,
     /// Host and port at which others reach the cluster port; empty: the address in their membership is used.
     address: String,
@@ -62,7 +62,7 @@ impl fmt::Debug for NodeControl {
 }
 
 impl NodeControl {
-    /// `versions` is the queue of versions that peers have mentioned; [`NodeControl::catch_up_with`] reads it.
+    /// `versions` is the queue of versions seen from peers, which [`NodeControl::catch_up_with`] consumes.
     #[must_use]
     pub fn new(
         membership: Arc<Membership>,
@@ -98,34 +98,34 @@ impl NodeControl {
         self
     }
 
-    /// Fetches newer snapshots from the peers that mention them. Runs until the queue is closed.
+    /// Fetches newer snapshots from the peers that report them. Runs until the queue is closed.
     pub async fn catch_up_with(&self, mut versions: mpsc::Receiver<ShownVersion>) {
         while let Some(mentioned) = versions.recv().await {
             self.pull(&mentioned.node, mentioned.version, Instant::now() + PULL_TIMEOUT).await;
         }
     }
 
-    /// Keeps a readiness condition up to date: it is met while the members agree on a fixed membership.
+    /// Maintains a readiness condition that is met while the members agree on a static membership.
     pub async fn update_agreement(&self, condition: Condition) {
         let view = || self.groups.view();
         self.peers.agreement().update_readiness(condition, view, || self.groups.leases().bound()).await;
     }
 
-    /// With `--join`, keeps a readiness condition up to date: it is met once the ring counts this node and can lose
-    /// another one.
+    /// With `--join`, maintains a readiness condition that is met once this node is an owner and the ring can tolerate
+    /// the loss of another member.
     pub async fn update_ring_readiness(&self, condition: Condition) {
         if let Some(writer) = &self.writer {
             writer.update_readiness(condition).await;
         }
     }
 
-    /// With `--join`: how many processes do not respond, although the ring needs some of them to begin or to change.
+    /// With `--join`, the number of unresponsive processes, while the ring lacks a quorum to bootstrap or change.
     #[must_use]
     pub fn missing_processes(&self) -> usize {
         self.writer.as_ref().map_or(0, |writer| writer.missing_processes())
     }
 
-    /// With `--join`, waits until the ring can change without this node, which is leaving.
+    /// With `--join`, waits until the ring has a quorum without this node, which is leaving.
     pub async fn wait_until_dispensable(&self) {
         if let Some(writer) = &self.writer {
             writer.wait_until_dispensable().await;
@@ -141,7 +141,7 @@ impl NodeControl {
         self.membership.me()
     }
 
-    /// Fetches the snapshot of `node`, or of other members if `node` is not known here, until `version` is in force.
+    /// Fetches snapshots from `node`, or from other members if `node` is unknown here, until `version` is adopted.
     async fn pull(&self, node: &str, version: Version, deadline: Instant) {
         let Some(in_force) = self.membership.in_force() else { return };
         let named: Vec<Member> =
@@ -275,7 +275,7 @@ impl Control for NodeControl {
     }
 
     fn wrong_process(&self, node: &str) {
-        // Only names of members: otherwise any caller could fill the set.
+        // Only accept member names; otherwise any caller could grow the set without bound.
         let is_member =
             self.membership.in_force().is_some_and(|now| now.view.snapshot().member(node).is_some());
         if is_member && self.outdated_peers.lock().insert(node.to_owned()) {
@@ -285,7 +285,7 @@ impl Control for NodeControl {
 
     fn note_version(&self, node: &str, version: Version) {
         if version > self.membership.version() {
-            // If the queue is full, the peer's next call mentions the version again.
+            // If the queue is full, the peer's next call reports the version again.
             let _ = self.versions.try_send(ShownVersion { node: Arc::from(node), version });
         }
     }

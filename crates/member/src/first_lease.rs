@@ -1,8 +1,7 @@
-//! Delays the readiness of a new node until it may serve copies, for a limited time.
+//! Delays the readiness of a new node until it holds a read lease, up to a timeout.
 //!
-//! Until a node has its first grants, it loads for every Get and caches nothing, so clients are better served
-//! elsewhere. But a node that gets no grants must become ready at last: where no node can get any, the whole cluster
-//! would stay unready.
+//! Without a lease, a node loads on every Get and caches nothing, so clients are better served elsewhere. It must
+//! become ready eventually, though: if no node can get a lease, the whole cluster would otherwise stay unready.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,13 +10,13 @@ use groupcache_group::groups::Groups;
 use groupcache_process::readiness::Condition;
 use tokio::time::{Instant, sleep};
 
-/// Time limit in staleness bounds. A grantor that has just started gives no grants for one; the others are for joining.
+/// Timeout, in staleness bounds. A new voter grants no leases for one bound; the rest allows for joining.
 const MAX_BOUNDS: u32 = 3;
 
-/// Interval for checking the grants.
+/// Interval for checking the lease.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Meets the condition once the node may serve copies, or has been a member for `MAX_BOUNDS` staleness bounds.
+/// Meets the condition once the node holds a lease, or has been a member for `MAX_BOUNDS` staleness bounds.
 pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
     let mut adopted = groups.subscribe();
     while groups.view().is_none_or(|view| view.my_state().is_none()) {
@@ -52,7 +51,7 @@ mod tests {
 
     use super::*;
 
-    /// Catches: a node that counts the time before it had a membership, and is ready before its first grants can
+    /// Catches: a node that starts the timeout before it has a membership, and is ready before its first lease can
     /// arrive.
     #[tokio::test(start_paused = true)]
     async fn the_time_for_first_grants_starts_with_the_membership() {

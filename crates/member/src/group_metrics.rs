@@ -1,4 +1,4 @@
-//! Reads the counters of the groups and the state of the ring at each scrape, so that they cost a Get nothing extra.
+//! Reads group counters and ring state at scrape time, so that exporting them adds no cost to a Get.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ pub type Series = (Vec<String>, u64);
 /// Reads one metric.
 type Reader = fn(&Groups) -> Vec<Series>;
 
-/// Hashes are exported with this many bits: Prometheus stores floating-point numbers, which represent them exactly.
+/// Hashes are truncated to this many bits, so that Prometheus's floating-point samples represent them exactly.
 const EXACT_BITS: u32 = 52;
 
-/// The metrics that are no counters of a group, each with the function that reads it.
+/// The metrics other than group counters, each with the function that reads it.
 const RING_METRICS: &[(Metric, Reader)] = &[
     (
         Metric::read(

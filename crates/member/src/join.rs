@@ -1,5 +1,4 @@
-//! Prepares a node for `--join`, where members find each other by gossip: its address, identity, certificate and
-//! socket.
+//! Prepares a node for gossip-based discovery (`--join`): its address, identity, certificate and socket.
 
 use std::fmt;
 use std::io;
@@ -35,31 +34,30 @@ use crate::membership::file::SnapshotFile;
 pub mod gossip;
 pub mod writer;
 
-/// The name of the cluster in certificates. It is the same for all: the shared key distinguishes clusters.
+/// The cluster name in certificates. It is the same everywhere, because the shared key distinguishes clusters.
 pub(crate) const CLUSTER: &str = "shared-key";
 
-/// Each process issues its own certificate when it starts. It is backdated for machines whose clocks are behind.
+/// Each process issues its own certificate when it starts. It is backdated for hosts whose clocks are behind.
 const BACKDATED: Duration = Duration::from_secs(30 * 24 * 3600);
 const VALIDITY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
-/// Time limit and interval for determining the own address.
+/// Timeout and retry interval for determining this process's address.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The reason for refusing an address.
+/// The reason for rejecting an address.
 const ONLY_IPV4: &str = "members find each other over IPv4 only";
 
 /// How a node finds the other members by gossip.
 #[derive(Clone)]
 pub struct Join {
-    /// Cluster ports of some members, possibly including this one: hosts or IP addresses, each with a port.
+    /// The seeds: cluster addresses (`host:port`) of some members, possibly including this one.
     pub addresses: Vec<String>,
     /// The key that all members share.
     pub key: Arc<[u8]>,
-    /// The groups and loaders of this node's own file; `None`: it uses those of the other members.
+    /// The groups and loaders from this node's configuration file; `None` to use those of the other members.
     pub configuration: Option<Configuration>,
-    /// File in which this node remembers its ring, so that it does not begin another one after a restart; `None`: it
-    /// remembers none.
+    /// File in which this node records its ring, so that it does not bootstrap a second one after a restart.
     pub ring_file: Option<PathBuf>,
 }
 
@@ -71,10 +69,10 @@ impl fmt::Debug for Join {
 }
 
 impl Join {
-    /// Checks the addresses and the key.
+    /// Validates the seed addresses and the key.
     ///
     /// # Errors
-    /// If the key is too short to keep others out, there is no address, or one is invalid.
+    /// If the key is too short to be secure, there is no address, or an address is invalid.
     pub fn new(
         addresses: Vec<String>,
         key: &str,
@@ -112,11 +110,10 @@ pub(crate) struct PendingJoin {
 }
 
 impl PendingJoin {
-    /// Binds the UDP port with the same number as the cluster port, issues the certificate and determines the own
-    /// address.
+    /// Binds the UDP port with the cluster port's number, issues the certificate and determines this process's address.
     ///
     /// # Errors
-    /// If the port is in use, or this process has no address that others can call.
+    /// If the port is in use, or this process has no address that others can reach.
     pub(crate) async fn prepare(
         join: &Join,
         name: &str,
@@ -195,9 +192,9 @@ fn resolve(name: String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
 }
 
 /// Determines the address at which others reach this process: the advertised one, the bound one, or else the source
-/// address of connections to the members that it joins.
+/// address of connections to the seeds.
 ///
-/// Failed look-ups are retried for a while: after a machine's start, the name server may be late.
+/// Failed lookups are retried for a while, because DNS may not be available right after boot.
 async fn own_address(
     bound: SocketAddr,
     advertise: Option<&str>,
@@ -221,7 +218,7 @@ async fn own_address(
             }
         };
         let is_final = match own {
-            // A name that does not resolve yet may lead to an address that other machines can call.
+            // A name that does not resolve yet may turn out to be an address that other hosts can reach.
             Some(own) => is_complete || !own.ip().is_loopback(),
             None => is_complete && advertise.is_some(),
         };
@@ -246,16 +243,16 @@ async fn own_address(
     }
 }
 
-/// Chooses the address that `others` can call, of a process that listens on all addresses of its machine.
+/// For a process that listens on all interfaces, chooses the address that `others` can reach.
 fn reachable_address(
     bound: SocketAddr,
     others: &[SocketAddr],
     source_address: impl Fn(SocketAddr) -> Option<IpAddr>,
 ) -> Option<SocketAddr> {
     let sources: Vec<IpAddr> = others.iter().filter_map(|other| source_address(*other)).collect();
-    // The own name often resolves to a loopback address, which no other machine can call.
+    // A host's own name often resolves to a loopback address, which other hosts cannot reach.
     let external = sources.iter().copied().find(|own| !own.is_loopback());
-    // If all members run on one machine, the others expect the process at this address.
+    // If all members run on one host, the others expect the process at this address.
     let as_named = others.iter().find(|other| other.ip().is_loopback() && other.port() == bound.port());
     let own = external.or(as_named.map(SocketAddr::ip)).or(sources.first().copied());
     own.map(|own| SocketAddr::new(own, bound.port()))
@@ -274,7 +271,7 @@ mod tests {
 
     use super::*;
 
-    /// A name server with a missing name, a name that resolves late, and IP addresses.
+    /// A DNS server with a missing name, a name that resolves late, and IP addresses.
     fn resolve_test_name(name: String) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
         static LATE: AtomicUsize = AtomicUsize::new(0);
         Box::pin(async move {
@@ -310,13 +307,13 @@ mod tests {
         }
     }
 
-    /// Catches: a process that does not start because its name server is late.
+    /// Catches: a process that does not start because its DNS server is late.
     #[tokio::test(start_paused = true)]
     async fn a_name_that_resolves_late_is_waited_for() {
         assert_eq!(own("0.0.0.0:8081", None, &["late:8081"]).await.unwrap(), "127.0.0.9:8081");
     }
 
-    /// Catches: a process that announces 127.0.0.1 to other machines, because its own name resolves to 127.0.1.1.
+    /// Catches: a process that announces 127.0.0.1 to other hosts, because its own name resolves to 127.0.1.1.
     #[test]
     fn an_external_address_is_preferred_to_a_loopback_address() {
         let (bound, here) = ("0.0.0.0:8081".parse().unwrap(), "127.0.1.1:8081".parse().unwrap());

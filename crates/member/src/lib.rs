@@ -1,21 +1,25 @@
-//! A member of a ring: it owns keys, serves other members on its cluster port, and follows the memberships that an
-//! operator or another member writes. A node is a member with ports for applications; an application can embed one.
+//! A ring member: it owns keys, serves other members on its cluster port, and adopts the memberships that an operator
+//! or an elected leader writes. A node is a member plus ports for applications; an application can also embed a member.
 //!
-//! Start reading at [`member`]: `parts` builds and connects everything else.
+//! This crate is internal to the project and has no stable API. See `docs/design/membership.md` and
+//! `docs/design/invalidation.md` for the design.
 //!
-//! * [`config`]: how a member starts. [`program`]: what the program around it adds.
-//! * [`membership`]: which snapshots are adopted, and the copy on disk. [`configuration`]: the groups, loaders and
-//!   rules in them. [`control`]: answers pushes, and fetches newer snapshots from peers; `long_poll` delays answers
-//!   until something changes. [`agreement`]: compares the fixed memberships of nodes.
-//! * [`join`]: `--join`, where members find each other by gossip and write their memberships themselves.
-//! * [`cluster`]: answers the calls of other members. [`peers`]: makes them. [`mod@wire`]: converts their messages.
-//! * [`ports`]: accepts connections, and limits what hostile ones can cost, for all ports of a node.
-//! * [`mod@clock`]: a clock that continues while the machine is suspended. [`memory`]: limits and budgets.
-//! * [`metrics`]: what a member counts. [`group_metrics`]: what is read from its groups at each scrape.
-//! * `first_lease` and `whole_groups`: readiness waits for the first grants, and for copies of groups without a
-//!   loader.
+//! Start at [`member`]; `parts` builds and wires up everything else.
 //!
-//! A member does not know Kubernetes: the operator pushes the members of the ring to it.
+//! * [`config`]: startup configuration. [`program`]: hooks for the node or application that hosts the member.
+//! * [`membership`]: which snapshots are adopted, and the copy on disk. [`configuration`]: their groups, loaders and
+//!   access rules.
+//! * [`control`]: handles pushes and fetches newer snapshots from peers. `long_poll` delays responses until something
+//!   changes. [`agreement`]: compares static memberships.
+//! * [`join`]: gossip-based discovery and leader election (`--join`).
+//! * [`cluster`]: the server for calls between members. [`peers`]: the client. [`mod@wire`]: message conversion.
+//! * [`ports`]: accepts connections and bounds the cost of hostile ones, for all ports of a node.
+//! * [`mod@clock`]: a clock that keeps running during suspend. [`memory`]: limits and budgets.
+//! * [`metrics`]: the member's counters. [`group_metrics`]: values read from its groups at scrape time.
+//! * `first_lease` and `key_value_readiness`: delay readiness until the node holds a read lease and its key-value
+//!   groups are in sync.
+//!
+//! A member does not talk to Kubernetes: the operator pushes memberships to it.
 
 pub mod agreement;
 pub mod certificates;

@@ -1,5 +1,5 @@
-//! Long polling: a node answers a push only when its state has changed. So the operator learns of changes at once,
-//! without frequent requests to idle nodes.
+//! Long polling: a node delays its response to a push until its state changes. The operator thus learns of changes
+//! immediately, without frequent requests to idle nodes.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -11,8 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// The longest delay of a response.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// Interval for polling the parts of the state that change without an event: certificates, Secrets, loaders,
-/// take-overs, and whether the node drains.
+/// Polling interval for state that changes without an event: certificates, Secrets, loaders, handoffs and draining.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time for which a request allows the response to be delayed.
@@ -35,8 +34,8 @@ pub(crate) fn state_hash(answer: &ApplyResponse) -> u64 {
     hasher.finish().max(1)
 }
 
-/// Waits until the state differs from `known`, and returns the response. It also returns when `wait` is over, or when
-/// the node drains: then the ports are about to close.
+/// Waits until the state differs from `known`, and returns the response. Also returns after `wait`, or when the node is
+/// draining, because its ports are about to close.
 pub(crate) async fn wait_for_change<T>(
     known: u64,
     wait: Duration,

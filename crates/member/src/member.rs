@@ -45,13 +45,13 @@ const CLUSTER_LIMITS: Limits = Limits {
     spread: Duration::ZERO,
 };
 
-/// How long a stopping member waits until the others have taken over its entries.
+/// How long a stopping member waits for its handoff to finish.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The part of that time for copying the entries, once the others own the keys.
+/// The part of that time allowed for copying entries, once the others own the keys.
 const TAKE_OVER_TIME: Duration = Duration::from_secs(1);
-/// How long it may wait afterwards for a ring that still depends on it. A change settles in one staleness bound.
+/// How long it then waits for a ring that still needs it for a quorum. A change settles in one staleness bound.
 const SETTLING_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long it waits meanwhile for the others to copy entries that exist nowhere else.
+/// How long it waits, concurrently, for the others to copy partitions whose entries exist nowhere else.
 const SHARES_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the remaining calls may take afterwards.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,7 +60,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Member {
     /// Address of the cluster port, for other members and the operator.
     pub cluster: SocketAddr,
-    /// What the member is made of.
+    /// The member's components.
     pub parts: Parts,
     /// The cluster port.
     pub port: Port,
@@ -80,7 +80,7 @@ impl Member {
     /// Starts a member. Its port is open when this returns; it is ready once it has a membership that contains it.
     ///
     /// # Errors
-    /// If the port cannot be bound, or the fixed membership is invalid.
+    /// If the port cannot be bound, or the static membership is invalid.
     pub async fn start(
         config: &Config,
         program: Arc<dyn Program>,
@@ -92,7 +92,7 @@ impl Member {
         Self::start_on((cluster, address), config, program, metrics, readiness).await
     }
 
-    /// Starts a member on a port that an application has bound and continues to use: the application receives its own
+    /// Starts a member on a port that the application has bound and keeps using. The application accepts its own
     /// connections from the returned port.
     ///
     /// # Errors
@@ -126,7 +126,7 @@ impl Member {
         let mut background = JoinSet::new();
         let identity = ProcessIdentity::new(config, address).await?;
         let (parts, gossip, versions) = parts::build(config, identity, program, metrics, &mut background);
-        // Before the port opens: the first push may arrive at once, and must be stored like all later ones.
+        // Before the port opens: the first push may arrive immediately, and must be stored like all later ones.
         offer_initial_snapshot(config, &parts.membership, &mut background)?;
         let acceptor = secured::acceptor(cluster, parts.certificates.as_ref());
         let control = Arc::clone(&parts.control) as Arc<dyn Control>;
@@ -159,8 +159,8 @@ impl Member {
         &self.parts.groups
     }
 
-    /// Waits until the ring has not changed for one staleness bound. By then all members have grants; without them a
-    /// member caches nothing, and loads its keys more than once.
+    /// Waits until the ring has been stable for one staleness bound. By then all members hold leases; without one, a
+    /// member caches nothing and loads its keys repeatedly.
     pub async fn settled(&self) {
         let bound = self.parts.groups.leases().bound();
         let mut in_force = self.parts.membership.subscribe();
@@ -177,7 +177,7 @@ impl Member {
         }
     }
 
-    /// Leaves the ring gracefully: closes the port once other members have taken over the entries.
+    /// Leaves the ring gracefully: hands off the entries, then closes the port.
     pub async fn stop(mut self) {
         self.parts.control.drain();
         self.parts.control.announce().await;
@@ -186,8 +186,8 @@ impl Member {
         self.leave().await;
     }
 
-    /// Waits until the other members own the keys of this draining one, and can change the ring without it. Returns at
-    /// once without `--join`, where the members do not decide about their ring.
+    /// Waits until the other members own this draining member's keys and have a quorum without it. Returns immediately
+    /// without `--join`, where members do not manage the ring.
     pub fn hand_over(&self) -> impl Future<Output = ()> + use<> {
         let (has_joined, control) = (self.gossip.is_some(), Arc::clone(&self.parts.control));
         let handover = wait_for_handover(Arc::clone(&self.parts.membership));
@@ -204,7 +204,7 @@ impl Member {
         }
     }
 
-    /// Tells the gossip that this process leaves. To be called once the port is closed.
+    /// Leaves the gossip. Call it after the port is closed.
     pub async fn leave(&mut self) {
         if let Some(gossip) = self.gossip.take() {
             gossip.leave().await;
@@ -212,7 +212,7 @@ impl Member {
     }
 }
 
-/// Waits until the ring no longer counts this member as an owner, and the others have had [`TAKE_OVER_TIME`].
+/// Waits until this member is no longer an owner, and the others have had [`TRANSFER_TIME`] to copy its entries.
 async fn wait_for_handover(membership: Arc<Membership>) {
     let mut in_force = membership.subscribe();
     let owns = |in_force: &Option<Arc<SnapshotInForce>>| {
@@ -252,7 +252,7 @@ fn offer_initial_snapshot(
     Ok(())
 }
 
-/// Keeps a readiness condition up to date: it is met while the membership contains this node, and not as draining.
+/// Maintains a readiness condition that is met while the membership lists this node as Joining or Active.
 pub async fn tend(condition: Condition, membership: Arc<Membership>) {
     let mut in_force = membership.subscribe();
     loop {

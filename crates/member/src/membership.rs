@@ -1,7 +1,6 @@
-//! Decides which snapshots a node adopts: only newer and valid ones. Otherwise the snapshot in force stays.
+//! Decides which snapshots a node adopts: only newer, valid ones. Otherwise it keeps the current snapshot.
 //!
-//! [`mod@file`] stores the newest one on disk, so that a restarted process is back in the ring before the operator's
-//! next push.
+//! [`mod@file`] persists the latest one, so that a restarted process rejoins the ring before the operator's next push.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -21,7 +20,7 @@ use crate::metrics::SnapshotMetrics;
 
 pub mod file;
 
-/// The cluster uid of every membership that nodes take from their own flags.
+/// The cluster uid of every static membership.
 pub const FIXED_CLUSTER_UID: &str = "fixed";
 
 /// The identity of this process.
@@ -55,7 +54,7 @@ pub fn check_name(name: &str) -> anyhow::Result<()> {
     })
 }
 
-/// The snapshot in force at a node.
+/// The current snapshot at a node.
 #[derive(Clone, Debug)]
 pub struct SnapshotInForce {
     /// The snapshot as received, with its signature, to pass on to other nodes.
@@ -77,13 +76,13 @@ impl SnapshotInForce {
 /// The result of offering a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is now in force.
+    /// It is now the current snapshot.
     Adopted,
-    /// It was in force already.
+    /// It already was the current snapshot.
     Unchanged,
-    /// A newer one is in force.
+    /// The current snapshot is newer.
     Older,
-    /// It is invalid; lists every fault.
+    /// It is invalid, for these reasons.
     Refused(Vec<String>),
 }
 
@@ -100,37 +99,37 @@ impl Outcome {
     }
 }
 
-/// How long the same warning about a membership is not repeated.
+/// Minimum interval between identical membership warnings.
 pub(crate) const REPEAT_WARNING_AFTER: Duration = Duration::from_secs(3600);
 
-/// Maximum number of faults that are reported for one snapshot.
+/// Maximum number of errors that are reported for one snapshot.
 const MAX_FAULTS: usize = 64;
 
-/// Maximum length of a reported fault: faults quote names, which may be arbitrarily long.
+/// Maximum length of a reported error: errors quote names, which may be arbitrarily long.
 const MAX_FAULT_CHARS: usize = 512;
 
 /// Applies an adopted snapshot to groups, loaders and connections.
 pub type Install = Box<dyn Fn(ValidConfiguration, Arc<View>) + Send + Sync>;
 
-/// The membership of one node: the snapshot in force, and the rules for replacing it.
+/// The membership of one node: the current snapshot, and the rules for replacing it.
 pub struct Membership {
     me: ThisProcess,
     group_bytes: u64,
     install: Install,
     metrics: SnapshotMetrics,
-    /// Credentials whose authorities must have signed a snapshot; `None`: no signature is needed.
+    /// Credentials whose CAs must have signed a snapshot; `None` if no signature is required.
     certificates: Option<Reloader>,
     /// Locked during a whole adoption, so that snapshots are adopted one at a time, in the order of their versions.
     limits: Mutex<AdoptionLimits>,
     in_force: watch::Sender<Option<Arc<SnapshotInForce>>>,
-    /// The same invalid snapshot is offered again and again: limits the warnings about it.
+    /// Rate-limits warnings, because the same invalid snapshot is offered repeatedly.
     warnings: LogLimiter,
 }
 
-/// Further conditions for a snapshot, where the members write memberships themselves.
+/// Extra conditions for adopting a snapshot when members elect their own leader.
 #[derive(Debug, Default)]
 struct AdoptionLimits {
-    /// Snapshots of earlier epochs are refused.
+    /// Snapshots of earlier epochs are rejected.
     first_epoch: u64,
     /// This node has left its ring, so snapshots of other rings are accepted, too.
     has_left: bool,
@@ -143,7 +142,7 @@ impl fmt::Debug for Membership {
 }
 
 impl Membership {
-    /// Creates a membership without a snapshot. `install` applies each adopted snapshot before it counts as in force.
+    /// Creates a membership without a snapshot. `install` applies each adopted snapshot before it becomes current.
     #[must_use]
     pub fn new(me: ThisProcess, group_bytes: u64, metrics: SnapshotMetrics, install: Install) -> Self {
         let (in_force, _) = watch::channel(None);
@@ -159,8 +158,8 @@ impl Membership {
         }
     }
 
-    /// Requires that an authority of these certificates has signed each snapshot. This also holds for snapshots from
-    /// other nodes, which could forge them.
+    /// Requires every snapshot to be signed by a CA that these credentials trust. That includes snapshots relayed by
+    /// other nodes, which could otherwise forge them.
     #[must_use]
     pub fn signed_for(mut self, certificates: Option<Reloader>) -> Self {
         self.certificates = certificates;
@@ -173,38 +172,37 @@ impl Membership {
         &self.me
     }
 
-    /// The snapshot in force.
+    /// The current snapshot.
     #[must_use]
     pub fn in_force(&self) -> Option<Arc<SnapshotInForce>> {
         self.in_force.borrow().clone()
     }
 
-    /// The version in force; [`Version::PROVISIONAL`] if there is none.
+    /// The current version; [`Version::PROVISIONAL`] if there is none.
     #[must_use]
     pub fn version(&self) -> Version {
         self.in_force.borrow().as_ref().map(|f| f.view.version()).unwrap_or_default()
     }
 
-    /// The snapshot in force, unless this node has [left](Membership::leave) that ring.
+    /// The current snapshot, unless this node has [left](Membership::leave) that ring.
     #[must_use]
     pub fn ring(&self) -> Option<Arc<SnapshotInForce>> {
         let limits = self.limits.lock();
         self.in_force().filter(|_| !limits.has_left)
     }
 
-    /// Refuses snapshots of earlier epochs from now on: this node follows the member that writes in this epoch.
+    /// Rejects snapshots of earlier epochs from now on, because this node follows the leader of this epoch.
     pub fn follow(&self, epoch: u64) {
         let mut limits = self.limits.lock();
         limits.first_epoch = limits.first_epoch.max(epoch);
     }
 
-    /// Leaves the ring: the next higher version is adopted, whichever ring it is of. Until then the snapshot in force
-    /// stays.
+    /// Leaves the ring: the next higher version is adopted, from any ring. Until then the current snapshot stays.
     pub fn leave(&self) {
         self.limits.lock().has_left = true;
     }
 
-    /// A receiver for changes of the snapshot in force.
+    /// A receiver for changes of the current snapshot.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Option<Arc<SnapshotInForce>>> {
         self.in_force.subscribe()
@@ -215,7 +213,7 @@ impl Membership {
         self.adopt(signed, false)
     }
 
-    /// Adopts a snapshot if it is newer and valid, even of another ring: this node then moves to that ring.
+    /// Adopts a snapshot if it is newer and valid, even from another ring, which this node then joins.
     pub fn offer_of_any_ring(&self, signed: SignedSnapshot) -> Outcome {
         self.adopt(signed, true)
     }
@@ -244,7 +242,7 @@ impl Membership {
         outcome
     }
 
-    /// Returns the decoded parts of a snapshot that may be adopted, else the reason against it.
+    /// Returns the decoded parts of an acceptable snapshot, or the reason for not adopting it.
     fn check(
         &self,
         before: Option<&SnapshotInForce>,
@@ -318,8 +316,8 @@ impl Membership {
     }
 }
 
-/// True if both snapshots have the same content. An operator of the first release does not know the field `settings`,
-/// and writes the same version without it when it takes over again.
+/// Whether both snapshots have the same content. After a rollback, an operator of the first release pushes the same
+/// version without the `settings` field, which it does not know.
 fn has_same_content(content: &cluster::Snapshot, current: &cluster::Snapshot) -> bool {
     let without_settings = |snapshot: &cluster::Snapshot| {
         let mut snapshot = snapshot.clone();
@@ -329,7 +327,7 @@ fn has_same_content(content: &cluster::Snapshot, current: &cluster::Snapshot) ->
     content == current || *content == without_settings(current)
 }
 
-/// Shortens the list of faults, so that a snapshot full of faults does not fill the response and the log.
+/// Truncates the list of errors, so that a badly broken snapshot does not flood the response and the log.
 fn shorten(mut faults: Vec<String>) -> Vec<String> {
     let more = faults.len().saturating_sub(MAX_FAULTS);
     faults.truncate(MAX_FAULTS);

@@ -11,20 +11,20 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// and the allocator.
 pub const DEFAULT_GROUPS_PERCENT: u32 = 75;
 
-/// The limit divided by this may be in flight: loads, fetches and responses.
+/// Data in flight (loads, fetches and responses) may use the limit divided by this.
 const IN_FLIGHT_DIVISOR: u64 = 8;
 
-/// The unit of [`ByteBudget`]: a semaphore cannot count as far as there are bytes.
+/// The unit of [`ByteBudget`]. A semaphore has too few permits to count single bytes.
 const UNIT_BYTES: u64 = 1024;
 
-/// A limit above this means "no limit": control groups of version 1 use a number near 2^63 for that.
+/// A limit above this means "unlimited", which cgroup v1 represents as a number near 2^63.
 const UNLIMITED_BYTES: u64 = 1 << 50;
 
-/// The kernel rounds a container's limit down to whole pages, and these are the largest. A limit that is lower by less
-/// than this equals the configured one.
+/// The largest page size. The kernel rounds a container's limit down to whole pages, so a limit that is lower by less
+/// than this counts as the configured one.
 const PAGE_BYTES: u64 = 64 << 10;
 
-/// Assumed if neither a limit nor the machine's memory can be read.
+/// Assumed if neither a limit nor the host's memory can be read.
 const FALLBACK_BYTES: u64 = 512 << 20;
 
 /// The memory limit and how it is divided.
@@ -43,29 +43,28 @@ pub struct Memory {
 /// The source of the memory limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The start configuration.
+    /// The startup configuration.
     Configured,
-    /// The container's control group.
+    /// The container's cgroup.
     ControlGroup,
-    /// The container's control group, whose limit is lower than the configured one.
+    /// The container's cgroup, whose limit is lower than the configured one.
     BelowConfigured,
-    /// The machine's memory: the container has no limit.
+    /// The host's memory: the container has no limit.
     Machine,
-    /// A cautious guess: nothing else could be read.
+    /// A conservative default, because nothing else could be read.
     Guess,
 }
 
 impl Memory {
-    /// Determines the limit: `configured` or the container's, whichever is smaller; without either the machine's
-    /// memory.
+    /// Determines the limit: `configured` or the container's, whichever is smaller; without either the host's memory.
     #[must_use]
     pub fn detect(configured: Option<u64>, groups_percent: u32) -> Self {
         Self::of(configured, control_group(), machine(), groups_percent)
     }
 
-    /// The share of one of the four uses of the memory in flight: answers of loaders, requests of clients, and twice
-    /// responses to clients, which wait or are being sent. Separate budgets keep slow clients from blocking loads.
-    /// Calls in progress may take as much besides.
+    /// The budget for each of the four kinds of data in flight: loader responses, client requests, buffered client
+    /// responses and client responses being sent. Separate budgets keep slow clients from blocking loads. Calls in
+    /// progress may use the same amount again.
     #[must_use]
     pub fn in_flight_share(&self) -> u64 {
         self.in_flight / 4
@@ -111,7 +110,7 @@ impl fmt::Display for Memory {
     }
 }
 
-/// A budget for the bytes of requests and responses of clients. Loads have their own, `loader::room`. Cheap to clone;
+/// A memory budget for client requests and responses. Loads have their own, in `groupcache-sources`. Cheap to clone;
 /// clones share it.
 #[derive(Clone, Debug)]
 pub struct ByteBudget {
@@ -119,14 +118,14 @@ pub struct ByteBudget {
     total: u32,
 }
 
-/// Bytes taken from a budget; returned when dropped.
+/// A reservation from a budget, released when dropped.
 #[derive(Debug, Default)]
 pub struct Reserved {
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Reserved {
-    /// True if it holds no bytes.
+    /// Whether it holds no bytes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.permit.is_none()
@@ -141,14 +140,14 @@ impl ByteBudget {
         ByteBudget { units: Arc::new(Semaphore::new(total as usize)), total }
     }
 
-    /// Takes `bytes`, and waits until they are free. More than the whole budget counts as the whole.
+    /// Reserves `bytes`, waiting until they are available. The amount is capped at the whole budget.
     pub async fn reserve(&self, bytes: u64) -> Reserved {
         // `acquire` fails only if the semaphore is closed, which never happens.
         Reserved { permit: Arc::clone(&self.units).acquire_many_owned(self.units_of(bytes)).await.ok() }
     }
 
-    /// Enlarges `reserved` to `bytes` if the difference is free now; false: it is not, and `reserved` is unchanged.
-    /// More than the whole budget counts as the whole.
+    /// Grows `reserved` to `bytes` if the difference is available now; otherwise leaves it unchanged and returns false.
+    /// The amount is capped at the whole budget.
     #[must_use]
     pub fn grow(&self, reserved: &mut Reserved, bytes: u64) -> bool {
         let held = reserved.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
@@ -168,7 +167,7 @@ impl ByteBudget {
         u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX).min(self.total)
     }
 
-    /// The number of bytes taken now.
+    /// The number of bytes currently reserved.
     #[must_use]
     pub fn taken(&self) -> u64 {
         u64::from(self.total) * UNIT_BYTES - self.free()
@@ -183,7 +182,7 @@ impl ByteBudget {
 /// Maximum size of a budget: a semaphore can count this far, and it is far above any container's memory.
 const MAX_UNITS: u32 = 1 << 28;
 
-/// A text is not a number of bytes.
+/// The string is not a valid byte size.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{0:?} is not a number of bytes; write bytes, or a number with Ki, Mi, Gi, k, M or G")]
 pub struct InvalidBytes(String);
@@ -211,7 +210,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, InvalidBytes> {
         .ok_or_else(|| InvalidBytes(text.to_owned()))
 }
 
-/// The memory limit of this process's control group, or of a parent group if that is lower.
+/// The memory limit of this process's cgroup, or of a parent group if that is lower.
 fn control_group() -> Option<u64> {
     let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let texts = limit_files(&own).into_iter().filter_map(|path| fs::read_to_string(path).ok());

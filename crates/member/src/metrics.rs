@@ -62,7 +62,7 @@ impl SnapshotMetrics {
 }
 
 impl ConnectionMetrics {
-    /// Counts a connection that was closed at once.
+    /// Counts a rejected connection.
     pub fn count_refused(&self, port: &'static str) {
         self.refused.with([port]).inc();
     }

@@ -28,8 +28,8 @@ use crate::ports::secured;
 use crate::ports::serving::Endpoints;
 use crate::program::Program;
 
-/// Length of the queue of versions that peers have mentioned. When it is full, a version is dropped: the peer's next
-/// call mentions it again.
+/// Length of the queue of versions seen from peers. When it is full, versions are dropped; the peer's next call reports
+/// them again.
 const VERSION_QUEUE: usize = 16;
 
 /// The shared parts of a member. Cheap to clone; clones share them.
@@ -37,7 +37,7 @@ const VERSION_QUEUE: usize = 16;
 pub struct Parts {
     /// The groups that this member serves.
     pub groups: Arc<Groups>,
-    /// The snapshot in force.
+    /// The current snapshot.
     pub membership: Arc<Membership>,
     /// Answers requests about memberships.
     pub control: Arc<NodeControl>,
@@ -95,14 +95,14 @@ impl ProcessIdentity {
     }
 }
 
-/// The address that the node announces to other members. With a fixed membership the others take it from their own
+/// The address that the node announces to other members. With a static membership the others take it from their own
 /// list.
 fn announced_address(config: &Config, cluster: SocketAddr) -> String {
     let bound = || (config.fixed.is_none() && !cluster.ip().is_unspecified()).then(|| cluster.to_string());
     config.advertise.clone().or_else(bound).unwrap_or_default()
 }
 
-/// Builds the parts, the gossip (with `--join`), and the queue of versions that peers mention.
+/// Builds the parts, the gossip (with `--join`), and the queue of versions seen from peers.
 pub(crate) fn build(
     config: &Config,
     ProcessIdentity { me, address, certificates, pending_join }: ProcessIdentity,
@@ -124,7 +124,7 @@ pub(crate) fn build(
     let all_peers = program.peers(Arc::clone(&peers), clock.clone());
     let groups = Arc::new(Groups::new(all_peers, Leases::new(clock)));
     let install = installer(Arc::clone(&groups), Arc::clone(&peers), Arc::clone(&program));
-    // A fixed membership comes from this node's own flags and is not signed.
+    // A static membership comes from this node's own flags and is not signed.
     let signers = certificates.clone().filter(|_| config.fixed.is_none());
     let membership = Membership::new(me, config.memory.groups, metrics.snapshots.clone(), install);
     let membership = Arc::new(membership.signed_for(signers));
@@ -167,7 +167,7 @@ fn installer(groups: Arc<Groups>, peers: Arc<TonicPeers>, program: Arc<dyn Progr
     })
 }
 
-/// Starts the gossip that finds other members, and the writer of memberships.
+/// Starts gossip and leader election.
 fn start_gossip(
     pending_join: PendingJoin,
     control: NodeControl,
@@ -191,7 +191,7 @@ fn start_gossip(
 mod tests {
     use super::*;
 
-    /// Catches: nodes on several machines that call each other at 0.0.0.0.
+    /// Catches: nodes on several hosts that call each other at 0.0.0.0.
     #[test]
     fn a_node_announces_no_address_that_others_cannot_call() {
         let (any, reachable) = ("0.0.0.0:8081".parse().unwrap(), "10.0.0.1:8081".parse().unwrap());

@@ -1,7 +1,7 @@
-//! Calls to other nodes, over a few streams to each, which are opened when first used.
+//! The client for calls to other nodes, over a few lazily opened streams per peer.
 //!
-//! A frozen node must delay its peers by milliseconds, not until their deadlines: a node that takes time for a fetch
-//! sends signs of life, and one that sends nothing counts as unreachable.
+//! A frozen node must delay its peers by milliseconds, not until their deadlines. A node therefore sends keepalives
+//! during a slow fetch, and one that sends nothing is treated as unreachable.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -45,34 +45,34 @@ mod requests;
 mod silence;
 mod stream_calls;
 
-/// Time between pings, and until an unanswered ping closes the connection. Without pings a connection to a dead node
-/// would stay open.
+/// Ping interval, and the timeout after which an unanswered ping closes the connection. Without pings, a connection to
+/// a dead node would stay open.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The peer gets a deadline that is earlier by this much, so that its answer arrives in time.
+/// The peer gets a deadline that is earlier by this much, so that its response arrives in time.
 const MARGIN: Duration = Duration::from_millis(5);
 
-/// Most calls at a time to one node. The limit of the cluster port is higher, so that no call waits unnoticed inside a
+/// Maximum concurrent calls to one node. The cluster port's limit is higher, so no call queues unnoticed inside a
 /// connection.
 const CALLS_AT_ONCE: usize = 1000;
 
-/// Most purges and stores at a time to one node. They have a limit of their own, because slow fetches may use up the
-/// other one.
+/// Maximum concurrent purges and stores to one node. They have a separate limit, because slow fetches can exhaust the
+/// other.
 const PURGES_AT_ONCE: usize = 256;
 
-/// Processes to which there are connections at one address: the present one, and the one before, whose last calls still
-/// end.
+/// Processes per address that connections are kept for: the current one, and its predecessor, whose calls are
+/// finishing.
 const BOOTS: usize = 2;
 
-/// Largest message from a peer: twice the largest value.
+/// Maximum size of a message from a peer: twice the maximum value size.
 const MAX_MESSAGE_BYTES: usize = 16 << 20;
 
-/// How long to wait for a node that sends nothing.
+/// Timeouts for a peer that sends nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IdleTimeout {
-    /// For the answer or the first sign of life.
+    /// Timeout for the response or the first keepalive.
     pub first: Duration,
-    /// After a sign of life, for the next one or the answer. Nodes send one every second.
+    /// Timeout after a keepalive. Nodes send one every second.
     pub next: Duration,
 }
 
@@ -82,7 +82,7 @@ impl Default for IdleTimeout {
     }
 }
 
-/// A version that a node has shown.
+/// A membership version seen from a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShownVersion {
     /// The node's name.
@@ -98,14 +98,14 @@ struct Hint {
     address: String,
 }
 
-/// The connections to one process of a member. They are made when they are first used, and again after they broke.
+/// The connections to one process of a member. They are opened lazily, and reopened after a failure.
 #[derive(Debug)]
 struct Link {
     boot: u64,
     client: ClusterServiceClient<Channel>,
     /// True once `client` has answered a FetchMany. The first one may take longer.
     has_answered_many: AtomicBool,
-    /// Another connection, for large values that would delay other calls.
+    /// A separate connection for large values, which would delay other calls.
     bulk: ClusterServiceClient<Channel>,
     exchange: Exchange,
     breaker: Arc<Breaker>,
@@ -113,7 +113,7 @@ struct Link {
     purge_permits: Arc<Semaphore>,
 }
 
-/// The receiver of a call, and what its message begins with.
+/// The destination of a call, and its common header fields.
 struct Target {
     link: Arc<Link>,
     caller: wire::Caller,
@@ -131,20 +131,20 @@ pub struct TonicPeers {
     idle_timeout: IdleTimeout,
     versions: mpsc::Sender<ShownVersion>,
     metrics: PeerMetrics,
-    /// The counters of successful fetches and purges. They are kept here because they count most calls.
+    /// Cached counters for successful fetches and purges, which are most of the calls.
     fetched: Counter,
     purged: Counter,
-    /// The groups' clock, which the times of entries refer to.
+    /// The groups' clock, which entry timestamps use.
     clock: Clock,
-    /// By address. Locked only briefly, never over an await.
+    /// By address. Only held briefly, never across an await.
     links: Mutex<BTreeMap<String, Vec<Arc<Link>>>>,
     hints: Mutex<HashMap<String, Hint>>,
     agreement: Agreement,
 }
 
 impl TonicPeers {
-    /// Calls other nodes as the process `boot` of the node `name`, over connections of `dialer`. The versions that
-    /// nodes show are sent to `versions`. `clock` is that of the groups.
+    /// Creates a client that calls as process `boot` of the node `name`, using `dialer`. Versions seen from peers are
+    /// sent to `versions`. `clock` is the groups' clock.
     #[must_use]
     pub fn new(
         name: Arc<str>,
@@ -174,20 +174,20 @@ impl TonicPeers {
         }
     }
 
-    /// Whether the other nodes have the same fixed membership.
+    /// Whether the other nodes have the same static membership.
     #[must_use]
     pub fn agreement(&self) -> &Agreement {
         &self.agreement
     }
 
-    /// A new snapshot is in force: drops the connections to members that left, and earlier hints.
+    /// Applies a new snapshot: drops all hints, and the connections to members that have left.
     pub fn members(&self, members: &[Member]) {
         self.hints.lock().clear();
         let addresses: HashSet<&str> = members.iter().map(|member| member.address.as_str()).collect();
         self.links.lock().retain(|address, _| addresses.contains(address.as_str()));
     }
 
-    /// Notes the present boot id and address of a member. They apply until the next snapshot.
+    /// Records the current boot id and address of a member. They apply until the next snapshot.
     pub fn hint(&self, name: &str, boot: u64, address: &str) {
         self.hints.lock().insert(name.to_owned(), Hint { boot, address: address.to_owned() });
     }
@@ -200,7 +200,7 @@ impl TonicPeers {
         })
     }
 
-    /// Shows the same boot id and address without a copy, for what every call needs.
+    /// Passes the same boot id and address to `see` without copying them, for use on the hot path.
     pub fn with_process<T>(&self, member: &Member, see: impl FnOnce(u64, &str) -> T) -> T {
         match self.hints.lock().get(&member.name) {
             Some(hint) => see(hint.boot, &hint.address),
@@ -225,8 +225,7 @@ impl TonicPeers {
         link
     }
 
-    /// The caller, for whichever process the peer is now: if both nodes were restarted, neither knows the other's boot
-    /// id.
+    /// The caller header for any process of the peer. If both nodes have restarted, neither knows the other's boot id.
     fn caller_for_any_process(&self, peer: &Member, version: Version) -> wire::Caller {
         wire::Caller { expected_boot: 0, ..self.caller(peer, version) }
     }
@@ -246,10 +245,10 @@ impl TonicPeers {
         }
     }
 
-    /// Reports the version in an answer if it is newer than that of the call.
+    /// Reports the version in a response if it is newer than that of the call.
     fn report_version(&self, to: &Target, version: Version) {
         if version > to.version {
-            // A full queue is fine: every later answer reports the version again.
+            // A full queue is fine: every later response reports the version again.
             let _ =
                 self.versions.try_send(ShownVersion { node: Arc::from(&*to.caller.expected_node), version });
         }
@@ -301,7 +300,7 @@ impl TonicPeers {
         };
         let to = Target { link, caller, group, version, deadline };
         match request {
-            // These have a small future of their own, because they are most of the calls.
+            // Fetches are most of the calls, so they get their own small future.
             Request::Fetch(request) => Box::pin(self.fetch(to, request)),
             request => Box::pin(async move {
                 let (label, is_purge) = (request.label(), matches!(request, Request::Purge(_)));
@@ -334,7 +333,7 @@ impl Link {
     }
 }
 
-/// A connection that is made when it is first used, and again after it broke.
+/// A connection that is opened lazily, and reopened after a failure.
 fn connect(address: &str, dialer: &Dialer) -> ClusterServiceClient<Channel> {
     let (dialer, to) = (dialer.clone(), address.to_owned());
     let dial = move |_: http::Uri| {
@@ -352,7 +351,7 @@ fn connect(address: &str, dialer: &Dialer) -> ClusterServiceClient<Channel> {
         .max_encoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// Waits for a permit to call a node. That wait does not count as the node's silence.
+/// Waits for a permit to call a node. The wait does not count toward the idle timeout.
 async fn acquire(permits: &Arc<Semaphore>, deadline: Instant) -> Result<OwnedSemaphorePermit, PeerError> {
     let permit = timeout_at(deadline, Arc::clone(permits).acquire_owned()).await;
     permit.ok().and_then(Result::ok).ok_or(PeerError::DeadlineExceeded)

@@ -1,15 +1,14 @@
-//! How a port accepts connections and answers requests, whatever it serves.
+//! Connection handling shared by all ports.
 //!
-//! * [`port`]: an open port. [`listener`]: accepts connections, and limits what hostile ones can cost.
-//! * [`accepting`], [`dialing`] and [`io`]: how connections are made. All else does not know whether they use TCP, TLS
-//!   or a simulated network.
-//! * [`secured`]: the cluster port with certificates, at both ends.
-//! * [`shared_port`]: the cluster port of a member that shares it with an application.
-//! * [`serving`]: the service of each connection. [`deadlines`] ends requests in time.
-//! * `http1_connection`: answers hits over HTTP/1.1 without hyper, as [`http1_messages`].
-//! * `http2_connection`: answers calls and sends responses of HTTP/2 together. `call_tasks`: the tasks of the calls.
-//! * [`outgoing`]: the memory budget for responses, and the end of connections whose clients do not read.
-//! * `frames`: messages without HTTP. `preface` detects which protocol a connection speaks.
+//! * [`port`]: an open port. [`listener`]: accepts connections and bounds the cost of hostile ones.
+//! * [`accepting`], [`dialing`] and [`io`]: the transport abstraction over TCP, TLS and simulated networks.
+//! * [`secured`]: mutual TLS on the cluster port.
+//! * [`shared_port`]: a cluster port that is shared with an application.
+//! * [`serving`]: the service of each connection. [`deadlines`]: enforces request deadlines.
+//! * `http1_connection`: serves HTTP/1.1 cache hits without hyper, using [`http1_messages`].
+//! * `http2_connection`: serves HTTP/2, with `write_coalescing`. `call_tasks`: the executor for its calls.
+//! * [`outgoing`]: the memory budget for responses; disconnects clients that do not read.
+//! * `frames`: length-prefixed messages without HTTP. `preface`: protocol detection.
 
 pub mod accepting;
 mod call_tasks;

@@ -1,4 +1,4 @@
-//! What the program around a member adds to it.
+//! Hooks for the node or application that hosts a member.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,15 +16,14 @@ use crate::peers::TonicPeers;
 /// The groups of a member, each with its loader.
 pub type Groups = Vec<(Settings, Arc<dyn Loader>)>;
 
-/// The program around a member. A node adds clients of loaders, access rules and Go processes; an application adds the
-/// groups that it defines itself.
+/// The host of a member. A node adds loader clients, access rules and Go peers; an application adds its own groups.
 pub trait Program: Send + Sync + 'static {
-    /// Applies a new configuration, and returns the groups that the member serves from now on. No group has begun to
-    /// answer by the new configuration yet.
+    /// Applies a new configuration, and returns the groups that the member serves from now on. Called before any group
+    /// uses the new configuration.
     fn configure(&self, configuration: ValidConfiguration, view: &View) -> Groups;
 
-    /// Lets the `running` groups follow those that `configure` has returned. A program that also changes its groups at
-    /// other times puts its present ones in their place.
+    /// Updates the `running` groups to those that `configure` returned. A host that also changes its groups at other
+    /// times installs its latest ones instead.
     fn install(&self, configured: Groups, running: &groupcache_group::groups::Groups) {
         running.configure(configured);
     }
@@ -34,7 +33,7 @@ pub trait Program: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// The names of the files with values of Secrets, for the operator.
+    /// The names of the Secret files, for the operator.
     fn secret_files(&self) -> Vec<String> {
         Vec::new()
     }
@@ -44,7 +43,7 @@ pub trait Program: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// The client for all owners of keys, if there are others than nodes. `clock` is that of the groups.
+    /// The client for all key owners, for hosts where some owners are not nodes. `clock` is the groups' clock.
     fn peers(&self, nodes: Arc<TonicPeers>, clock: Clock) -> Arc<dyn Peers> {
         drop(clock);
         nodes

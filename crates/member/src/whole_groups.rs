@@ -1,7 +1,7 @@
-//! Delays readiness until this node has its entries of every group without a loader.
+//! Delays readiness until every key-value group is in sync on this node.
 //!
-//! Until then the node asks other nodes for values and takes no changes, so clients are better served elsewhere.
-//! Copying a group may take any time.
+//! Until then the node reads values from other nodes and accepts no writes, so clients are better served elsewhere.
+//! There is no timeout, because copying a group can take arbitrarily long.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::time::sleep;
 /// Interval for updating the readiness condition.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Keeps a readiness condition up to date: it is met while every such group is whole.
+/// Maintains a readiness condition that is met while every key-value group is in sync.
 pub(crate) fn update_readiness(
     readiness: &Readiness,
     groups: Arc<Groups>,

@@ -1,7 +1,7 @@
-//! Converts calls between nodes, and their answers, to messages and back.
+//! Converts calls between nodes, and their responses, to and from wire messages.
 //!
-//! * `fetches`, `changes` and `copies`: requests that have a message of their own.
-//! * `questions`: all other requests. They share the message `AskRequest`, which is the place for new ones.
+//! * `fetches`, `invalidation` and `handoff`: requests with a dedicated message.
+//! * `ask`: all other requests. They share the `AskRequest` message, which is where new ones belong.
 
 use std::time::Duration;
 
@@ -23,17 +23,17 @@ mod copies;
 pub mod fetches;
 mod questions;
 
-/// Larger values are sent by a call of their own on another connection, so that they do not delay small answers.
+/// Larger values use a separate call on another connection, so that they do not delay small responses.
 pub(crate) const LARGE_BYTES: usize = 64 << 10;
 
-/// What the messages of calls have in common.
+/// The header fields common to all calls.
 #[derive(Debug)]
 pub(crate) struct Head {
     /// The process that calls, and the one that it expects.
     pub(crate) caller: Option<wire::Caller>,
     /// The group's name.
     pub(crate) group: String,
-    /// How long the caller still waits, in milliseconds; `None` if the message does not say.
+    /// The caller's remaining timeout in milliseconds; `None` if the message has none.
     pub(crate) deadline_ms: Option<u64>,
 }
 
@@ -58,15 +58,14 @@ called! {
     PeekRequest PeekManyRequest KeysOfRequest AskRequest
 }
 
-/// The answer to the request in a message.
+/// The response to the request in a message.
 pub(crate) type AnswerTo<M> = <<M as RequestMessage>::Request as Ask>::Answer;
 
-/// The message for a kind of requests, and the message for their answers. `now` is the time of the groups' clock, which
-/// the times of entries refer to.
+/// A request message and its response message. `now` is the time on the groups' clock, which entry timestamps use.
 pub(crate) trait RequestMessage: Called + Send + Sized + 'static {
     /// The request in it.
     type Request: Ask;
-    /// The message for the answer.
+    /// The message for the response.
     type Answer: Send;
 
     /// Converts a request to a message.
@@ -75,14 +74,14 @@ pub(crate) trait RequestMessage: Called + Send + Sized + 'static {
     /// Converts a message of another node to a request.
     fn into_request(self, now: Instant) -> Result<(Head, Self::Request), Status>;
 
-    /// Converts an answer to a message.
+    /// Converts a response to a message.
     fn new_answer(reply: Reply<AnswerTo<Self>>, now: Instant) -> Self::Answer;
 
-    /// Converts an answer of another node. `None` if it is a sign of life, or if this release does not know its kind.
+    /// Decodes a peer's response. `None` for a keepalive, or a type that this release does not know.
     fn read_answer(answer: Self::Answer, now: Instant) -> Option<Reply<AnswerTo<Self>>>;
 }
 
-/// A message that has a gRPC method of its own, which returns one answer.
+/// A message with its own unary gRPC method.
 pub(crate) trait MethodMessage: RequestMessage {
     /// Calls the method.
     fn send(
@@ -119,10 +118,10 @@ pub(crate) trait StreamMessage: RequestMessage {
     /// The call with this message.
     fn into_call(self) -> StreamCall;
 
-    /// The answer with this message.
+    /// The response with this message.
     fn wrap_answer(answer: Self::Answer) -> StreamAnswer;
 
-    /// The message in an answer, unless the answer is of another kind.
+    /// The message in a response, unless the response is of another kind.
     fn unwrap_answer(answer: StreamAnswer) -> Result<Self::Answer, StreamAnswer>;
 }
 
@@ -157,7 +156,7 @@ pub(crate) fn span_name(request: &Request) -> String {
     format!("groupcache.cluster/{}", request.label())
 }
 
-/// Converts the reason why this node does not answer a call.
+/// Converts the reason why this node cannot serve a call to a gRPC status.
 pub(crate) fn error_status(error: &PeerError) -> Status {
     let code = match error {
         PeerError::Unreachable(_) => Code::Unavailable,
@@ -167,8 +166,7 @@ pub(crate) fn error_status(error: &PeerError) -> Status {
     Status::new(code, error.to_string())
 }
 
-/// Converts the status of a failed call. Only failures of the connection have a source; all others are the peer's own
-/// answer.
+/// Converts the status of a failed call. Only transport failures have a source; all others come from the peer itself.
 pub(crate) fn peer_error(status: &Status) -> PeerError {
     if let Some(cause) = std::error::Error::source(status) {
         return PeerError::Unreachable(causes(cause).into());
@@ -186,12 +184,12 @@ fn invalid(why: impl Into<String>) -> Status {
     Status::invalid_argument(why)
 }
 
-/// Refuses a message with too many parts.
+/// Rejects a message with too many parts.
 fn check_count(count: usize, max: usize, what: &str) -> Result<(), Status> {
     if count <= max { Ok(()) } else { Err(invalid(format!("{count} {what}; at most {max} are allowed"))) }
 }
 
-/// Refuses a request whose answer depends on the caller, if the message does not name it.
+/// Rejects a request whose answer depends on the caller, if the message does not name it.
 fn require_caller(caller: &Option<wire::Caller>) -> Result<(), Status> {
     if caller.is_some() { Ok(()) } else { Err(invalid("the caller is missing")) }
 }
@@ -202,7 +200,7 @@ pub fn requested_group<'a>(caller: Option<&wire::Caller>, group: &'a str) -> Gro
     GroupRef { name: group, known_as: caller.map_or(0, |caller| caller.known_as) }
 }
 
-/// Converts an entry for another node. "No such key" becomes an empty value there.
+/// Converts an entry for another node. A negative entry becomes an empty value.
 #[must_use]
 pub fn entry_to_wire(entry: &Entry, now: Instant) -> wire::Entry {
     let value = match &entry.outcome {
@@ -217,7 +215,7 @@ pub fn entry_to_wire(entry: &Entry, now: Instant) -> wire::Entry {
     }
 }
 
-/// Converts an entry from another node, with its times by this node's clock.
+/// Converts an entry from another node, translating its times to this node's clock.
 #[must_use]
 pub fn entry_from_wire(entry: wire::Entry, now: Instant) -> Entry {
     Entry {
@@ -228,7 +226,7 @@ pub fn entry_from_wire(entry: wire::Entry, now: Instant) -> Entry {
     }
 }
 
-/// This much later, but never beyond what the clock can represent.
+/// Adds `ms` to `now`, capped to avoid overflowing the clock.
 fn after_millis(now: Instant, ms: u64) -> Instant {
     const LONGEST: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
     now + Duration::from_millis(ms).min(LONGEST)

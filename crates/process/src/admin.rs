@@ -26,23 +26,23 @@ use crate::exposition;
 use crate::readiness::Readiness;
 use crate::telemetry::LogFilter;
 
-/// The most connections at the same time: enough for probes, a few scrapers and a person. Beyond that, a new connection
-/// closes the oldest one, so that probes always get through: a node whose probe fails is restarted.
+/// Maximum concurrent connections: enough for probes, a few scrapers and a person. Beyond that, a new connection evicts
+/// the oldest, so that probes always get through; a node whose probe fails is restarted.
 const MAX_CONNECTIONS: usize = 64;
 
-/// The time limit of a connection, including its only request and the whole answer.
+/// The timeout of a connection, including its only request and the whole answer.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The time after which the system closes a connection whose client does not acknowledge data.
+/// The kernel closes a connection whose client acknowledges no data for this long.
 const USER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Pause after an accept that failed, so that a lack of file descriptors does not become a busy loop.
+/// Backoff after a failed accept, so that running out of file descriptors does not cause a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The time for running requests to finish after the port was closed.
 const CLOSING_GRACE: Duration = Duration::from_secs(1);
 
-/// Longest request body. Only the request for a log filter has one.
+/// Maximum request body size. Only the request that sets the log filter has a body.
 const MAX_BODY_BYTES: usize = 4096;
 
 /// The address of the client.
@@ -71,14 +71,14 @@ impl Admin {
         Admin { registry, readiness, log: None, routes: Router::new() }
     }
 
-    /// Allows `PUT /debug/log` to change the log filter, from this machine only.
+    /// Allows `PUT /debug/log` to change the log filter, from localhost only.
     #[must_use]
     pub fn with_log_filter(mut self, filter: LogFilter) -> Self {
         self.log = Some(filter);
         self
     }
 
-    /// Adds routes of the program, usually below `/debug/`.
+    /// Adds the binary's own routes, usually under `/debug/`.
     #[must_use]
     pub fn with_routes(mut self, routes: Router) -> Self {
         self.routes = self.routes.merge(routes);
@@ -106,7 +106,7 @@ impl Admin {
         let mut open = VecDeque::new();
         let graceful = GracefulShutdown::new();
         loop {
-            // Dropping the accept is safe: the system keeps a connection that was not accepted.
+            // Cancellation-safe: connections that were not accepted stay in the kernel's backlog.
             let accepted = tokio::select! {
                 () = stop.cancelled() => break,
                 accepted = listener.accept() => accepted,
@@ -150,7 +150,7 @@ fn serve_connection(
         tracing::debug!(%error, "could not set a timeout on a connection's socket");
     }
     let service = tower_service(router);
-    // One request per connection, so that the time limit applies to each request.
+    // One request per connection, so that the timeout applies to each request.
     let connection = hyper::server::conn::http1::Builder::new()
         .keep_alive(false)
         .serve_connection(TokioIo::new(stream), service);
@@ -215,14 +215,14 @@ async fn set_log(
     request: Request<Body>,
 ) -> Response {
     let Some(log) = &admin.log else { return no_log_filter() };
-    // Probes and scrapers come from other machines. They must not change the filter, because a more detailed log
-    // contains keys.
+    // Probes and scrapers come from other hosts. They must not change the filter, because a more detailed log contains
+    // keys.
     if !caller.is_some_and(|Extension(caller)| caller.is_local()) {
         let text =
             "the log filter can only be changed from this machine; in Kubernetes use kubectl port-forward\n";
         return (StatusCode::FORBIDDEN, text).into_response();
     }
-    // The body is read last, so that a client without permission is refused without waiting for it.
+    // The body is read last, so that a client without permission is rejected without waiting for it.
     let body = match Bytes::from_request(request, &()).await {
         Ok(body) => body,
         Err(rejection) => return rejection.into_response(),

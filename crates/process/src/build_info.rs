@@ -1,4 +1,4 @@
-//! The metric with the name and the release of the running program.
+//! The metric that reports the name and version of the running binary.
 
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::info::Info;

@@ -24,7 +24,7 @@ pub fn find_cause<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> O
     chain(error).find_map(<dyn Error + 'static>::downcast_ref)
 }
 
-/// Converts the text of another program into a single line for the log.
+/// Converts another program's output to a single log line.
 #[must_use]
 pub fn one_line(text: &[u8]) -> String {
     String::from_utf8_lossy(text).trim().chars().map(|c| if c.is_control() { ' ' } else { c }).collect()

@@ -1,16 +1,18 @@
-//! How the processes start, report and stop: telemetry, admin HTTP, shutdown.
+//! Process infrastructure shared by the binaries: logging, metrics, the admin port and shutdown.
 //!
-//! * [`telemetry`]: logs as JSON or text, with a level that can be changed while the process runs.
+//! This crate is internal to the project and has no stable API.
+//!
+//! * [`telemetry`]: JSON or text logs, with a filter that can be changed at runtime.
 //! * [`readiness`]: named conditions that must hold before the process is ready.
-//! * [`admin`]: `/healthz`, `/readyz`, `/metrics`, `/debug/*` on a plain HTTP port.
-//! * [`causes`]: the causes of an error, in one line. [`log_limiter`]: keeps repeated warnings out of the log.
-//! * [`listen`]: opens a port for IPv4 and IPv6.
-//! * [`mod@metrics`]: how metrics are declared, counted and listed.
-//! * [`exposition`]: metrics in the text formats that Prometheus reads.
+//! * [`admin`]: `/healthz`, `/readyz`, `/metrics` and `/debug/*` on a plain HTTP port.
+//! * [`causes`]: formats an error chain on one line. [`log_limiter`]: rate-limits repeated warnings.
+//! * [`listen`]: opens a dual-stack port.
+//! * [`mod@metrics`]: declares, updates and lists metrics.
+//! * [`exposition`]: the Prometheus text formats.
 //! * [`process_metrics`] and [`build_info`]: metrics that every process has.
 //! * [`shutdown`]: the first signal drains, the second aborts.
 //!
-//! This crate knows neither caches nor Kubernetes. It reads environment variables only as defaults of flags.
+//! It knows nothing about caches or Kubernetes, and reads environment variables only as defaults for flags.
 
 pub mod admin;
 pub mod build_info;

@@ -1,4 +1,4 @@
-//! Opens a port for IPv4 and IPv6, on machines that may have only one of them.
+//! Opens a dual-stack port, on hosts that may support only one of IPv4 and IPv6.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -6,13 +6,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpListener;
 
-/// The most connections that wait to be accepted.
+/// The listen backlog.
 const BACKLOG: i32 = 1024;
 
-/// Opens a port at this address. `[::]` means every address of the machine; without IPv6 it means every IPv4 address.
+/// Opens a port at this address. `[::]` means every address of the host; without IPv6 it means every IPv4 address.
 ///
 /// # Errors
-/// If the port is in use, or the address does not belong to this machine.
+/// If the port is in use, or the address does not belong to this host.
 ///
 /// # Panics
 /// Outside a Tokio runtime.
@@ -38,7 +38,7 @@ fn with_ipv4_fallback<T>(address: SocketAddr, open: impl Fn(SocketAddr) -> io::R
 fn open(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() && address.ip().is_unspecified() {
-        // The default of this option differs between machines.
+        // The default of this option differs between hosts.
         socket.set_only_v6(false)?;
     }
     socket.set_reuse_address(true)?;
@@ -56,8 +56,7 @@ mod tests {
 
     use super::*;
 
-    /// Simulates a machine whose kernel was started without IPv6; returns the addresses that were tried, and the
-    /// result.
+    /// Simulates a host whose kernel was started without IPv6; returns the addresses that were tried, and the result.
     fn without_ipv6(address: &str, fault: io::ErrorKind) -> (Vec<String>, Result<(), io::ErrorKind>) {
         let tried = RefCell::new(Vec::new());
         let result = with_ipv4_fallback(address.parse().expect("an address"), |address| {

@@ -1,4 +1,4 @@
-//! Keeps repeated warnings out of the log.
+//! Rate-limits repeated warnings.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
@@ -7,7 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Maximum number of remembered warnings. Further ones are not logged: callers can cause any number of different ones.
+/// Maximum number of tracked warnings. Further ones are suppressed, because clients can trigger any number of distinct
+/// warnings.
 const MAX_REMEMBERED: usize = 1024;
 
 /// Remembers which warnings were logged, and when.
@@ -25,7 +26,7 @@ impl LogLimiter {
         LogLimiter { pause, hasher: RandomState::new(), logged: Mutex::default() }
     }
 
-    /// True if this warning should be logged now; it then counts as logged.
+    /// Whether this warning should be logged now; it then counts as logged.
     pub fn is_due(&self, warning: impl Hash) -> bool {
         let (hash, mut logged) = (self.hasher.hash_one(warning), self.logged.lock());
         if logged.len() >= MAX_REMEMBERED {

@@ -1,7 +1,7 @@
-//! Declarations of metrics. The exported metrics, `--list-metrics` and the reference page are made from them.
+//! Metric declarations, from which the exported metrics, `--list-metrics` and the reference page are generated.
 //!
 //! * [`counted`]: metrics that the code updates, as the fields of a struct.
-//! * A [`Metric`] by itself declares a metric whose value is read at each scrape.
+//! * A bare [`Metric`] declares a metric whose value is read at scrape time.
 
 use std::fmt;
 

@@ -1,7 +1,6 @@
-//! The resources that the process uses: memory, processor time, threads and open files, read from `/proc` at each
-//! scrape.
+//! Process resource metrics (memory, CPU time, threads and open files), read from `/proc` at scrape time.
 //!
-//! The metrics have the names that every Prometheus client uses. Without `/proc` nothing is reported.
+//! They have the standard Prometheus client names. Without `/proc`, nothing is reported.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Readiness: named conditions that parts of the program update. The process is ready when all of them hold.
+//! Readiness as a set of named conditions that components update. The process is ready when all of them hold.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ type Conditions = BTreeMap<&'static str, State>;
 /// The state of one condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
-    /// It holds, possibly with a remark about a trouble.
+    /// It holds, possibly with a remark about a problem.
     Met(Option<String>),
     /// It does not hold, for this reason.
     Unmet(String),
@@ -21,15 +21,14 @@ pub struct Readiness {
     conditions: watch::Sender<Conditions>,
 }
 
-/// A condition for readiness. The part that holds this value updates it; after it is dropped, the condition does not
-/// hold.
+/// A readiness condition, updated by the component that owns it. Dropping it marks the condition as unmet.
 #[derive(Debug)]
 pub struct Condition {
     name: &'static str,
     conditions: watch::Sender<Conditions>,
 }
 
-/// The missing conditions after each change. A slow reader gets only the newest state.
+/// A stream of the unmet conditions after each change. A slow reader sees only the latest state.
 #[derive(Debug)]
 pub struct Changes {
     changes: watch::Receiver<Conditions>,
@@ -66,7 +65,7 @@ impl Readiness {
         missing(&self.conditions.borrow())
     }
 
-    /// The troubles of conditions that hold nevertheless, by their names.
+    /// Problems reported by conditions that still hold, by condition name.
     #[must_use]
     pub fn remarks(&self) -> Vec<(&'static str, String)> {
         let remark = |(name, state): (&&'static str, &State)| match state {
@@ -76,13 +75,13 @@ impl Readiness {
         self.conditions.borrow().iter().filter_map(remark).collect()
     }
 
-    /// True if no condition is missing.
+    /// Whether no condition is missing.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.missing().is_empty()
     }
 
-    /// Follows the missing conditions, beginning with the present ones.
+    /// Watches the unmet conditions, starting with the current ones.
     #[must_use]
     pub fn follow(&self) -> Changes {
         let mut changes = self.conditions.subscribe();
@@ -111,7 +110,7 @@ impl Condition {
         self.met_despite(None);
     }
 
-    /// The condition holds now, although there may be a trouble that users should know of.
+    /// Marks the condition as met, optionally with a problem that users should know about.
     pub fn met_despite(&self, trouble: Option<String>) {
         self.set(&State::Met(trouble));
     }

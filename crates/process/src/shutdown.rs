@@ -15,7 +15,7 @@ pub struct Shutdown {
 pub enum ShutdownResult {
     /// All running requests have ended.
     Clean,
-    /// The time limit or a second signal came first.
+    /// The timeout or a second signal came first.
     Forced,
 }
 
@@ -29,7 +29,7 @@ impl Shutdown {
     /// Lets signals request the shutdown: the first SIGTERM or SIGINT drains, the next one aborts.
     ///
     /// # Errors
-    /// If the system refuses a signal handler.
+    /// If the system rejects a signal handler.
     pub fn listen_to_signals(&self) -> std::io::Result<()> {
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
@@ -57,24 +57,24 @@ impl Shutdown {
         self.drain.cancel();
     }
 
-    /// Requests an immediate end.
+    /// Requests an immediate stop.
     pub fn abort(&self) {
         self.drain.cancel();
         self.abort.cancel();
     }
 
-    /// True after a drain or an immediate end was requested.
+    /// Whether a drain or an abort has been requested.
     #[must_use]
     pub fn is_draining(&self) -> bool {
         self.drain.is_cancelled()
     }
 
-    /// Waits until a drain or an immediate end is requested.
+    /// Waits until a drain or an abort is requested.
     pub async fn draining(&self) {
         self.drain.cancelled().await;
     }
 
-    /// Waits until an immediate end is requested.
+    /// Waits until an abort is requested.
     pub async fn aborted(&self) {
         self.abort.cancelled().await;
     }

@@ -26,9 +26,9 @@ pub struct TelemetryArgs {
 pub enum LogFormat {
     /// Text in a terminal, JSON otherwise.
     Auto,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// Text, with colours in a terminal.
+    /// Text, with colors in a terminal.
     Text,
 }
 
@@ -42,12 +42,12 @@ impl LogFilter {
     /// Sets another filter.
     ///
     /// # Errors
-    /// If the text is not a valid filter. Then the present one is kept.
+    /// If the text is not a valid filter. Then the current one is kept.
     pub fn set(&self, filter: &str) -> anyhow::Result<()> {
         self.handle.reload(parse(filter)?).context("the logs have been closed")
     }
 
-    /// The present filter.
+    /// The current filter.
     #[must_use]
     pub fn current(&self) -> String {
         self.handle.with_current(ToString::to_string).unwrap_or_default()
@@ -91,7 +91,7 @@ fn parse(filter: &str) -> anyhow::Result<EnvFilter> {
     })
 }
 
-/// The filter with levels for modules that were part of a crate when the filter was written, and are not any more.
+/// Extends the filter to modules that have moved out of the crates it names, so that old filters keep working.
 fn with_moved_modules(filter: &str) -> String {
     const MOVED: [(&str, &str); 2] = [
         ("groupcache_node=", "groupcache_member="),
@@ -107,8 +107,8 @@ fn with_moved_modules(filter: &str) -> String {
     directives.join(",")
 }
 
-/// A word that is no level, in a filter without a level for all modules. It would be taken for the name of a module,
-/// and the process would log nothing else.
+/// Finds a bare word that is not a level, in a filter without a global level. It would be parsed as a module name, and
+/// the process would log nothing else.
 fn misspelt_level(filter: &str) -> Option<&str> {
     let is_level = |word: &&str| LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word));
     let words = || filter.split(',').map(str::trim).filter(|word| !word.is_empty());

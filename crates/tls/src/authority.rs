@@ -1,4 +1,4 @@
-//! The authority of a cluster: creates or reads one, and issues the certificates of nodes and the operator.
+//! A cluster's certificate authority (CA): creates or loads it, and issues certificates for nodes and the operator.
 
 mod key;
 mod shared;
@@ -20,10 +20,10 @@ use crate::fingerprint::fingerprint;
 use crate::identity::{Identity, Role, dns_name};
 use crate::signature::DOMAIN;
 
-/// Certificates are valid from this time before they are issued, for machines whose clocks are behind.
+/// Certificates are backdated by this much, to tolerate clock skew.
 const BACKDATED: Duration = Duration::from_secs(3600);
 
-/// An authority: its certificate and its key.
+/// A certificate authority: its certificate and its key.
 #[derive(Clone)]
 pub struct Authority {
     certificate: CertificateDer<'static>,
@@ -33,7 +33,7 @@ pub struct Authority {
     lifetime: Duration,
 }
 
-/// A certificate and its key, as in files.
+/// A certificate and its key, in PEM format.
 #[derive(Clone)]
 pub struct IssuedCertificate {
     /// The certificate.
@@ -42,13 +42,13 @@ pub struct IssuedCertificate {
     pub key_pem: String,
 }
 
-/// Why there is no authority, or why a certificate cannot be issued.
+/// Why a CA cannot be loaded, or a certificate cannot be issued.
 #[derive(Debug, Error)]
 pub enum AuthorityError {
     /// The text has no certificate or no key.
     #[error("it holds no PEM certificate and key: {0}")]
     Unreadable(String),
-    /// The certificate is not that of an authority.
+    /// The certificate is not a CA certificate.
     #[error("its certificate is not that of an authority: it must have basicConstraints CA:TRUE")]
     NoAuthority,
     /// The key belongs to another certificate.
@@ -62,7 +62,7 @@ pub enum AuthorityError {
         "its key cannot sign for it: it must be the certificate's own, and RSA of 2048 to 4096 bits, ECDSA over P-256 or P-384, or Ed25519"
     )]
     CannotSign,
-    /// The authority has expired.
+    /// The CA has expired.
     #[error("its certificate has expired")]
     Expired,
     /// A key or a certificate could not be created.
@@ -71,7 +71,7 @@ pub enum AuthorityError {
 }
 
 impl Authority {
-    /// Creates an authority with a new key.
+    /// Creates a CA with a new key.
     ///
     /// # Errors
     /// If the system has no randomness.
@@ -86,10 +86,10 @@ impl Authority {
         Self::from_pem(&certificate.pem(), &key.serialize_pem())
     }
 
-    /// Reads an authority that was written before, or that belongs to a user.
+    /// Loads a CA that was generated earlier or supplied by the user.
     ///
     /// # Errors
-    /// If certificate and key are not those of an authority.
+    /// If the certificate and key do not form a usable CA.
     pub fn from_pem(certificate_pem: &str, key_pem: &str) -> Result<Self, AuthorityError> {
         let unreadable = |error: &dyn fmt::Display| AuthorityError::Unreadable(error.to_string());
         let chain =
@@ -105,7 +105,7 @@ impl Authority {
         }
         let valid = valid(&certificate).map_err(|error| unreadable(&error))?;
         let lifetime = valid.end.duration_since(valid.start).unwrap_or_default();
-        // The key is kept in its present encoding if it can sign, so that the Secret does not change.
+        // The key is kept in its current encoding if it can sign, so that the Secret does not change.
         let is_usable = KeyPair::from_pem(key_pem).is_ok();
         let key_pem = if is_usable { key_pem.to_owned() } else { key.serialize_pem() };
         let certificate_pem = certificate_pem.to_owned();
@@ -151,10 +151,10 @@ impl Authority {
         Ok(key.sign(&[DOMAIN, message].concat())?)
     }
 
-    /// Issues a certificate for `identity`. It is valid for `valid`, but not longer than the authority.
+    /// Issues a certificate for `identity`. It is valid for `valid`, but not longer than the CA.
     ///
     /// # Errors
-    /// If the authority has expired, or the key cannot sign.
+    /// If the CA has expired, or the key cannot sign.
     pub fn issue(
         &self,
         identity: &Identity,

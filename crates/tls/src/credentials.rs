@@ -1,4 +1,4 @@
-//! A certificate, its key and the trusted authorities: read from files or memory, and checked before use.
+//! A certificate, its key and the trusted CAs: read from files or memory, and checked before use.
 
 use std::fmt;
 use std::fs;
@@ -25,21 +25,21 @@ use crate::{mounted, signature};
 pub const CHAIN_FILE: &str = "tls.crt";
 /// The key's file.
 pub const KEY_FILE: &str = "tls.key";
-/// The file of the trusted authorities.
+/// The file of the trusted CAs.
 pub const ROOTS_FILE: &str = "ca.crt";
 
 /// The ALPN name of HTTP/2, the only protocol of the cluster port.
 const PROTOCOL: &[u8] = b"h2";
 
-/// The certificate and the trusted authorities of one side of the cluster port.
+/// The certificate and the trusted CAs of one side of the cluster port.
 pub struct Credentials {
     /// The identity in its certificate.
     pub identity: Identity,
-    /// When its certificate begins to be valid, and when it expires.
+    /// The certificate's validity period.
     pub valid: Range<SystemTime>,
     /// The fingerprint of its certificate.
     pub leaf: String,
-    /// The fingerprint of the trusted authorities, independent of their order.
+    /// The fingerprint of the trusted CAs, independent of their order.
     pub trust: String,
     authorities: Vec<CertificateDer<'static>>,
     pub(crate) server: Arc<ServerConfig>,
@@ -66,7 +66,7 @@ pub enum CredentialsError {
     /// The certificate has no identity.
     #[error("the certificate in {CHAIN_FILE} has no valid identity: {0}")]
     Identity(#[from] IdentityError),
-    /// Certificate, key and authorities do not belong together, or the certificate is not valid now.
+    /// Certificate, key and CAs do not belong together, or the certificate is not valid now.
     #[error("{CHAIN_FILE}, {KEY_FILE} and {ROOTS_FILE} cannot be used together: {0}")]
     Rustls(#[from] rustls::Error),
     /// Certificate and key do not belong together, or are of an unsupported kind.
@@ -75,13 +75,13 @@ pub enum CredentialsError {
     /// The certificate has expired.
     #[error("the certificate in {CHAIN_FILE} has expired")]
     Expired,
-    /// No authority can be used.
+    /// No CA can be used.
     #[error("{ROOTS_FILE} holds no usable authority: {0}")]
     Roots(#[from] rustls::server::VerifierBuilderError),
 }
 
 impl Credentials {
-    /// Reads the three files of a folder. In a Kubernetes volume all of them are of the same version.
+    /// Reads the three files from a directory. In a Kubernetes volume they all come from the same version.
     ///
     /// # Errors
     /// If a file is missing, the files do not belong together, or the certificate has expired.
@@ -109,7 +109,7 @@ impl Credentials {
         let provider = Arc::new(provider::default_provider());
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&store), Arc::clone(&provider)).build()?;
-        // Checked here, because every peer would refuse the certificate otherwise.
+        // Checked here, because every peer would reject the certificate otherwise.
         verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now())?;
 
         Ok(Credentials {
@@ -123,7 +123,7 @@ impl Credentials {
         })
     }
 
-    /// Checks that the trusted authority with this fingerprint has signed the message.
+    /// Checks that the trusted CA with this fingerprint has signed the message.
     ///
     /// # Errors
     /// Why the signature is not valid.
@@ -139,7 +139,7 @@ impl Credentials {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The configurations are left out: they have the key.
+        // The TLS configurations are omitted, because they contain the key.
         f.debug_struct("Credentials")
             .field("identity", &self.identity)
             .field("leaf", &self.leaf)
@@ -148,7 +148,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Reads files of a folder. In a Kubernetes volume all of them are of the same version.
+/// Reads files of a directory. In a Kubernetes volume all of them are of the same version.
 pub(crate) fn read_files<const N: usize>(
     folder: &Path,
     names: [&str; N],
@@ -182,7 +182,7 @@ pub fn not_after(certificate: &CertificateDer<'_>) -> Result<SystemTime, Identit
     valid(certificate).map(|valid| valid.end)
 }
 
-/// When a certificate begins to be valid, and when it expires.
+/// The certificate's validity period.
 pub(crate) fn valid(certificate: &CertificateDer<'_>) -> Result<Range<SystemTime>, IdentityError> {
     let (_, certificate) = X509Certificate::from_der(certificate)
         .map_err(|error| IdentityError::Unreadable(error.to_string()))?;
@@ -203,7 +203,7 @@ fn server(
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain, key)?;
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
-    // Sessions are not resumed: a resumed one would not be checked against the present authorities.
+    // Sessions are not resumed: a resumed one would not be checked against the current CAs.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

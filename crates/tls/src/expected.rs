@@ -1,14 +1,15 @@
-//! The certificate that another server, such as a loader, must have: its authorities and its name.
+//! Requirements for the certificate of another server, such as a loader: its CAs and its name.
 //!
-//! The operator reads these settings to report faults early, and nodes read them to connect. Both use this code, so
-//! that neither accepts what the other refuses.
+//! The operator parses these settings to report errors early, and nodes parse them to connect. Both use this code, so
+//! neither accepts what the other rejects.
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor};
 use thiserror::Error;
 
-/// The longest text of authorities, enough for about ten. Every node and the ledger hold the text of every loader.
+/// Maximum size of a CA bundle, enough for about ten certificates. Every node and the ledger hold every loader's
+/// bundle.
 pub const MAX_BUNDLE_BYTES: usize = 16 << 10;
 
 /// The end of the first line of any private key in PEM.
@@ -24,7 +25,7 @@ pub struct ServerRequirements {
 /// Why the settings are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RequirementsError {
-    /// The text of the authorities is too long.
+    /// The CA bundle is too large.
     #[error("tls.caBundle has {0} bytes; it must have at most {MAX_BUNDLE_BYTES}")]
     TooLong(usize),
     /// There is a private key among the certificates.
@@ -57,11 +58,11 @@ pub enum RequirementsError {
 }
 
 impl ServerRequirements {
-    /// A certificate that is signed by one of the authorities in the PEM text `bundle` (default: the public
-    /// authorities) and has the name `name` (default: the host of `address`).
+    /// Requires a certificate signed by a CA in the PEM `bundle` (default: the public CAs) and valid for `name`
+    /// (default: the host of `address`).
     ///
     /// # Errors
-    /// All faults.
+    /// All errors.
     pub fn parse(
         bundle: Option<&str>,
         name: Option<&str>,
@@ -83,7 +84,7 @@ impl ServerRequirements {
         }
     }
 
-    /// The authorities; `None`: the public ones.
+    /// The CAs; `None`: the public ones.
     #[must_use]
     pub fn roots(&self) -> Option<RootCertStore> {
         self.authorities.clone().map(|roots| RootCertStore { roots })
@@ -114,7 +115,7 @@ fn authorities(bundle: &str) -> Result<Vec<TrustAnchor<'static>>, RequirementsEr
     if found.is_empty() { Err(RequirementsError::NoCertificate) } else { Ok(found) }
 }
 
-/// The fault as text: the error itself has only byte positions.
+/// Describes a PEM error, which itself only has byte positions.
 fn damage(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::MissingSectionEnd { .. } => "the line -----END CERTIFICATE----- is missing",

@@ -15,14 +15,13 @@ use crate::reloader::Reloader;
 /// Why a handshake failed.
 #[derive(Debug, Error)]
 pub enum HandshakeError {
-    /// The other side does not use TLS, has no certificate, or has one that is expired or not signed by a trusted
-    /// authority.
+    /// The other side does not use TLS, has no certificate, or has one that is expired or not signed by a trusted CA.
     #[error("the TLS handshake failed: {0}")]
     Tls(#[from] io::Error),
     /// Its certificate has no identity.
     #[error("the other side's certificate has no valid identity: {0}")]
     Identity(#[from] IdentityError),
-    /// It belongs to another cluster with the same authority.
+    /// It belongs to another cluster with the same CA.
     #[error("the other side is of the cluster {theirs}, not of {ours}")]
     OtherCluster {
         /// The uid of our cluster.
@@ -37,7 +36,7 @@ pub enum HandshakeError {
 
 /// Accepts a connection from a member or the operator of this cluster.
 ///
-/// The caller must limit the time, because a silent client is waited for.
+/// The caller must apply a timeout, because this waits indefinitely for the client.
 ///
 /// # Errors
 /// See [`HandshakeError`].
@@ -57,7 +56,7 @@ where
 /// Connects to any node of this cluster.
 ///
 /// # Errors
-/// See [`HandshakeError`]. If the other side refuses *our* certificate, that may appear only at the first read.
+/// See [`HandshakeError`]. If the other side rejects *our* certificate, that may appear only at the first read.
 pub async fn connect<S>(reloader: &Reloader, stream: S) -> Result<client::TlsStream<S>, HandshakeError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -67,8 +66,8 @@ where
     Ok(TlsConnector::from(ours.client.clone()).connect(name, stream).await?)
 }
 
-/// True if a connection that begins with these bytes asks for a node of this cluster, as [`connect`] does. `None` if
-/// more bytes are needed to tell.
+/// Whether a connection that starts with these bytes asks for a node of this cluster, as [`connect`] does. `None` if
+/// more bytes are needed.
 #[must_use]
 pub fn is_for_cluster(mut first_bytes: &[u8], cluster: &str) -> Option<bool> {
     let mut acceptor = Acceptor::default();

@@ -1,20 +1,22 @@
-//! Certificates of the cluster port and of the data port, tokens, and the checks of loaders' certificates.
+//! Certificates for the cluster and data ports, bearer tokens, and verification of loader certificates.
 //!
-//! On the cluster port both sides have a certificate and check the other's against the cluster's authorities. The
-//! identity in it gives the role: a node of this cluster, or its operator. Addresses are not checked, because those of
-//! pods change. A certificate proves that a node is *a* node of this cluster, not which one.
+//! This crate is internal to the project and has no stable API. `docs/design/security.md` describes the security model.
 //!
-//! * [`identity`]: the cluster and the role in a certificate.
-//! * [`credentials`]: a certificate, its key and the trusted authorities, checked before use.
+//! The cluster port uses mutual TLS: each side verifies the other against the cluster's certificate authorities (CAs).
+//! The identity in a certificate gives its role, node or operator. Addresses are not verified, because pod addresses
+//! change. A certificate proves that its holder is *a* node of this cluster, not which one.
+//!
+//! * [`identity`]: the cluster and role in a certificate.
+//! * [`credentials`]: a certificate, its key and the trusted CAs, validated before use.
 //! * [`fingerprint`]: identifies certificates.
-//! * [`reloader`]: the credentials in use, which can be replaced while connections run.
-//! * [`mounted`]: follows files that are replaced while a process runs.
-//! * [`handshake`]: both sides of a connection.
-//! * [`signature`]: signatures of an authority on memberships.
+//! * [`reloader`]: the certificate reloader, which swaps credentials without dropping connections.
+//! * [`mounted`]: watches files that are replaced at runtime.
+//! * [`handshake`]: the client and server handshakes.
+//! * [`signature`]: CA signatures on memberships.
 //! * [`server_certificate`]: the data port, where only the server has a certificate.
-//! * [`expected`]: the requirements for certificates of other servers, such as loaders.
-//! * [`token`]: the tokens of clients of the data port.
-//! * [`authority`]: issues certificates; only with the feature `issue`.
+//! * [`expected`]: requirements for the certificates of other servers, such as loaders.
+//! * [`token`]: bearer tokens for clients of the data port.
+//! * [`authority`]: issues certificates; needs the `issue` feature.
 
 #[cfg(feature = "issue")]
 pub mod authority;

@@ -1,4 +1,4 @@
-//! Follows files that are replaced while a process runs, such as those of a Secret that is mounted into a pod.
+//! Watches files that are replaced at runtime, such as those of a Secret mounted into a pod.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -6,19 +6,19 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The link in a Kubernetes volume through which all of its files are replaced at the same time.
+/// The symlink through which a Kubernetes volume replaces all its files atomically.
 const DATA_LINK: &str = "..data";
 
-/// Further files of a folder are ignored. 16 loaders and 8 databases need 192, and as many while others replace them.
+/// Maximum files read from a directory. 16 loaders and 8 databases need 192, and as many again during a replacement.
 const MAX_FILES: usize = 512;
 
-/// How often a folder is read again if it is replaced meanwhile.
+/// Maximum attempts to read a directory that is being replaced concurrently.
 const MAX_READS: usize = 5;
 
-/// The interval for reading the files. A Kubernetes volume changes within two minutes after its Secret.
+/// Polling interval for the files. A Kubernetes volume is updated within two minutes of its Secret.
 pub const LOOK: Duration = Duration::from_secs(5);
 
-/// Calls `read` for the folder repeatedly, and logs each new error that it returns. Runs as long as it is polled.
+/// Calls `read` for the directory repeatedly, and logs each new error that it returns. Runs as long as it is polled.
 pub async fn follow(folder: PathBuf, read: impl Fn(&Path) -> Result<(), String>) {
     let mut last_fault = String::new();
     loop {
@@ -32,7 +32,7 @@ pub async fn follow(folder: PathBuf, read: impl Fn(&Path) -> Result<(), String>)
     }
 }
 
-/// The folder with the present files of a Kubernetes volume, or any other folder itself.
+/// Resolves a Kubernetes volume to the directory with its current files. Returns any other directory unchanged.
 pub(crate) fn current(folder: &Path) -> PathBuf {
     fs::canonicalize(folder.join(DATA_LINK)).unwrap_or_else(|_| folder.to_owned())
 }
@@ -40,11 +40,11 @@ pub(crate) fn current(folder: &Path) -> PathBuf {
 /// The content of each file, or the error.
 pub type Files = BTreeMap<String, io::Result<Vec<u8>>>;
 
-/// Reads the files of a folder, without hidden ones, up to `max_bytes` of each. Those of a Kubernetes volume are all
+/// Reads the files of a directory, without hidden ones, up to `max_bytes` of each. Those of a Kubernetes volume are all
 /// from the same version.
 ///
 /// # Errors
-/// If the folder cannot be read.
+/// If the directory cannot be read.
 pub fn read(folder: &Path, max_bytes: u64) -> io::Result<Files> {
     let mut last = Err(io::ErrorKind::NotFound.into());
     for _ in 0..MAX_READS {

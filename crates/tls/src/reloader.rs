@@ -1,7 +1,6 @@
-//! The credentials in use. They are read again from their files, and can be replaced while connections run.
+//! The certificate reloader: holds the current credentials, and reloads them from their files.
 //!
-//! Open connections continue, and new ones use the new credentials. Invalid files do not replace the credentials in
-//! use.
+//! Open connections continue, and new ones use the new credentials. Invalid files never replace working credentials.
 
 use std::fmt;
 use std::ops::Range;
@@ -14,12 +13,12 @@ use arc_swap::ArcSwap;
 use crate::credentials::{Credentials, CredentialsError};
 use crate::mounted;
 
-/// A certificate is reported if it expires within this time, and less than a sixth of its lifetime is left. The second
-/// condition is for short lifetimes: a certificate for one day is renewed when a third of the day is left.
+/// A certificate triggers a warning if it expires within this time and less than 1/6 of its lifetime is left. The
+/// second condition is for short lifetimes: a one-day certificate is only renewed when 1/3 of it is left.
 const WARNING_TIME: Duration = Duration::from_secs(3 * 24 * 3600);
 const WARNING_FRACTION: u32 = 6;
 
-/// Credentials that can be read from a folder and expire.
+/// Credentials that can be read from a directory and expire.
 pub trait Renewable: Sized + Send + Sync + 'static {
     /// Reads them.
     ///
@@ -27,10 +26,10 @@ pub trait Renewable: Sized + Send + Sync + 'static {
     /// If the files cannot be used.
     fn read(folder: &Path) -> Result<Self, CredentialsError>;
 
-    /// The fingerprint. Another one means new credentials.
+    /// The fingerprint, which changes whenever the credentials do.
     fn fingerprint(&self) -> String;
 
-    /// When their certificate begins to be valid, and when it expires.
+    /// The certificate's validity period.
     fn valid(&self) -> Range<SystemTime>;
 
     /// The time until they expire; zero afterwards.
@@ -66,7 +65,7 @@ impl<T: fmt::Debug> fmt::Debug for Reloader<T> {
 }
 
 impl<T: Renewable> Reloader<T> {
-    /// A keeper with these credentials.
+    /// Creates a reloader with these credentials.
     #[must_use]
     pub fn new(credentials: T) -> Self {
         Reloader { current: Arc::new(ArcSwap::from_pointee(credentials)) }
@@ -83,7 +82,7 @@ impl<T: Renewable> Reloader<T> {
         self.current.store(Arc::new(credentials));
     }
 
-    /// Reads the files of the folder repeatedly, and uses new valid ones. Runs as long as it is polled.
+    /// Reads the files of the directory repeatedly, and uses new valid ones. Runs as long as it is polled.
     pub async fn follow(self, folder: PathBuf) {
         let reload = |folder: &Path| {
             let result = self.reload(folder);
@@ -95,7 +94,7 @@ impl<T: Renewable> Reloader<T> {
         mounted::follow(folder, reload).await;
     }
 
-    /// Reads the files of the folder once.
+    /// Reads the files of the directory once.
     ///
     /// # Errors
     /// If they cannot be used. Then the credentials in use are kept.

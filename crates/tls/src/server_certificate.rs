@@ -20,13 +20,13 @@ use crate::reloader::{Reloader, Renewable};
 /// The ALPN names of the protocols: HTTP/2, or else HTTP/1.1.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// The most encrypted bytes that a connection holds: two records. Further data for a slow client waits before
-/// encryption, where it is counted.
+/// Maximum encrypted bytes buffered per connection: two records. Further data for a slow client waits before
+/// encryption, where it counts against the memory budget.
 const UNSENT_BYTES: usize = 32 << 10;
 
 /// A certificate and its key, for a port that every client may call.
 pub struct ServerCertificate {
-    /// When the certificate begins to be valid, and when it expires.
+    /// The certificate's validity period.
     pub valid: Range<SystemTime>,
     /// The fingerprint of the certificate and its intermediate certificates.
     pub chain: String,
@@ -75,14 +75,14 @@ impl Renewable for ServerCertificate {
 
 impl fmt::Debug for ServerCertificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The configuration is left out: it has the key.
+        // The TLS configuration is omitted, because it contains the key.
         f.debug_struct("ServerCertificate").field("chain", &self.chain).finish_non_exhaustive()
     }
 }
 
-/// Accepts a connection of any client.
+/// Accepts a connection from any client.
 ///
-/// The caller must limit the time, because a silent client is waited for.
+/// The caller must apply a timeout, because this waits indefinitely for the client.
 ///
 /// # Errors
 /// If the client does not use TLS, or has no version, cipher suite or protocol in common.

@@ -1,4 +1,4 @@
-//! Checks an authority's signatures on messages: the memberships that nodes pass on to each other.
+//! Verifies CA signatures on messages, namely the memberships that nodes relay to each other.
 
 use rustls::crypto::ring as provider;
 use rustls::pki_types::CertificateDer;
@@ -7,8 +7,8 @@ use webpki::EndEntityCert;
 
 use crate::fingerprint::fingerprint;
 
-/// The prefix of every signed message. No certificate begins like this, so a signature of a message cannot be used for
-/// one.
+/// Domain separation prefix for signed messages. No certificate starts like this, so a message signature cannot be
+/// reused for one.
 pub(crate) const DOMAIN: &[u8] = b"groupcache membership\n";
 
 /// Why a signature is not valid.
@@ -25,7 +25,7 @@ pub enum SignatureError {
     Invalid,
 }
 
-/// Checks that the authority with this fingerprint is among these and has signed the message.
+/// Checks that the CA with this fingerprint is among these and has signed the message.
 ///
 /// # Errors
 /// See [`SignatureError`].

@@ -1,15 +1,15 @@
-//! The format of bearer tokens: long enough that they cannot be guessed, with characters that a header allows.
+//! The format of bearer tokens: long enough not to be guessed, and limited to characters that are valid in a header.
 
-/// The longest token: a header may have 16 KiB, with everything else in it.
+/// Maximum token length. The whole request head is limited to 16 KiB.
 pub const MAX_BYTES: usize = 4096;
 
-/// The shortest token: a shorter one could be guessed.
+/// Minimum token length. A shorter token could be guessed.
 pub const MIN_BYTES: usize = 16;
 
-/// Reads the token from a file or a Secret, without the line end that editors and shells add.
+/// Reads a token from a file or Secret, ignoring the trailing newline that editors and shells add.
 ///
 /// # Errors
-/// Why it is not a valid token. The message does not contain the text.
+/// Why the token is invalid. The message never contains the token.
 pub fn of(text: &[u8]) -> Result<&[u8], String> {
     let token = text.trim_ascii_end();
     if token.is_empty() {
@@ -24,7 +24,7 @@ pub fn of(text: &[u8]) -> Result<&[u8], String> {
     Ok(token)
 }
 
-/// True if RFC 6750 allows the text as a token (`b64token`), whatever its length.
+/// Whether RFC 6750 allows the text as a token (`b64token`), whatever its length.
 #[must_use]
 pub fn is_token(token: &[u8]) -> bool {
     let padding = token.iter().rev().take_while(|byte| **byte == b'=').count();

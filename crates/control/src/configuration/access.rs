@@ -1,10 +1,10 @@
-//! Converts the access rules of a spec for nodes, and back. The rules have the names of tokens, not the tokens.
+//! Converts the access rules of a spec to the wire format, and back. Rules carry token names, never the tokens.
 
 use groupcache_proto::cluster;
 use groupcache_settings::access::{Access, Token, Verb};
 
-/// The rules for nodes. A spec without rules is sent as an open port: without this message, a port that requires tokens
-/// would refuse everyone.
+/// Converts the rules for nodes. A spec without rules is sent as explicitly open; otherwise a port that requires tokens
+/// would reject every caller.
 pub(super) fn rules(access: Option<&Access>) -> cluster::Access {
     let tokens = access.into_iter().flat_map(|access| &access.tokens);
     cluster::Access { open: access.is_none(), tokens: tokens.map(rule).collect() }

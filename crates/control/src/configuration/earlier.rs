@@ -1,6 +1,6 @@
-//! Groups and loaders in the form of the first release, which its nodes read and its ledgers and snapshot files have.
+//! The first release's format for groups and loaders, which its nodes, ledgers and snapshot files use.
 //!
-//! This form has no place for later settings and does not change any more.
+//! The format is frozen: later settings are not added to it.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use groupcache_settings::loader::{HttpLoader, Loader};
 use groupcache_settings::seconds::Seconds;
 use serde_json::{Value, json};
 
-/// The largest number that settings can have. Larger ones are clamped to it, and are still out of every valid range.
+/// The largest value of a numeric setting. Larger values are clamped to it, which is still outside every valid range.
 const MAX_NUMBER: u32 = i32::MAX.unsigned_abs();
 
-/// The address of a loader of a kind that earlier releases do not know. No name server resolves it, so that loads there
-/// fail and say why. Without an address, nodes of these releases would refuse the whole membership.
+/// Placeholder address for a loader kind that older releases do not support. It never resolves, so loads on those nodes
+/// fail with a clear error. Without an address, they would reject the whole membership.
 const UNKNOWN_KIND: &str = "http://loader-of-a-later-release.invalid/{key}";
 
-/// A loader as nodes of all releases accept it.
+/// Returns the loader in a form that nodes of every release accept.
 pub(super) fn with_known_kind(loader: &Loader) -> Loader {
     let address = loader.sql.as_ref().map(|_| HttpLoader { url: UNKNOWN_KIND.to_owned() });
     Loader { http: address.or_else(|| loader.http.clone()), ..loader.clone() }
@@ -32,10 +32,10 @@ pub(super) fn restore_kind(loader: &mut Loader) {
     }
 }
 
-/// A group, for nodes of the first release.
+/// Converts a group for nodes of the first release.
 ///
-/// `None` if the mode is not Owned: such a node does not know other modes, and would refuse the whole membership.
-/// Without the group, it answers that it does not know it.
+/// Returns `None` unless it is a read-through group in Owned mode: such a node would reject the whole membership
+/// otherwise. Without the group, it responds that the group is unknown.
 pub(super) fn group(group: &Group, settings: &Settings) -> Option<cluster::Group> {
     if group.mode != Mode::Owned || group.is_key_value() {
         return None;
@@ -111,7 +111,7 @@ pub(super) fn settings(wire: &cluster::Configuration) -> Result<Settings, Vec<St
     Ok(settings)
 }
 
-/// The time limits of Removes, which are outside the groups and loaders.
+/// The invalidation timeouts, which are stored outside the groups and loaders.
 pub(super) fn invalidation(wire: &cluster::Configuration) -> Invalidation {
     let default = Invalidation::default();
     let millis = |ms: u64| Seconds::from(Duration::from_millis(ms));
@@ -208,7 +208,7 @@ fn count(number: impl Into<u64>) -> Value {
     }
 }
 
-/// A time; 0 means none.
+/// A duration; 0 means none.
 fn seconds(ms: u64) -> Value {
     if ms == 0 { Value::Null } else { json!(Seconds::from(Duration::from_millis(ms))) }
 }
@@ -240,7 +240,7 @@ fn unsupported(list: &str, name: &str, feature: &str) -> String {
     format!("{list}[{:.63}]: this release does not support {feature}; remove it", name.escape_debug())
 }
 
-/// A text; an empty one means none.
+/// A string; empty means none.
 fn text(text: &str) -> Value {
     if text.is_empty() { Value::Null } else { json!(text) }
 }

@@ -188,7 +188,7 @@ fn go_peers_are_in_the_configuration_only_if_the_spec_has_them() {
     assert!(!without.settings.contains("goPeers") && !is_equivalent(&wire, &without));
 }
 
-/// A node of the first release refuses a membership with an unknown mode.
+/// A node of the first release rejects a membership with an unknown mode.
 #[test]
 fn nodes_of_the_first_release_do_not_get_replicated_groups() {
     let spec = VALID.replace("groups: [", "groups: [{ name: sessions, mode: Replicated, maxBytes: 1Mi }, ");
@@ -198,7 +198,7 @@ fn nodes_of_the_first_release_do_not_get_replicated_groups() {
     assert!(groups[0].is_key_value() && !groups[1].is_key_value(), "{groups:?}");
 }
 
-/// Catches: a node of an earlier release that refuses the whole membership because of a kind that it does not know.
+/// Catches: a node of an older release that rejects the whole membership because of an unknown loader kind.
 #[test]
 fn nodes_of_earlier_releases_get_a_known_kind_in_place_of_a_query() {
     let spec = parse(&format!(
@@ -227,7 +227,7 @@ fn nodes_of_earlier_releases_get_a_known_kind_in_place_of_a_query() {
     }
 }
 
-/// Catches: a node of an earlier release that refuses the whole membership because of a list that it does not know.
+/// Catches: a node of an older release that rejects the whole membership because of an unknown list.
 #[test]
 fn change_feeds_reach_nodes_beside_what_earlier_releases_read() {
     let feed =

@@ -1,8 +1,7 @@
-//! The memberships that still bind, oldest first: the settled one and all later ones. Pure.
+//! The memberships that are still in effect, oldest first: the settled one and all later ones.
 //!
-//! Successive versions that bind every node alike are one membership, with the number of the first of them. The former
-//! membership is dropped when the nodes have adopted that version or a later one. So a change of the configuration
-//! meanwhile does not start the wait again.
+//! Consecutive versions with the same quorums count as one membership, identified by the first of them. Its predecessor
+//! is dropped once nodes have adopted that version or a later one, so a configuration change does not restart the wait.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -11,18 +10,18 @@ use groupcache_ring::{Member, PreviousMembership, State, Version};
 
 use crate::ledger::Ledger;
 
-/// All memberships that bind. The last one is in force.
+/// All memberships in effect. The last is the current one.
 #[must_use]
 pub fn memberships(ledger: &Ledger) -> Vec<PreviousMembership> {
     let mut chain = ledger.snapshot.previous_memberships().to_vec();
-    // Early operators stored no earlier memberships. In their ledgers the settled version may be later than the last
-    // change of the members.
+    // Early operators stored no previous memberships. In their ledgers the settled version may be later than the last
+    // member change.
     let version = ledger.membership_since.max(ledger.snapshot.settled());
     chain.push(PreviousMembership { version, ..ledger.snapshot.as_previous() });
     chain
 }
 
-/// The memberships that still bind if `settled` is the settled version by now. The last one is in force.
+/// The memberships that remain in effect once `settled` has settled. The last is the current one.
 #[must_use]
 pub fn since(ledger: &Ledger, settled: Version) -> Vec<PreviousMembership> {
     let mut chain = memberships(ledger);
@@ -30,10 +29,10 @@ pub fn since(ledger: &Ledger, settled: Version) -> Vec<PreviousMembership> {
     chain
 }
 
-/// The earlier memberships for the version after `ledger`, if `settled` is the settled version by then. `has_same_quorums`:
-/// whether the new version binds like `ledger`.
+/// The previous memberships for the version after `ledger`, given the settled version by then. `has_same_quorums` says
+/// whether the new version has the same quorums as `ledger`.
 ///
-/// Memberships in which no member may keep copies are left out, because no node ever served by them.
+/// Memberships in which no member may cache are omitted, because no node ever served under them.
 #[must_use]
 pub fn previous_memberships(
     ledger: &Ledger,
@@ -48,9 +47,9 @@ pub fn previous_memberships(
     chain
 }
 
-/// The uids of the pods that are Joining in the settled membership and in all later ones. They may own keys now (G6).
+/// The uids of the pods that are Joining in the settled membership and all later ones, and so may own keys now (G6).
 ///
-/// Every node that may serve, or may complete a Remove, uses one of these memberships, and so knows these pods.
+/// Every node that can serve or complete a Remove uses one of these memberships, and therefore knows these pods.
 #[must_use]
 pub fn known_joining(ledger: &Ledger, settled: Version) -> HashSet<String> {
     let chain = memberships(ledger);
@@ -63,12 +62,12 @@ pub fn known_joining(ledger: &Ledger, settled: Version) -> HashSet<String> {
     later.iter().fold(joining(first), |uids, membership| &uids & &joining(membership))
 }
 
-/// The uid of the only Joining member of a ring with two owners, once every member of every binding membership has
-/// adopted the one in force. It may own keys then, although that membership has not settled (G6).
+/// The uid of the only Joining member of a ring with two owners, once every member of every membership in effect has
+/// adopted the current one. It may then own keys before that membership has settled (G6).
 ///
-/// Every Remove that does not know this member has purged the others before it keeps anything. Only the third owner
-/// comes this early: it ends the time in which the ring depends on one grantor, and the other two are a majority while
-/// it still grants nothing (G4). `has_adopted` tells whether a pod has that version or a later one, or has ended.
+/// Any Remove that is unaware of this member has purged the others before it caches anything. Only the third owner is
+/// promoted early: it ends the ring's dependence on a single voter, and the other two form a majority while it cannot
+/// grant leases yet (G4). `has_adopted` says whether a pod has at least that version, or has terminated.
 #[must_use]
 pub fn third_owner(
     ledger: &Ledger,
@@ -85,10 +84,10 @@ pub fn third_owner(
     members.all(|member| has_adopted(&member.pod_uid, version)).then(|| third.pod_uid.clone())
 }
 
-/// True if `ledger` binds every node like these members, grantors and staleness bound would.
+/// Whether these members, voters and staleness bound are the same membership as in `ledger`.
 ///
-/// A new pod with an old name is another member, because nodes that know its predecessor do not know it. Every node
-/// must adopt a shorter bound before other nodes may rely on it.
+/// A new pod with an old name is a different member, because nodes that know its predecessor do not know it. A shorter
+/// bound starts a new membership, because every node must adopt it before others can rely on it.
 #[must_use]
 pub fn has_same_quorums(ledger: &Ledger, members: &[Member], voters: &[String], bound: Duration) -> bool {
     let other = PreviousMembership {
@@ -101,13 +100,13 @@ pub fn has_same_quorums(ledger: &Ledger, members: &[Member], voters: &[String], 
     ledger.snapshot.as_previous().has_same_quorum(&other) && same_pods && bound >= ledger.bound()
 }
 
-/// True if a member may keep copies in this membership: one that is Active or Draining.
+/// Whether any member may cache entries in this membership, that is, is Active or Draining.
 #[must_use]
 pub fn has_keepers(membership: &PreviousMembership) -> bool {
     membership.members.iter().any(|member| member.state != State::Joining)
 }
 
-/// The position of the settled membership. `None` if it was left out because it has no keepers, or is lost.
+/// The position of the settled membership. `None` if it was lost, or omitted because no member could cache in it.
 fn position(chain: &[PreviousMembership], settled: Version) -> Option<usize> {
     chain.iter().rposition(|membership| membership.version <= settled)
 }

@@ -1,13 +1,13 @@
-//! Recovers memberships that the ledger has lost, because it was deleted or restored from an older copy. Pure.
+//! Recovers memberships that are missing because the ledger was deleted or restored from an older copy.
 //!
-//! Such memberships still bind, because nodes serve copies by their grants. So the next version follows the newest
-//! membership of any node, and has it among the earlier ones until it has settled.
+//! Such memberships are still in effect, because nodes hold leases under them. The next version therefore continues
+//! from the newest membership of any node, and lists it as a previous membership until it has settled.
 
 use groupcache_proto::cluster::SignedSnapshot;
 
 use crate::ledger::{Ledger, is_acceptable};
 
-/// The newest valid membership that nodes of this cluster have in force, if it is newer than the ledger.
+/// The newest valid membership that a node of this cluster has adopted, if it is newer than the ledger.
 #[must_use]
 pub fn recovered<'a>(
     ledger: Option<&Ledger>,

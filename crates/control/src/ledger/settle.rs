@@ -1,13 +1,13 @@
-//! Decides when a membership is settled, so that no node acts by an older one any more (rule G5). Pure.
+//! Decides when a membership has settled, meaning that no node acts on an older one any more (rule G5).
 //!
-//! A membership settles after its predecessor, and only when one of these conditions has held for one staleness bound
-//! without interruption:
+//! A membership settles after its predecessor, once one of these conditions has held continuously for one staleness
+//! bound:
 //!
 //! * All members of the predecessor have adopted it.
-//! * A majority of the predecessor's grantors has adopted it. They grant nothing by the predecessor any more.
+//! * A majority of the predecessor's voters have adopted it, and so no longer renew leases under the predecessor.
 //!
-//! After the staleness bound, all grants by the predecessor have expired. The first condition needs this wait, too,
-//! because a grantor may have granted just before it adopted.
+//! By then every lease under the predecessor has expired. The first condition also needs the wait, because a voter may
+//! have renewed a lease just before adopting. See `docs/design/membership.md`.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
@@ -19,21 +19,20 @@ use tokio::time::Instant;
 use crate::ledger::{Ledger, chain, is_valid};
 use crate::report::Report;
 
-/// The versions that the nodes have adopted, and the running waits. A new operator starts without them, and waits the
-/// full staleness bound again.
+/// Tracks adopted versions and running waits. A new leader starts empty and waits the full staleness bound again.
 #[derive(Clone, Debug, Default)]
 pub struct SettlementTracker {
-    /// The newest version that each pod has reported. It never decreases: a node keeps its membership on disk, also
-    /// when its container restarts.
+    /// The newest version that each pod has reported. It never decreases, because a node persists its membership across
+    /// container restarts.
     adopted: HashMap<String, Version>,
-    /// The time since when enough nodes have adopted a membership.
+    /// When enough nodes had first adopted each membership.
     since: BTreeMap<Version, Instant>,
 }
 
 /// The input for [`SettlementTracker::update`].
 #[derive(Clone, Copy, Debug)]
 pub struct SettleInput<'a> {
-    /// The present time.
+    /// The current time.
     pub now: Instant,
     /// The ledger.
     pub ledger: &'a Ledger,
@@ -41,9 +40,9 @@ pub struct SettleInput<'a> {
     pub reports: &'a HashMap<String, Report>,
     /// The uids of all existing pods and endpoints.
     ///
-    /// A member without a pod counts as if it had adopted everything, because a process that has ended serves nothing.
-    /// Kubernetes removes a pod from the API only after its containers have ended. If a user deletes a pod by force,
-    /// the user is responsible for that.
+    /// A member without a pod counts as having adopted everything, because a terminated process serves nothing.
+    /// Kubernetes removes a pod from the API only after its containers have stopped. A user who force-deletes a pod is
+    /// responsible for ensuring that.
     pub alive: &'a HashSet<String>,
 }
 
@@ -52,7 +51,7 @@ pub struct SettleInput<'a> {
 pub struct Settlement {
     /// The newest settled version.
     pub settled: Version,
-    /// What the next membership waits for; `None` if the one in force is settled.
+    /// What the next membership waits for; `None` if the current one is settled.
     pub waits: Option<Wait>,
 }
 
@@ -72,7 +71,7 @@ pub enum Wait {
         version: Version,
         /// The staleness bound.
         bound: Duration,
-        /// The rest of it.
+        /// The remaining time.
         left: Duration,
     },
 }
@@ -81,14 +80,14 @@ pub enum Wait {
 #[derive(Clone, Copy, Debug)]
 enum Predecessor<'a> {
     Known(&'a PreviousMembership),
-    /// No member could keep copies in it, so there are no grants to wait for.
+    /// No member could cache in it, so there are no leases to wait for.
     WithoutKeepers,
-    /// It was lost with the ledger. The present members are used instead.
+    /// It was lost with the ledger. The current members are used instead.
     Lost,
 }
 
 impl SettlementTracker {
-    /// Notes the reports, and returns the settled version.
+    /// Records the reports, and returns the settled version.
     pub fn update(&mut self, input: &SettleInput<'_>) -> Settlement {
         let chain = chain::memberships(input.ledger);
         self.note_adopted(input, &chain);
@@ -103,8 +102,7 @@ impl SettlementTracker {
                 None if recorded > Version::PROVISIONAL => Predecessor::WithoutKeepers,
                 None => Predecessor::Lost,
             };
-            // The waits of several memberships run at the same time, but a membership never settles before its
-            // predecessor.
+            // The waits of several memberships run concurrently, but a membership never settles before its predecessor.
             let wait = self.wait(input, predecessor, membership);
             match (wait, &settlement.waits) {
                 (_, Some(_)) => {}
@@ -115,13 +113,13 @@ impl SettlementTracker {
         settlement
     }
 
-    /// Notes that a pod has adopted a version.
+    /// Records that a pod has adopted a version.
     pub fn note(&mut self, uid: &str, version: Version) {
         let adopted = self.adopted.entry(uid.to_owned()).or_default();
         *adopted = version.max(*adopted);
     }
 
-    /// Notes the versions that nodes have adopted, and removes nodes and memberships that no longer bind.
+    /// Records adopted versions, and forgets nodes and memberships that are no longer in effect.
     fn note_adopted(&mut self, input: &SettleInput<'_>, chain: &[PreviousMembership]) {
         for (uid, report) in input.reports {
             if let Some(applied) = report.applied.filter(|applied| is_valid(applied.version)) {
@@ -158,7 +156,7 @@ impl SettlementTracker {
                 let late = former.grantors.iter().filter(|name| behind.contains(&name.as_str())).count();
                 former.grantors.len() - late >= former.majority()
             }
-            // Neither membership has grantors. After the bound, each node has the newer one or is cut off.
+            // Neither membership has voters. After the bound, each node has the newer one or is partitioned.
             Predecessor::WithoutKeepers => true,
             Predecessor::Lost => behind.len() * 2 < former.members.len(),
             Predecessor::Known(_) => false,
@@ -186,7 +184,7 @@ impl Settlement {
 }
 
 impl fmt::Display for Wait {
-    /// The text for the status. It does not have the remaining time, because the status would then change continuously.
+    /// The status text. It omits the remaining time, which would make the status change continuously.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Wait::Adoption { version, by } => write!(f, "waiting for {} to adopt {version}", by.join(", ")),

@@ -179,7 +179,7 @@ impl Writer {
         self.write(wanted(names))
     }
 
-    /// The earlier memberships: their first versions and members.
+    /// The previous memberships: their first versions and members.
     fn previous_memberships(&self) -> Vec<String> {
         let text = |previous: &PreviousMembership| {
             let names: Vec<&str> = previous.members.iter().map(|member| member.name.as_str()).collect();

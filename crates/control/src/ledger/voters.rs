@@ -1,13 +1,13 @@
-//! Chooses the grantors: an odd number of Active members, with as few changes as possible. Pure.
+//! Chooses the voters: an odd number of Active members, with as few changes as possible.
 
 use groupcache_ring::snapshot::MAX_VOTERS;
 use groupcache_ring::{Member, Snapshot, State};
 
-/// The names of the grantors, sorted: an odd number of Active members, seven at most.
+/// The sorted names of the voters: an odd number of Active members, at most seven.
 ///
-/// An even number has no advantage: three grantors and four both tolerate the loss of one, but with four every node
-/// needs one grant more. Present grantors stay. Next come members that were Active before, because a new process grants
-/// nothing for a staleness bound; then the first by name. Draining members never grant, because they end soon.
+/// An even number would need a larger quorum without tolerating more failures. Current voters stay. Vacancies go first
+/// to members that were already Active, because a new process cannot grant leases for one staleness bound, and then by
+/// name. Draining members never vote, because they are about to stop.
 #[must_use]
 pub fn choose(members: &[Member], before: Option<&Snapshot>) -> Vec<String> {
     let is_voter = |member: &Member| before.is_some_and(|before| before.voters().contains(&member.name));

@@ -79,7 +79,7 @@ impl World {
         self.reports.insert(uid.into(), Report { applied, ..Report::default() });
     }
 
-    /// The membership settles: all acting nodes know the present Joining members.
+    /// The membership settles: all acting nodes know the current Joining members.
     fn settle(&mut self) {
         let joining = self.members.iter().filter(|member| member.state == State::Joining);
         self.known_joining = joining.map(|member| member.pod_uid.clone()).collect();
@@ -169,7 +169,7 @@ async fn a_terminating_member_drains_at_once_and_is_removed_with_its_pod() {
     assert_eq!(world.step(&leaving[..2]), "a=Active b=Active");
 }
 
-/// Catches: a guard that keeps terminating members as owners, so that they do not hand over.
+/// Catches: a guard that keeps terminating members as owners, so that they do not hand off.
 #[tokio::test]
 async fn most_members_may_drain_at_once_but_not_all() {
     let mut world = World::active(&["a", "b", "c"]);
@@ -353,7 +353,7 @@ fn without_a_ledger_all_ready_pods_are_members() {
     assert_eq!(states, ["a=Active a:8081", "d=Active new:1"]);
 }
 
-/// Catches: surplus pods that end before they have handed over, or that the guard keeps as owners.
+/// Catches: excess pods that end before they have handed off, or that the guard keeps as owners.
 #[tokio::test]
 async fn surplus_pods_drain_while_they_run_and_join_again_if_they_stay() {
     let mut world = World::active(&["c-0", "c-1", "c-10"]).scaled_to(1);

@@ -1,5 +1,4 @@
-//! What the cluster port needs to know of memberships. The trait keeps `transport` and `membership` independent of each
-//! other.
+//! The cluster port's interface to membership state. The trait keeps `cluster` and `membership` independent.
 
 use futures::future::{BoxFuture, ready};
 use groupcache_proto::cluster::{
@@ -22,44 +21,43 @@ pub trait Control: Send + Sync + 'static {
     /// True once the node has begun to drain.
     fn is_draining(&self) -> bool;
 
-    /// Adopts a pushed snapshot, or refuses it. The response may be delayed for as long as the request allows.
+    /// Adopts a pushed snapshot, or rejects it. The response may be delayed for as long as the request allows.
     fn apply(&self, request: ApplyRequest) -> BoxFuture<'_, ApplyResponse>;
 
-    /// Answers a member that writes memberships and asks this node to follow it. `None` if this node gets its
-    /// memberships in another way.
+    /// Handles a leader's request to follow it. `None` if this node gets its memberships another way.
     fn follow(&self, request: FollowRequest) -> Option<FollowResponse> {
         let _ = request;
         None
     }
 
-    /// The snapshot in force.
+    /// The current snapshot.
     fn snapshot(&self) -> Option<SignedSnapshot>;
 
-    /// Checks that a caller is the process that the membership means by its name, which may have restarted since.
-    /// `announced` is the address that it announces; empty: none.
+    /// Verifies that the caller is the process currently behind its member name; the member may have restarted.
+    /// `announced` is the address that it announces, or empty.
     ///
     /// # Errors
-    /// If it is another process; the text is the reason for refusing the call.
+    /// The reason for rejecting the call, if it is a different process.
     fn recognise<'a>(&'a self, caller: &'a Caller, announced: &'a str) -> BoxFuture<'a, Result<(), String>> {
         let _ = (caller, announced);
         Box::pin(ready(Ok(())))
     }
 
-    /// Compares a caller's fixed membership with this node's. `content` is the hash of the caller's.
+    /// Compares a caller's static membership, whose hash is `content`, with this node's.
     ///
     /// # Errors
-    /// If they differ; the text is the reason for refusing the call.
+    /// The reason for rejecting the call, if they differ.
     fn agrees(&self, node: &str, content: u64) -> Result<(), String> {
         let _ = (node, content);
         Ok(())
     }
 
-    /// A node has called an earlier process of this node. It is told the boot id of this process in the background.
+    /// Reports that a node called a previous process of this node. It is sent the new boot id in the background.
     fn wrong_process(&self, node: &str) {
         let _ = node;
     }
 
-    /// A node has shown this version. If it is newer than this node's, the snapshot is fetched in the background.
+    /// Records a version seen from a peer. If it is newer than this node's, the snapshot is fetched in the background.
     fn note_version(&self, node: &str, version: Version);
 
     /// Like `note_version`, but waits until this node has caught up, at most until `until`.

@@ -1,4 +1,4 @@
-//! What the cluster port serves, as a router.
+//! The router of the cluster port.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::cluster::roles;
 use crate::ports::deadlines::{Refusal, is_grpc};
 use crate::ports::serving::Endpoints;
 
-/// Largest message of a peer or the operator: a snapshot of the largest size.
+/// Maximum size of a message from a peer or the operator. It fits the largest snapshot.
 const MAX_MESSAGE_BYTES: usize = 16 << 20;
 
 /// The endpoints of the cluster port.
@@ -35,7 +35,7 @@ fn refuse(_: bool, refusal: Refusal) -> Response<Body> {
     Status::from(refusal).into_http()
 }
 
-/// Answers a request for an unknown path.
+/// Handles a request for an unknown path.
 async fn unknown_path(request: Request<Body>) -> Response<Body> {
     const TEXT: &str = "there is no such method on the cluster port, which is for nodes and the operator only; applications use the data port";
     if is_grpc(request.headers()) {

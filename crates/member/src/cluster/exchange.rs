@@ -1,7 +1,7 @@
-//! Answers many calls of one node over one stream, each as soon as it is ready.
+//! Serves a peer's multiplexed calls on one stream, and responds to each as soon as it is ready.
 //!
-//! Calls that need no wait are answered when they are read, so a purge never waits behind loads. While the node does
-//! not read its answers, no further calls are read.
+//! Calls that need not wait are handled inline, so a purge never queues behind loads. If the peer stops reading
+//! responses, no further calls are read (backpressure).
 
 use std::collections::HashMap;
 use std::future::{Future, ready};
@@ -27,11 +27,11 @@ use crate::ports::outgoing::buffered::Sendable;
 use crate::ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit};
 use crate::wire::{LARGE_BYTES, RequestMessage, StreamMessage, error_status, requested_group};
 
-/// Most calls of one stream in progress: a little more than a node makes to another one at a time. The next call is
-/// read when one of them has been answered.
+/// Maximum concurrent calls per stream, slightly above a node's own limit per peer. At the limit, reading pauses until
+/// a call completes.
 const CALLS_AT_ONCE: usize = 1024;
 
-/// The next step of a call in progress: an answer, a fetch that goes on, both or neither.
+/// The next event of a call in progress: a response, a fetch that continues, both or neither.
 #[derive(Default)]
 struct Step {
     answer: Option<(Reply, Option<SendPermit>)>,
@@ -52,7 +52,7 @@ impl From<FinalReply> for Step {
     }
 }
 
-/// A stream of answers. It ends when the caller sends no more calls and all are answered, or when it breaks.
+/// A stream of responses. It ends when the caller has stopped sending and all calls are complete, or when it breaks.
 pub(crate) struct Exchange {
     server: ClusterServer,
     connection: Connection,
@@ -60,7 +60,7 @@ pub(crate) struct Exchange {
     /// `None` once the caller sends no more.
     requests: Option<BoxStream<'static, wire::ExchangeRequest>>,
     in_progress: FuturesUnordered<BoxFuture<'static, (u64, Step)>>,
-    /// Stops fetches in progress that the caller cancels, by the ids of their calls.
+    /// Handles for aborting fetches that the caller cancels, by call id.
     abort_handles: HashMap<u64, AbortHandle>,
     /// `None` once the caller was told that the connection is being closed.
     ending: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
@@ -73,7 +73,7 @@ impl Exchange {
         permits: AttachedPermits,
         requests: impl Stream<Item = Result<wire::ExchangeRequest, E>> + Send + 'static,
     ) -> Self {
-        // The error of a broken stream has no reader.
+        // Nobody is left to report a broken stream's error to.
         let requests = requests.scan((), |(), request| ready(request.ok())).boxed();
         Exchange {
             server,
@@ -86,7 +86,7 @@ impl Exchange {
         }
     }
 
-    /// Answers a call at once, or starts it.
+    /// Handles a call immediately, or starts it.
     fn start(&mut self, request: wire::ExchangeRequest) -> Option<wire::ExchangeResponse> {
         let id = request.id;
         let reply = match request.call {
@@ -113,7 +113,7 @@ impl Exchange {
         if let Err(status) = self.server.check_caller(fetch.caller.as_ref()) {
             return Some(response(id, failure(status)));
         }
-        // Most fetches end here, without a task, a timer or a copy.
+        // Fast path: most fetches finish here, without a task, a timer or a copy.
         let group = requested_group(fetch.caller.as_ref(), &fetch.group);
         if let Some(answer) = self.server.groups.cached(group, &fetch.key, Origin::Peer)
             && answer.entry.value_bytes() < SMALL_BYTES
@@ -128,7 +128,7 @@ impl Exchange {
         None
     }
 
-    /// Answers a call at once, or as soon as its answer is ready.
+    /// Handles a call immediately, or as soon as its response is ready.
     fn answer<M: StreamMessage>(&mut self, id: u64, message: M) -> Option<wire::ExchangeResponse> {
         let mut answer: BoxFuture<'static, (u64, Step)> =
             Box::pin(self.final_reply(message).map(move |reply| (id, reply.into())));
@@ -139,7 +139,7 @@ impl Exchange {
         None
     }
 
-    /// Answers a call. Its message is converted first, so that the future does not hold both.
+    /// Handles a call. Decodes the message first, so that the future does not hold both forms.
     fn final_reply<M: StreamMessage>(&self, message: M) -> impl Future<Output = FinalReply> + use<M> {
         let (server, unsent) = (self.server.clone(), self.connection.unsent.clone());
         let received = server.receive(message);
@@ -170,7 +170,7 @@ impl Exchange {
         }
     }
 
-    /// Starts a fetch, or continues it after a sign of life.
+    /// Starts a fetch, or continues it after a keepalive.
     fn continue_fetch(&mut self, id: u64, fetching: PendingAnswer<FinalReply>) {
         let server = self.server.clone();
         let (step, handle) = abortable(async move {
@@ -184,11 +184,11 @@ impl Exchange {
             }
         });
         self.abort_handles.insert(id, handle);
-        // A cancelled fetch has no answer.
+        // A cancelled fetch has no response.
         self.in_progress.push(Box::pin(step.map(move |step| (id, step.unwrap_or_default()))));
     }
 
-    /// Handles the next step of a call, and returns the answer if there is one.
+    /// Handles the next step of a call, and returns the response if there is one.
     fn finish_step(&mut self, id: u64, step: Step) -> Option<wire::ExchangeResponse> {
         match step.pending {
             Some(fetching) => self.continue_fetch(id, fetching),
@@ -205,7 +205,7 @@ impl Exchange {
     fn next_request(&mut self, cx: &mut Context<'_>) -> Poll<Option<wire::ExchangeRequest>> {
         let Some(requests) = &mut self.requests else { return Poll::Ready(None) };
         if self.in_progress.len() >= CALLS_AT_ONCE {
-            // The next answer wakes this task.
+            // The next response wakes this task.
             return Poll::Pending;
         }
         match requests.poll_next_unpin(cx) {
@@ -248,8 +248,8 @@ impl Stream for Exchange {
 }
 
 impl ClusterServer {
-    /// The reply for a large answer, which would delay others. The caller then gets it by a call of its own: from the
-    /// main cache, or by a ticket if it is not cached.
+    /// Replaces a large response, which would block the stream, with a notice. The caller then makes a separate call,
+    /// which is served from the main cache, or by ticket if the value is not cached.
     fn large_reply(&self, reply: peer::Reply) -> FinalReply {
         let is_cached = !matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if !answer.keep);
         let ticket = if is_cached { None } else { self.parked.park(reply) };

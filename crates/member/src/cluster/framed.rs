@@ -1,4 +1,4 @@
-//! Serves the calls of another node over a connection without HTTP. One task reads them and writes the answers.
+//! Serves a peer's calls over a framed connection without HTTP. One task reads calls and writes responses.
 
 use std::io;
 
@@ -17,10 +17,10 @@ use crate::ports::io::BoxedIo;
 use crate::ports::outgoing::AttachedPermits;
 use crate::ports::serving::FramedCalls;
 
-/// Most answers that are written together.
+/// Maximum number of responses per write.
 const MAX_TOGETHER: usize = 64;
 
-/// The largest buffer that is kept for later answers.
+/// Maximum capacity of the write buffer that is kept for reuse.
 const MAX_KEPT_BYTES: usize = 64 << 10;
 
 impl FramedCalls for ClusterServer {
@@ -33,7 +33,7 @@ impl ClusterServer {
     async fn serve_framed(self, io: BoxedIo, connection: Connection) -> io::Result<()> {
         let (from, mut to) = tokio::io::split(io);
         if connection.caller.as_ref().is_some_and(|caller| !roles::is_allowed(caller.role, "Exchange")) {
-            // The caller then tries HTTP, where it sees the reason.
+            // The caller then falls back to HTTP, where it gets the reason.
             return to.shutdown().await;
         }
         to.write_all(HELLO).await?;

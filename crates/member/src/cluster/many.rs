@@ -1,4 +1,4 @@
-//! Answers fetches of several keys as their owner, in messages of a limited size.
+//! Serves batch fetches as the owner, in messages of bounded size.
 
 use std::collections::VecDeque;
 
@@ -13,13 +13,13 @@ use crate::ports::outgoing::UnsentResponses;
 use crate::ports::outgoing::buffered::BufferReservation;
 use crate::wire::{RequestMessage, error_status};
 
-/// Most bytes of values in one call: a GetMany of an application may not have more either.
+/// Maximum value bytes per call, the same limit as for an application's GetMany.
 const MAX_BYTES: usize = 4 << 20;
 
-/// A message is sent once its values have this size. A larger value has a message of its own.
+/// A message is sent once its values reach this size. A larger value gets its own message.
 const MESSAGE_BYTES: usize = 1 << 20;
 
-/// The outcomes, with memory for their values until the last one is sent.
+/// The outcomes, and the reservation that covers their values until the last one is sent.
 type Gathered = Result<(Vec<FetchOutcome>, BufferReservation), PeerError>;
 
 /// A FetchMany in progress. Dropped when the caller is gone.
@@ -33,7 +33,7 @@ struct FetchingMany {
 }
 
 impl ClusterServer {
-    /// Answers a FetchMany with a stream of messages.
+    /// Handles a FetchMany with a stream of messages.
     pub(super) fn answer_fetch_many(
         self,
         caller: wire::Caller,

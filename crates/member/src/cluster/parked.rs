@@ -1,4 +1,4 @@
-//! Keeps large answers that are not cached until their caller fetches them. Otherwise they would be loaded twice.
+//! Holds large uncached responses until the caller collects them, so that they are not loaded twice.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,13 +10,13 @@ use tokio::time::sleep;
 
 use crate::ports::outgoing::buffered::Sendable;
 
-/// Most bytes that are kept at a time: one value of the largest size. An answer that does not fit is loaded again.
+/// Maximum bytes held at a time: one value of the maximum size. A response that does not fit is loaded again.
 const MAX_BYTES: usize = 8 << 20;
 
-/// How long an answer is kept. Its caller gets the ticket, and connects at once.
+/// How long a response is held. The caller connects as soon as it gets the ticket.
 const LIFETIME: Duration = Duration::from_secs(1);
 
-/// The answers that are kept. Cheap to clone; clones share them.
+/// The parked responses. Cheap to clone; clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ParkedAnswers {
     table: Arc<Mutex<Table>>,
@@ -28,7 +28,7 @@ struct Table {
     bytes: usize,
 }
 
-/// The ticket for an answer, which is dropped with it.
+/// The ticket for a parked response. Dropping it drops the response.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     parked: ParkedAnswers,
@@ -36,7 +36,7 @@ pub(crate) struct Ticket {
 }
 
 impl ParkedAnswers {
-    /// Keeps an answer, if there is room.
+    /// Parks a response, if it fits.
     pub(crate) fn park(&self, answer: Reply) -> Option<Ticket> {
         let bytes = answer.value_bytes();
         let mut table = self.table.lock();
@@ -50,7 +50,7 @@ impl ParkedAnswers {
         Some(Ticket { parked: self.clone(), number })
     }
 
-    /// Takes out the answer with this ticket number. No answer has the number 0.
+    /// Removes and returns the response with this ticket number. The number 0 is never used.
     pub(crate) fn collect(&self, number: u64) -> Option<Reply> {
         let mut table = self.table.lock();
         let answer = table.answers.remove(&number)?;
@@ -60,12 +60,12 @@ impl ParkedAnswers {
 }
 
 impl Ticket {
-    /// The number by which the caller fetches the answer.
+    /// The number by which the caller fetches the response.
     pub(crate) fn number(&self) -> u64 {
         self.number
     }
 
-    /// Keeps the answer until its lifetime is over.
+    /// Keeps the response until its lifetime is over.
     pub(crate) async fn expire(self) {
         sleep(LIFETIME).await;
     }

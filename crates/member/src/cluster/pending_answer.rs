@@ -1,17 +1,17 @@
-//! An answer to another node that is not ready yet. Meanwhile signs of life are sent.
+//! A response to a peer that is not ready yet. Keepalives are sent while it is pending.
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep_until};
 
-/// When an owner without an answer sends the first sign of life.
+/// Delay before the first keepalive.
 const FIRST_SIGN: Duration = Duration::from_millis(50);
 
-/// Time between the signs of life after that.
+/// Interval between later keepalives.
 const NEXT_SIGN: Duration = Duration::from_secs(1);
 
-/// The answer to wait for, and the time of the next sign of life. Dropped when the caller is gone.
+/// The response to wait for, and the time of the next keepalive. Dropped when the caller is gone.
 pub(crate) struct PendingAnswer<T> {
     answer: BoxFuture<'static, T>,
     next_sign: Instant,
@@ -19,14 +19,14 @@ pub(crate) struct PendingAnswer<T> {
 
 /// What to send next.
 pub(crate) enum Progress<T> {
-    /// The answer.
+    /// The response.
     Answer(T),
-    /// A sign of life is due.
+    /// A keepalive is due.
     SignOfLife(PendingAnswer<T>),
 }
 
 impl<T> PendingAnswer<T> {
-    /// Starts the wait for an answer.
+    /// Starts the wait for a response.
     pub(crate) fn begin(answer: BoxFuture<'static, T>) -> Self {
         PendingAnswer { answer, next_sign: Instant::now() + FIRST_SIGN }
     }
@@ -35,7 +35,7 @@ impl<T> PendingAnswer<T> {
         tokio::select! {
             biased;
             answer = &mut self.answer => Progress::Answer(answer),
-            // Nothing is lost here: the answer's future stays in self.
+            // Cancellation-safe: the response future stays in `self`.
             () = sleep_until(self.next_sign) => {
                 self.next_sign = Instant::now() + NEXT_SIGN;
                 Progress::SignOfLife(self)

@@ -1,5 +1,4 @@
-//! Decides which callers may make which calls on the cluster port: the operator pushes memberships, nodes do everything
-//! else.
+//! Authorizes calls on the cluster port by role: the operator pushes memberships, and nodes do everything else.
 
 use axum::body::Body;
 use axum::middleware::Next;
@@ -9,8 +8,7 @@ use tonic::Status;
 
 use crate::ports::connection::Connection;
 
-/// Refuses a call if the role in the caller's certificate does not allow it. Where callers show no certificate, every
-/// caller may make every call.
+/// Rejects a call that the role in the caller's certificate does not allow. Without TLS, every call is allowed.
 pub(crate) async fn authorize(request: Request<Body>, next: Next) -> Response<Body> {
     let caller = request.extensions().get().and_then(|connection: &Connection| connection.caller.as_ref());
     match caller {
@@ -28,7 +26,7 @@ pub(crate) async fn authorize(request: Request<Body>, next: Next) -> Response<Bo
 pub(crate) fn is_allowed(role: Role, path: &str) -> bool {
     match path.rsplit('/').next() {
         Some("Apply") => role == Role::Operator,
-        // These calls only read.
+        // These calls are read-only.
         Some("Describe" | "FetchSnapshot") => true,
         _ => role == Role::Node,
     }

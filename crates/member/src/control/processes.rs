@@ -1,9 +1,9 @@
-//! Decides which process is a member, where the membership does not name it: it names none (a fixed list), or an
-//! earlier one, because the member has restarted since.
+//! Decides which process acts as a member when the membership has no boot id for it (a static list) or an outdated one
+//! (after a restart).
 //!
-//! Two processes may have the same name: by mistake, or while a replacement starts and the former one still drains.
-//! Only one of them may act as the member, otherwise a Remove could succeed without reaching the other one. So nodes do
-//! not believe an announcement, but ask the process at the member's address: only one at a time can listen there.
+//! Two processes can have the same name, by mistake or while a replacement starts and its predecessor is still
+//! draining. Only one may act as the member, or a Remove could succeed without reaching the other. Nodes therefore do
+//! not trust an announcement. They ask the process at the member's address, where only one can listen at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -22,13 +22,13 @@ use crate::cluster::control::Control;
 use crate::control::NodeControl;
 use crate::membership::SnapshotInForce;
 
-/// Time limit for announcements to peers.
+/// Timeout for announcements to peers.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Time limit for asking which process is at an address. It is shorter, because the announcement waits for it.
+/// Timeout for asking which process is at an address. It is shorter, because the announcement waits for it.
 const QUESTION_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How soon this process announces itself again to peers that do not accept it yet.
+/// Retry interval for announcements to peers that have not accepted this process yet.
 const ANNOUNCE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 impl NodeControl {
@@ -62,8 +62,8 @@ impl NodeControl {
         join_all(announcements).await.into_iter().flatten().collect()
     }
 
-    /// Announces this process whenever a membership names an earlier process or address of this node, and to each peer
-    /// that still calls the earlier process, until they accept it.
+    /// Announces this process whenever a membership lists a previous process or address of this node, and to each peer
+    /// that still calls the previous process. Retries until they accept it.
     pub async fn introduce(&self) {
         let mut in_force = self.membership.subscribe();
         loop {
@@ -89,7 +89,7 @@ impl NodeControl {
         }
     }
 
-    /// The members that cannot know this process from the membership.
+    /// The members that cannot learn about this process from the membership.
     fn unaware_peers(&self, now: &SnapshotInForce) -> BTreeSet<String> {
         let is_known = now.view.snapshot().member(&self.me().name).is_none_or(|me| {
             me.boot == self.me().boot && (!is_callable(&self.address) || me.address == self.address)
@@ -98,8 +98,8 @@ impl NodeControl {
         others.map(|member| member.name.clone()).collect()
     }
 
-    /// While another process is the member with this node's name, this one is none: it keeps nothing, gives no grants,
-    /// and refuses Removes.
+    /// While another process holds this node's name, this one is not a member: it caches nothing, grants no leases and
+    /// rejects Removes.
     fn act_as_member(&self, now: &SnapshotInForce, is_member: bool) {
         let acts_as_member = self.groups.view().is_some_and(|view| view.my_state().is_some());
         if !is_member && acts_as_member {
@@ -109,12 +109,12 @@ impl NodeControl {
         }
     }
 
-    /// Checks that the caller is the process that its name stands for. `announced` is its address, if it says so.
+    /// Verifies that the caller is the process behind its member name. `announced` is its address, if it sent one.
     pub(super) async fn check_process(&self, caller: &Caller, announced: &str) -> Result<(), String> {
         let (node, boot) = (&caller.node, caller.boot);
         let Some(in_force) = self.membership.in_force() else { return Ok(()) };
         let Some(member) = in_force.view.snapshot().member(node) else { return Ok(()) };
-        // One look at the hints, because another call may change them. Only a call of another process makes a copy.
+        // Read the hints once, because a concurrent call may change them. Only a call from another process allocates.
         let known = self.peers.with_process(member, |known, address| match boot == known || boot == 0 {
             true => Break(announced != address && !announced.is_empty()),
             false => Continue(Member { boot: known, address: address.to_owned(), ..member.clone() }),
@@ -130,7 +130,7 @@ impl NodeControl {
             }
         };
         let address = if is_callable(announced) { announced } else { &known.address };
-        // Boxed, because every call of a member allocates this future, and nearly all have ended by now.
+        // Boxed, because this future is allocated for every call from a member, and almost all of them return earlier.
         let answering = Box::pin(self.peers.process_at(&known, Instant::now() + QUESTION_TIMEOUT)).await;
         let present = answering.ok().filter(|(name, _)| name == node).map(|(_, boot)| boot);
         let has_replaced_former = match present {
@@ -141,7 +141,8 @@ impl NodeControl {
                 }
                 return Err(format!("{SAME_NAME}, {node}, and the member is the one at {}", known.address));
             }
-            // A host name may already lead to a replacement. Kubernetes starts that only after the former has ended.
+            // A hostname may already resolve to a replacement. Kubernetes starts one only after its predecessor has
+            // stopped.
             Some(_) => known.address.parse::<SocketAddr>().is_ok() || !member.pod_uid.is_empty(),
             None if self.writer.is_some() => {
                 return Err(format!("the ring still names an earlier process of {node}"));
@@ -149,7 +150,7 @@ impl NodeControl {
             None => false,
         };
         if known.boot != 0 && !has_replaced_former {
-            // The former process has stopped serving copies once its grants have run out.
+            // The previous process stops serving from its cache once its lease has expired.
             let since = *self.unheard_since.lock().entry(node.clone()).or_insert_with(Instant::now);
             if since.elapsed() < self.groups.leases().bound() {
                 return Err(format!("the former process of {node} may still run"));

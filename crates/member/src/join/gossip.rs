@@ -1,14 +1,13 @@
-//! Finds the living processes of a cluster, and keeps a list of them.
+//! Discovers the live processes of a cluster by gossip (SWIM, using the `foca` crate).
 //!
-//! Each process knows the address of one or more others, its seeds, and learns of the rest by gossip (the SWIM protocol
-//! of the library `foca`). Datagrams are encrypted with a key that all processes share. Which processes are members,
-//! and what they own, is decided elsewhere.
+//! Each process starts from one or more seed addresses and learns about the rest. Datagrams are encrypted with a shared
+//! key. Gossip is only a failure detector: the leader decides which processes are members.
 //!
 //! * [`process`]: the name, address and identity of a process.
-//! * [`seal`]: encrypts datagrams.
-//! * [`seeds`]: the addresses that a process calls to join, resolved repeatedly.
+//! * [`cipher`]: encrypts datagrams.
+//! * [`seeds`]: the seed addresses, resolved periodically.
 //! * [`network`]: sends and receives datagrams; tests replace it.
-//! * [`traffic`]: counts datagrams, and why some were dropped.
+//! * [`traffic`]: counts datagrams, including dropped ones by reason.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -34,29 +33,28 @@ pub mod seal;
 pub mod seeds;
 pub mod traffic;
 
-/// The time between two probes of other processes.
+/// Interval between probes.
 const PROBE_PERIOD: Duration = Duration::from_millis(500);
-/// The time without an answer to a probe after which other processes are asked to probe that process.
+/// Timeout of a direct probe, after which other processes are asked to probe indirectly.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
-/// The time that a silent process has to report that it is alive before it counts as gone.
+/// How long a suspected process has to refute the suspicion before it is declared down.
 const SUSPICION_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a process that is gone is still called now and then, because the network may only have been cut.
+/// How long a down process is still contacted occasionally, in case it was only partitioned.
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
-/// The time between two calls to seeds at which no living process is known.
+/// Interval between announcements to seeds that have no known live process.
 const JOIN_PERIOD: Duration = Duration::from_millis(500);
-/// The time without an answer from any seed before the first warning.
+/// How long no seed may respond before the first warning.
 const FIRST_WARNING: Duration = Duration::from_secs(5);
-/// The time between two warnings while no other process is known.
+/// Interval between warnings while no other process is known.
 const WARN_EVERY: Duration = Duration::from_secs(60);
-/// The time between two warnings while other processes are known, but none at a seed. A process with a ring needs no
-/// seed.
+/// Interval between warnings while other processes are known, but no seed. A process in a ring needs no seed.
 const WARN_RARELY_EVERY: Duration = Duration::from_secs(3600);
-/// Largest datagram: it fits into an Ethernet frame.
+/// Maximum datagram size. It fits in an Ethernet frame.
 const DATAGRAM_BYTES: usize = 1400;
-/// The most hosts with another key about which a warning is logged.
+/// Maximum number of hosts to warn about for using a different key.
 const MAX_STRANGERS: usize = 64;
 
-/// This process's part in the gossip. If it is dropped, the others see the same as after a crash.
+/// This process's gossip participant. Dropping it looks like a crash to the others.
 #[derive(Debug)]
 pub struct Gossip {
     alive: watch::Receiver<Arc<[Process]>>,
@@ -65,7 +63,7 @@ pub struct Gossip {
     traffic: Arc<Traffic>,
 }
 
-/// Figures for metrics. Cheap to clone.
+/// Gossip statistics for metrics. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct GossipStats {
     traffic: Arc<Traffic>,
@@ -79,7 +77,7 @@ impl GossipStats {
         &self.traffic
     }
 
-    /// The number of living processes, including this one.
+    /// The number of live processes, including this one.
     #[must_use]
     pub fn processes(&self) -> usize {
         self.alive.borrow().len()
@@ -87,7 +85,7 @@ impl GossipStats {
 }
 
 impl Gossip {
-    /// Starts to take part as `me`. `random` selects the processes to probe.
+    /// Starts gossiping as `me`. `random` selects the processes to probe.
     #[must_use]
     pub fn start(
         me: Process,
@@ -114,19 +112,19 @@ impl Gossip {
         Gossip { alive, leave, task: AbortOnDropHandle::new(tokio::spawn(task.run(leave_requests))), traffic }
     }
 
-    /// The living processes, including this one, sorted by name.
+    /// The live processes, including this one, sorted by name.
     #[must_use]
     pub fn alive(&self) -> watch::Receiver<Arc<[Process]>> {
         self.alive.clone()
     }
 
-    /// The figures for metrics.
+    /// The statistics for metrics.
     #[must_use]
     pub fn stats(&self) -> GossipStats {
         GossipStats { traffic: Arc::clone(&self.traffic), alive: self.alive() }
     }
 
-    /// Leaves the gossip, and tells the other processes so that they need not find out by themselves.
+    /// Leaves gracefully, so that the other processes need not detect a failure.
     pub async fn leave(self) {
         if self.leave.send(()).await.is_ok() {
             // The task ends when it has sent the last datagrams.
@@ -139,7 +137,7 @@ impl Gossip {
 struct GossipTask<W> {
     foca: Foca<Process, PostcardCodec, StdRng, NoCustomBroadcast>,
     runtime: AccumulatingRuntime<Process>,
-    /// The timers of the library, by the time when they are due.
+    /// foca's timers, by due time.
     timers: BTreeMap<(Instant, u64), Timer<Process>>,
     scheduled: u64,
     seal: Seal,
@@ -181,7 +179,7 @@ impl<W: Datagrams> GossipTask<W> {
         }
     }
 
-    /// Does what the library has requested: sends datagrams, sets timers, and publishes changes of the list.
+    /// Runs foca's pending actions: sends datagrams, sets timers and publishes changes to the live set.
     async fn run_requests(&mut self) {
         while let Some((to, message)) = self.runtime.to_send() {
             self.traffic.sent();
@@ -236,7 +234,7 @@ impl<W: Datagrams> GossipTask<W> {
         }
     }
 
-    /// Calls the seeds at which no living process is known. Logs a warning if none has answered for some time.
+    /// Announces this process to seeds that have no known live process. Warns if none has responded for a while.
     fn join(&mut self, now: Instant, next_warning: &mut Instant) {
         let me = self.foca.identity().address;
         let mut seeds = self.seeds.borrow().addresses.clone();
@@ -275,7 +273,7 @@ fn config() -> Config {
         suspect_to_down_after: SUSPICION_TIMEOUT,
         remove_down_after: Some(FORGET_AFTER),
         max_packet_size: non_zero(DATAGRAM_BYTES - SEAL_BYTES),
-        // Without the next two settings, a process that was cut off for a while would never come back.
+        // Without the next two settings, a process would never rejoin after a long partition.
         notify_down_members: true,
         periodic_announce_to_down_members: periodic(Duration::from_secs(1), 2),
         periodic_announce: periodic(Duration::from_secs(10), 1),

@@ -1,17 +1,18 @@
-//! Memberships without an operator: the members find each other by gossip, and one of them writes the memberships.
+//! Membership without an operator: members discover each other by gossip and elect a leader, called the writer.
 //!
-//! As in the operator, `groupcache-control` decides on the next membership. The operator has a ledger for consistency;
-//! here, a majority of the members that bind must follow the writer (`crates/control/src/writer.rs`), so that a ring
-//! cannot split into two.
+//! As in the operator, `groupcache-control` decides on the next membership. Where the operator relies on its ledger for
+//! consistency, this leader needs a majority in every membership in effect (`crates/control/src/writer.rs`), which
+//! prevents split brain. See `docs/design/membership.md`.
 //!
 //! * This file: determines the role of this process.
-//! * `round`: one round of the writer. It asks all processes to follow it, and writes the next membership.
-//! * [`founding`]: writes the first membership of a new ring.
-//! * [`mod@follow`]: the response of a process that is asked to follow a writer.
-//! * `liveness`: which members are alive, and whether the ring can still have a writer.
+//! * `round`: one round of the leader, which asks all processes to follow it and writes the next membership.
+//! * [`bootstrap`]: writes the first membership of a new ring.
+//! * [`mod@follow`]: handles requests to follow a leader.
+//! * `liveness`: which members are alive, and whether the ring can still elect a leader.
 //! * `readiness`: when this process is ready.
-//! * `observation`: converts gossip and responses into the input of `groupcache-control`. `state`: what a writer
-//!   remembers between rounds. [`client`]: the calls to other processes.
+//! * `observation`: converts gossip and responses to the input of `groupcache-control`.
+//! * `state`: the leader's state between rounds.
+//! * [`client`]: calls to other processes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,31 +46,31 @@ mod state;
 /// Pause between two rounds while a change is in progress.
 const ACTIVE_PAUSE: Duration = Duration::from_millis(250);
 
-/// Pause between two rounds without changes. A change among the living processes ends it.
+/// Pause between rounds when nothing is changing. A change in the set of live processes cuts it short.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The part of a process's status that others must know.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LocalStatus {
-    /// It has grants of a majority, so it may serve copies.
+    /// It holds a read lease.
     pub serves: bool,
-    /// It is copying entries that it owns since the last change of the ring.
+    /// It is receiving a handoff after the last ring change.
     pub taking_over: bool,
     /// It is draining.
     pub draining: bool,
 }
 
-/// A process of a ring whose members write their memberships themselves.
+/// This process's part in leader election and, while it is the leader, in writing memberships.
 pub struct Writer {
     me: Process,
     membership: Arc<Membership>,
     client: Arc<dyn WriterClient>,
-    /// The living processes, this one included.
+    /// The live processes, this one included.
     alive: watch::Receiver<Arc<[Process]>>,
     seeds: watch::Receiver<Seeds>,
     /// Signs memberships. It is the same in every process.
     authority: Authority,
-    /// The groups and loaders of this process's own file.
+    /// The groups and loaders from this process's configuration file.
     own_configuration: Option<Configuration>,
     local_status: Box<dyn Fn() -> LocalStatus + Send + Sync>,
     following: Mutex<FollowedWriter>,
@@ -87,16 +88,16 @@ impl std::fmt::Debug for Writer {
 
 /// The role of this process in the ring.
 enum Role {
-    /// It writes the memberships that follow the present one.
+    /// It is the leader, and writes the next memberships.
     Writer(Arc<SnapshotInForce>),
-    /// It writes the first membership.
+    /// It bootstraps a ring by writing the first membership.
     Founder,
-    /// It waits until a writer asks it to follow.
+    /// It waits until a leader asks it to follow.
     Follower,
 }
 
 impl Writer {
-    /// Creates the writer; [`Writer::run`] starts it.
+    /// Creates the participant; [`Writer::run`] starts it.
     #[must_use]
     pub fn new(
         me: Process,
@@ -147,7 +148,7 @@ impl Writer {
                 }
             };
             if let Ok(Err(_)) = timeout(pause, alive.changed()).await {
-                // The gossip has ended, so `changed` returns at once.
+                // The gossip has ended, so `changed` returns immediately.
                 sleep(pause.max(ACTIVE_PAUSE)).await;
             }
         }
@@ -166,7 +167,7 @@ impl Writer {
         let version = ring.view.version();
         match writer::writer(newest, |member| is_alive(member, alive)) {
             Some(member) if member.pod_uid == self.me.uid() => Role::Writer(ring),
-            // This process has handed over to another writer, which does not have that membership yet.
+            // This process has transferred leadership, but the new leader does not have that membership yet.
             Some(member) if state.wrote(version) && !state.has(member, version) => Role::Writer(ring),
             _ => Role::Follower,
         }

@@ -1,5 +1,5 @@
-//! Snapshots on disk: the one that this node stores, and the ledger that is mounted into its pod. Reading checks them;
-//! writing replaces the file atomically.
+//! Snapshots on disk: the one that this node stores, and the ledger mounted into its pod. Reads are validated and
+//! writes are atomic.
 
 use std::fs;
 use std::io::{self, Write};
@@ -19,10 +19,10 @@ use crate::membership::{Membership, REPEAT_WARNING_AFTER, SnapshotInForce};
 /// Name of the file that this node writes.
 const FILE_NAME: &str = "snapshot.pb";
 
-/// Larger files are refused: 1024 members and 64 groups need far less.
+/// Larger files are rejected: 1024 members and 64 groups need far less.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
-/// Interval for reading a mounted ledger while nothing is in force. The kubelet updates it within about a minute.
+/// Interval for rereading a mounted ledger while there is no snapshot. The kubelet updates it within about a minute.
 const READ_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A snapshot on disk.
@@ -57,7 +57,7 @@ impl SnapshotFile {
         }
     }
 
-    /// Offers the file's snapshot again and again, until any snapshot is in force, from here or from a push.
+    /// Keeps offering the file's snapshot until the node has adopted one, from this file or from a push.
     pub async fn offer_until_in_force(self, membership: Arc<Membership>) {
         while membership.in_force().is_none() {
             tokio::time::sleep(READ_INTERVAL).await;
@@ -107,12 +107,12 @@ impl SnapshotFile {
         let temporary = self.path.with_extension("new");
         let mut file = fs::File::create(&temporary)?;
         file.write_all(&signed.encode_to_vec())?;
-        // Without this, a crash of the machine could leave an empty file under the final name.
+        // Without this, a crash of the host could leave an empty file under the final name.
         file.sync_all()?;
         fs::rename(&temporary, &self.path)
     }
 
-    /// Stores each snapshot that comes into force. If the disk is slow, intermediate ones are skipped.
+    /// Stores each adopted snapshot. If the disk is slow, intermediate ones are skipped.
     pub async fn store_changes(self, mut in_force: watch::Receiver<Option<Arc<SnapshotInForce>>>) {
         let log_limiter = LogLimiter::new(REPEAT_WARNING_AFTER);
         while in_force.changed().await.is_ok() {

@@ -1,4 +1,4 @@
-//! Snapshots offered to a node: newer, older, equal, foreign and faulty.
+//! Snapshots offered to a node: newer, older, equal, foreign and invalid.
 
 use groupcache_proto::cluster::{Configuration, Group};
 use groupcache_ring::Member;
@@ -84,7 +84,7 @@ fn every_fault_of_members_and_configuration_is_reported() {
     assert!(installed.lock().is_empty() && membership.in_force().is_none());
 }
 
-/// Catches: a node that follows a writer and still adopts memberships of an earlier one.
+/// Catches: a node that follows a leader and still adopts memberships of an earlier one.
 #[test]
 fn a_node_that_follows_a_writer_adopts_nothing_of_an_earlier_epoch() {
     let (membership, _) = membership();

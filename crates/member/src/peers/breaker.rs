@@ -1,8 +1,6 @@
-//! The circuit breaker of a node: after several fetches without a sign of life it is open, and the next ones fail at
-//! once.
+//! A per-peer circuit breaker. It opens after several fetches get no response, and later fetches then fail fast.
 //!
-//! Every message from the node closes the breaker, whatever it says. Heartbeats and purges are sent even while it is
-//! open, because they must get through.
+//! Any message from the peer closes it. Heartbeats and purges bypass it, because they must get through.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,18 +11,18 @@ use tokio::time::Instant;
 
 use crate::metrics::PeerMetrics;
 
-/// The breaker opens after this many fetches in a row without a sign of life.
+/// The breaker opens after this many consecutive fetches without a response or keepalive.
 const FAILURES: u32 = 5;
 
-/// The first of them must have begun this long ago. Otherwise a node that has no processor for a moment, and so fails
-/// all fetches in progress at once, would open it.
+/// The first of them must have started at least this long ago. Otherwise a brief CPU stall on the peer, which fails all
+/// running fetches together, would open the breaker.
 const SHORT_SILENCE: Duration = Duration::from_millis(400);
 
-/// A fetch that fails within this time found no process, or lost its connection. That is not silence: the breaker opens
-/// without waiting for `SHORT_SILENCE`.
+/// A fetch that fails this quickly found no process or lost its connection. Such failures open the breaker without
+/// waiting for `MIN_OUTAGE`.
 const FAST_FAILURE: Duration = Duration::from_millis(100);
 
-/// The breaker also opens after this long without a sign of life, even with fewer fetches.
+/// The breaker also opens after the peer has been unresponsive for this long, even with fewer fetches.
 const SILENCE: Duration = Duration::from_secs(1);
 
 /// How long the breaker is open at first. Each failed probe doubles the time.
@@ -38,16 +36,16 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 pub struct Breaker {
     /// Locked only for a few instructions.
     state: Mutex<State>,
-    /// A factor for its pauses, so that the breakers of several nodes differ.
+    /// Jitter factor for the pauses, so that the breakers of different nodes do not probe in step.
     jitter: f64,
     metrics: PeerMetrics,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// The last sign of life.
+    /// When the peer was last heard from.
     last_sign_of_life: Option<Instant>,
-    /// Fetches without a sign of life since then.
+    /// Failed fetches since then.
     failures: u32,
     /// Those of them that failed within `FAST_FAILURE`.
     failed_at_once: u32,
@@ -63,7 +61,7 @@ struct Open {
     is_probing: bool,
 }
 
-/// Permission to send a fetch. If it is dropped without a result, the fetch does not count.
+/// Permission to send a fetch. If it is dropped without a result, the fetch is not counted.
 #[derive(Debug)]
 pub struct FetchPermit {
     breaker: Arc<Breaker>,
@@ -99,7 +97,7 @@ impl Breaker {
         Ok(FetchPermit { breaker: Arc::clone(self), began, probe })
     }
 
-    /// The node has shown a sign of life, which closes the breaker.
+    /// Records that the peer is alive, which closes the breaker.
     pub fn note_alive(&self) {
         let mut state = self.state.lock();
         let was_open = state.open.is_some();
@@ -114,7 +112,7 @@ impl Breaker {
         let now = Instant::now();
         let mut state = self.state.lock();
         if let Some(open) = &mut state.open {
-            // Fetches from before the breaker opened tell nothing new.
+            // Fetches that started before the breaker opened carry no new information.
             if probe {
                 open.pause = (open.pause * 2).min(LONGEST_PAUSE);
                 open.until = now + open.pause.mul_f64(self.jitter);
@@ -123,7 +121,7 @@ impl Breaker {
             return;
         }
         if state.last_sign_of_life.is_some_and(|last_sign_of_life| last_sign_of_life >= began) {
-            // The node has shown a sign of life since: this fetch was only slow.
+            // The peer has been heard from since, so this fetch was only slow.
             return;
         }
         state.failures += 1;
@@ -149,12 +147,12 @@ impl Drop for Breaker {
 }
 
 impl FetchPermit {
-    /// Notes the result of the fetch.
+    /// Records the result of the fetch.
     pub fn ended<T>(self, answer: &Result<T, PeerError>) {
         match answer {
             Ok(_) | Err(PeerError::Refused(_)) => self.breaker.note_alive(),
             Err(PeerError::Unreachable(_)) => self.breaker.note_silence(self.began, self.probe),
-            // The caller's deadline was too short to prove silence.
+            // The caller's deadline was too short to show that the peer is unresponsive.
             Err(PeerError::DeadlineExceeded) => {}
         }
     }
@@ -170,8 +168,7 @@ impl Drop for FetchPermit {
     }
 }
 
-/// A factor from 0.75 to 1.25, so that not all nodes are probed at the same moment. It depends on the seed alone, so
-/// that simulations can be repeated.
+/// A factor from 0.75 to 1.25 that spreads out probes. It depends only on the seed, so simulations are reproducible.
 fn jitter(seed: u64) -> f64 {
     let mixed = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
     0.75 + 0.5 * (mixed as f64 / f64::from(u32::MAX))
@@ -219,7 +216,7 @@ mod tests {
         for _ in 1..FAILURES {
             breaker.ask().unwrap().ended(&unreachable());
         }
-        // Neither is silence: an answer, and a caller with a short deadline.
+        // Neither a response nor a short caller deadline counts as a failure.
         breaker.ask().unwrap().ended(&Ok(()));
         breaker.ask().unwrap().ended(&TIMED_OUT);
         for _ in 0..FAILURES {
@@ -282,7 +279,7 @@ mod tests {
             probe.ended(&unreachable());
             pause = (pause * 2).min(LONGEST_PAUSE);
         }
-        // A probe whose caller goes away makes room for the next one.
+        // A cancelled probe lets the next one through.
         advance(pause * 2).await;
         drop(breaker.ask().unwrap());
         breaker.ask().unwrap().ended(&Ok(()));

@@ -1,4 +1,4 @@
-//! Writes the calls of a stream without HTTP, in the tasks that make them.
+//! Writes the calls of a framed stream directly from the calling tasks.
 
 use std::fmt;
 use std::io;
@@ -16,7 +16,7 @@ use tokio::task::yield_now;
 use crate::ports::frames;
 use crate::ports::io::BoxedIo;
 
-/// Most bytes of calls that are written together.
+/// Maximum bytes per batched write.
 const MAX_TOGETHER_BYTES: usize = 64 << 10;
 
 /// Writes the queued calls of one stream.
@@ -24,7 +24,7 @@ pub(super) struct CallWriter {
     slot: Mutex<WriterSlot>,
     /// Odd while tasks are about to write the queued calls. The first of them to write makes it even.
     writes: AtomicU64,
-    /// Wakes the task that reads answers. It goes on writing when the connection takes more again.
+    /// Wakes the reader task, which resumes writing when the connection is writable again.
     reader: Waker,
 }
 
@@ -48,7 +48,7 @@ impl fmt::Debug for CallWriter {
 }
 
 impl CallWriter {
-    /// Writes the calls of this queue. `reader` wakes the task that reads their answers.
+    /// Writes the calls of this queue. `reader` wakes the task that reads their responses.
     pub(super) fn new(
         stream: WriteHalf<BoxedIo>,
         calls: mpsc::Receiver<wire::ExchangeRequest>,
@@ -62,18 +62,18 @@ impl CallWriter {
         }
     }
 
-    /// Writes the queued calls, together with those that other tasks queue meanwhile. No task leaves this to another:
-    /// that one may not be polled for long, for example while its own client does not read.
+    /// Writes the queued calls, batched with those that other tasks queue meanwhile. No task relies on another to
+    /// write, because that one may not be polled for a long time, for example while its own client is not reading.
     pub(super) async fn write_soon(&self) {
         let write = PendingWrite { writer: self, number: self.writes.fetch_or(1, Ordering::AcqRel) | 1 };
         yield_now().await;
         drop(write);
     }
 
-    /// Writes the queued calls, as far as the connection takes them.
+    /// Writes as many queued calls as the connection accepts.
     pub(super) fn write(&self) -> io::Result<()> {
         loop {
-            // If another task is writing, it looks at the queue again before it stops.
+            // If another task is writing, it rechecks the queue before it stops.
             let Some(mut writer) = self.slot.lock().writer.take() else { return Ok(()) };
             let written = writer.write(&mut Context::from_waker(&self.reader));
             let mut slot = self.slot.lock();
@@ -117,7 +117,7 @@ struct PendingWrite<'a> {
 
 impl Drop for PendingWrite<'_> {
     fn drop(&mut self) {
-        // The exchange makes visible what was queued by tasks that found the number odd.
+        // The compare-and-swap makes visible what was queued by tasks that saw the odd number.
         let even = self.number.wrapping_add(1);
         let writes = &self.writer.writes;
         if writes.compare_exchange(self.number, even, Ordering::AcqRel, Ordering::Relaxed).is_ok() {

@@ -1,4 +1,4 @@
-//! The streams to one node: one for small calls, and one for those that must not wait behind others.
+//! The two streams to a peer: one for small calls, and one for calls that must not queue behind others.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +20,7 @@ use crate::wire::peer_error;
 /// Calls over streams.
 #[derive(Debug)]
 pub(super) struct Exchange {
-    /// For fetches, peeks and stores. A second stream would mean fewer calls in each message.
+    /// For fetches, peeks and stores. A second stream would reduce batching.
     small: Lane,
     /// For heartbeats and purges only.
     urgent: Lane,
@@ -38,8 +38,8 @@ impl Exchange {
             Connector { address: address.to_owned(), dialer: dialer.clone(), client: client.clone() };
         let lane = || Lane::new(connector.clone(), Arc::clone(breaker));
         let small = lane();
-        // Connects in advance: a thousand calls may come at once, and a node that does not answer soon counts as
-        // silent.
+        // Connect eagerly: a thousand calls may arrive together, and a peer that is slow to respond counts as
+        // unresponsive.
         small.prepare();
         Exchange { small, urgent: lane(), next: AtomicU64::new(1) }
     }
@@ -63,7 +63,7 @@ impl Exchange {
     }
 }
 
-/// The error for an answer of another kind than expected: the node reports a failure, or the answer is invalid.
+/// The error for a response of an unexpected type: either a failure that the peer reports, or an invalid response.
 pub(super) fn unexpected_answer(answer: Answer) -> PeerError {
     match answer {
         Answer::Failure(failure) => peer_error(&Status::new(Code::from(failure.code), failure.message)),

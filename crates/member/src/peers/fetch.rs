@@ -1,4 +1,4 @@
-//! Fetches a key over a stream, or by a call of its own if the value is large.
+//! Fetches a key over a stream, or with a separate call if the value is large.
 
 use groupcache_group::peer::{Answer, FetchOutcome, FetchRequest, PeerError, Reply};
 use groupcache_proto::cluster as wire;
@@ -16,7 +16,7 @@ use crate::wire::fetches::fetched;
 type Fetched = Reply<FetchOutcome>;
 
 impl TonicPeers {
-    /// Fetches a key. Fails at once while the breaker is open.
+    /// Fetches a key. Fails immediately while the breaker is open.
     pub(super) async fn fetch(&self, to: Target, request: FetchRequest) -> Result<Reply, PeerError> {
         let fetched = self.fetch_if_alive(&to, &request).await;
         match &fetched {
@@ -44,7 +44,7 @@ impl TonicPeers {
             StreamAnswer::Fetch(answer) => fetched(answer, self.clock.now())
                 .ok_or_else(|| PeerError::Refused("its answer to a fetch is empty".into())),
             StreamAnswer::Large(wire::Large { ticket }) => {
-                // The node is alive, but the connection may have to be made first.
+                // The connection may have to be opened first, so allow the longer timeout.
                 let idle_timeout = Instant::now() + self.idle_timeout.next;
                 let message = wire::FetchRequest { ticket, ..self.message(to, MARGIN, request) };
                 // Boxed, so that the future of a small fetch is small: it is moved several times.

@@ -1,7 +1,6 @@
-//! A stream without HTTP: each caller writes its own call, and one task reads all answers.
+//! A framed stream without HTTP: each caller writes its own call, and one task reads all responses.
 //!
-//! Over HTTP/2 a call and its answer wake five tasks at this end alone. If few calls share a message, that is most of
-//! their cost.
+//! Over HTTP/2, a call and its response wake five tasks on this side alone, which dominates the cost of small batches.
 
 use std::future::poll_fn;
 use std::io;
@@ -25,7 +24,7 @@ use crate::ports::dialing::{CONNECT_TIMEOUT, Dialer};
 use crate::ports::frames::{Frames, HELLO};
 use crate::ports::io::BoxedIo;
 
-/// How long a node may take to repeat the hello: as long as for a ping.
+/// How long a peer may take to echo the hello; the same as for a ping.
 const HELLO_TIMEOUT: Duration = PING_INTERVAL;
 
 /// Connects. `None` if the node does not support streams without HTTP.
@@ -43,7 +42,7 @@ pub(super) async fn connect(dialer: &Dialer, address: &str) -> io::Result<Option
     Ok(reply.is_ok_and(|reply| reply == *HELLO).then_some(io))
 }
 
-/// Runs a stream to its end, and returns why it ended.
+/// Runs a stream until it ends, and returns the reason.
 pub(super) async fn run(
     io: BoxedIo,
     queue: mpsc::Receiver<wire::ExchangeRequest>,
@@ -74,7 +73,7 @@ async fn read(
             Err(error) => Poll::Ready(error.to_string()),
         });
         tokio::select! {
-            // Answers first: after a pause of this process they have already arrived, and the node was not silent.
+            // Read responses first: after a local pause they have already arrived, and the peer was not at fault.
             biased;
             answer = answers.next() => match answer {
                 Some(Ok(answer)) => {

@@ -1,6 +1,6 @@
-//! One long-lived stream to another node, which many calls share.
+//! A long-lived stream to a peer, multiplexing many calls.
 //!
-//! No call waits for others: the calls that are queued when the connection can write are written together.
+//! Batching adds no delay: whichever calls are queued when the connection is writable are written together.
 
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ impl Lane {
         Lane { connector, breaker, calls: Mutex::default() }
     }
 
-    /// Sends a call and waits for its answer, until the node has been silent for too long or the deadline has passed.
+    /// Sends a call and waits for its response, until the idle timeout or the deadline.
     pub(super) async fn call(
         &self,
         id: u64,
@@ -60,7 +60,7 @@ impl Lane {
         if let Err(mpsc::error::TrySendError::Full(request)) = queue.try_send(request) {
             tokio::select! {
                 biased;
-                // If the stream has ended, the reason arrives as the answer below. Boxed, because the queue is seldom
+                // If the stream has ended, the reason arrives as the response below. Boxed, because the queue is seldom
                 // full, and the future holds the request twice.
                 _ = Box::pin(queue.send(request)) => {}
                 () = silence::wait(until, deadline) => return Err(silence_error(deadline <= until)),
@@ -69,7 +69,7 @@ impl Lane {
         guard.write().await;
         loop {
             tokio::select! {
-                // The answer first: it may have arrived at the same moment.
+                // The response first: it may have arrived at the same moment.
                 biased;
                 answer = &mut answer => {
                     let stream_ended = || PeerError::Unreachable("the stream is gone".into());
@@ -115,7 +115,7 @@ impl Lane {
 
 impl Drop for Lane {
     fn drop(&mut self) {
-        // The other node answers the calls that it has, and ends the stream.
+        // The peer completes the calls that it has received, and ends the stream.
         if let Some(calls) = self.calls.get_mut() {
             calls.close();
         }

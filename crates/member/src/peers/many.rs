@@ -1,4 +1,4 @@
-//! Fetches several keys from their owner in one call. The answers arrive in parts, with signs of life in between.
+//! Fetches a batch of keys from their owner in one call. Responses arrive in parts, with keepalives in between.
 
 use std::sync::atomic::Ordering;
 
@@ -12,7 +12,7 @@ use crate::peers::{MARGIN, Target, TonicPeers, acquire};
 use crate::wire::RequestMessage;
 
 impl TonicPeers {
-    /// Fetches several keys. The result may end early, but contains at least the first key. Fails at once while the
+    /// Fetches several keys. The result may end early, but contains at least the first key. Fails immediately while the
     /// breaker is open.
     pub(super) async fn fetch_many(
         &self,
@@ -21,7 +21,7 @@ impl TonicPeers {
     ) -> Result<Reply, PeerError> {
         let (permit, count) = (to.link.breaker.ask()?, request.keys.len());
         let many = self.fetch_many_over(to, request).await;
-        // A call that ended early is no news for the breaker: it was told of each message when that arrived.
+        // A call that ended early tells the breaker nothing new: each message was reported when it arrived.
         if many.as_ref().map_or(true, |many| many.answer.len() == count) {
             permit.ended(&many);
         }
@@ -37,7 +37,7 @@ impl TonicPeers {
         let (link, deadline, count) = (&to.link, to.deadline, request.keys.len());
         let _permit = acquire(&link.call_permits, deadline).await?;
         let call: wire::FetchManyRequest = self.message(to, MARGIN, request);
-        // The connection may have to be made first.
+        // The connection may have to be opened first, so allow the longer timeout.
         let is_known = link.has_answered_many.load(Ordering::Relaxed);
         let first = if is_known { self.idle_timeout.first } else { self.idle_timeout.next };
         let mut idle_timeout = Instant::now() + first;
@@ -48,7 +48,7 @@ impl TonicPeers {
         while many.answer.len() < count {
             let message = match with_idle_timeout(messages.message(), idle_timeout, deadline).await {
                 Ok(Some(message)) => message,
-                // The answers so far are useful; the group asks for the rest.
+                // The responses so far are useful; the group asks for the rest.
                 Ok(None) | Err(_) if !many.answer.is_empty() => break,
                 Ok(None) => {
                     return Err(PeerError::Unreachable("it ended the call without an answer".into()));

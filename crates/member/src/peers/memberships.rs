@@ -8,7 +8,7 @@ use tonic::Response;
 use crate::peers::{PeerError, TonicPeers, call_result};
 
 impl TonicPeers {
-    /// The snapshot in force at a peer.
+    /// The current snapshot at a peer.
     ///
     /// # Errors
     /// If it cannot be reached before `until`.

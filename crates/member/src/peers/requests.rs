@@ -1,4 +1,4 @@
-//! The calls that are no fetches: over a stream, or by a method of their own.
+//! Sends calls other than single fetches, over a stream or as separate gRPC calls.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ use crate::wire::{
     AnswerTo, Head, LARGE_BYTES, MethodMessage, RequestMessage, StreamMessage, millis, peer_error,
 };
 
-/// Most bytes of keys that are taken from one node; the rest of its answer is not read.
+/// Maximum bytes of keys to read from one node. The rest of its response is ignored.
 const MAX_KEYS_BYTES: usize = 4 << 20;
 
 impl TonicPeers {
-    /// Sends any request but a fetch of one key. Calls by a method are boxed: their futures are several times as large
-    /// as those of calls over a stream, which would pay for allocating and moving them.
+    /// Sends any request except a single fetch. Separate gRPC calls are boxed: their futures are several times larger
+    /// than those of stream calls, which would otherwise pay for allocating and moving them.
     pub(super) async fn send(&self, to: &Target, request: Request) -> Result<Reply, PeerError> {
         let (purge_permits, call_permits) = (&to.link.purge_permits, &to.link.call_permits);
         match request {
@@ -80,22 +80,22 @@ impl TonicPeers {
         self.read_answer::<wire::KeysOfRequest>(to, read)
     }
 
-    /// Sends a request that has no message of its own.
+    /// Sends a request that has no dedicated message.
     async fn ask(&self, to: &Target, request: &Request) -> Result<Reply, PeerError> {
         use ReplicaQuestion::{ChangesWithin, Fill, List, Part, Read, Turn};
-        // Another node can give the turn as well, so a silent node is not called for a while, as with fetches.
+        // Another node can also grant the fill lock, so an unresponsive node is skipped for a while, as for fetches.
         let is_turn = matches!(request, Request::Replica(Turn(_)));
         let breaker_permit = is_turn.then(|| to.link.breaker.ask()).transpose()?;
         let _permit = acquire(&to.link.call_permits, to.deadline).await?;
-        // A node of an earlier release that waits for a turn to end answers only at its deadline.
+        // While it waits for a fill lock to be released, a node of an older release responds only at its deadline.
         let margin = if is_turn { MARGIN * 10 } else { MARGIN };
-        // These may be large, and go over the connection where they delay no small call.
+        // These can be large, so they use the bulk connection, where they do not delay small calls.
         let is_large =
             matches!(request, Request::Replica(Part { .. } | Fill(_) | Read(_) | List(_) | ChangesWithin(_)));
         let client = if is_large { &to.link.bulk } else { &to.link.client };
         let mut reply = self.by_method::<wire::AskRequest>(to, client, margin, request).await;
         if let Some(breaker_permit) = breaker_permit {
-            // A node that is alive answers before the deadline, whether or not the turn has ended.
+            // A live node responds before the deadline, whether or not the fill lock was released.
             if matches!(reply, Err(PeerError::DeadlineExceeded)) {
                 reply = Err(PeerError::Unreachable("no answer and no sign of life".into()));
             }
@@ -104,7 +104,7 @@ impl TonicPeers {
         reply
     }
 
-    /// Sends a request over a stream. A large value does not go there, because it would delay others.
+    /// Sends a request over a stream, unless its value is large enough to delay other calls.
     async fn over_stream<M: StreamMessage + MethodMessage>(
         &self,
         to: &Target,
@@ -123,7 +123,7 @@ impl TonicPeers {
         Box::pin(self.by_method::<M>(to, &to.link.bulk, MARGIN, request)).await
     }
 
-    /// Sends a request by a method of its own.
+    /// Sends a request as a separate gRPC call.
     async fn by_method<M: MethodMessage>(
         &self,
         to: &Target,
@@ -160,7 +160,7 @@ impl TonicPeers {
         Ok(Reply { version, answer: M::Request::into_answer(answer) })
     }
 
-    /// Notes the sign of life and the version in an answer.
+    /// Records that the peer is alive, and the version in its response.
     pub(super) fn note_answer(&self, to: &Target, version: Version) {
         to.link.breaker.note_alive();
         self.report_version(to, version);

@@ -1,4 +1,4 @@
-//! Decides when a node counts as silent: not before this process has had time to read its messages.
+//! The failure detector for peers. It times a peer out only after this process has had a chance to read its messages.
 
 use std::time::Duration;
 
@@ -8,15 +8,14 @@ use tonic::Status;
 
 use crate::wire::peer_error;
 
-/// A timer that fires this much too late shows that this process itself was not running, and may not have read messages
-/// that have arrived.
+/// A timer that fires this late means that this process was paused, and may have unread messages.
 const LATE_TIMER: Duration = Duration::from_millis(10);
 
-/// After such a delay this process waits this much longer.
+/// The extra wait after such a pause.
 const EXTRA_WAIT: Duration = Duration::from_millis(30);
 
-/// Waits until `idle_timeout`, or the deadline if that comes first. If this process itself was late, it waits a little
-/// longer than `idle_timeout`.
+/// Waits until `idle_timeout` or the deadline, whichever is first. Extends the idle timeout slightly after a local
+/// pause.
 pub(super) async fn wait(idle_timeout: Instant, deadline: Instant) {
     sleep_until(idle_timeout.min(deadline)).await;
     let now = Instant::now();
@@ -32,10 +31,10 @@ pub(super) async fn with_idle_timeout<T>(
     deadline: Instant,
 ) -> Result<T, PeerError> {
     tokio::select! {
-        // The answer first: it may have arrived at the same moment.
+        // The response first: it may have arrived at the same moment.
         biased;
         answer = message => answer.map_err(|status| peer_error(&status)),
-        // This drops the call, and the peer sees that no caller waits.
+        // This drops the call, which tells the peer that nobody is waiting.
         () = wait(idle_timeout, deadline) => Err(if deadline <= idle_timeout {
             PeerError::DeadlineExceeded
         } else {

@@ -1,4 +1,4 @@
-//! The calls of one stream that wait for their answers.
+//! Tracks the calls on one stream that are waiting for a response.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -13,16 +13,16 @@ use tokio::time::Instant;
 
 use crate::peers::call_writer::CallWriter;
 
-/// Most calls and cancellations that wait to be written: more than there may be calls in progress. A call that finds
-/// the queue full waits, and that counts as silence.
+/// Maximum queued calls and cancellations, which is above the limit on concurrent calls. Time spent waiting on a full
+/// queue counts toward the idle timeout.
 const QUEUE_LENGTH: usize = 1024;
 
 /// The calls of one stream, from its opening to its end.
 #[derive(Debug)]
 pub(super) struct StreamCalls {
-    /// Locked only briefly, never over an await.
+    /// Only held briefly, never across an await.
     state: Mutex<State>,
-    /// Set if the node lets callers write their calls themselves, without HTTP.
+    /// Set on a framed stream, where callers write their own calls.
     writer: OnceLock<CallWriter>,
 }
 
@@ -31,14 +31,14 @@ struct State {
     /// `None` once no more calls are sent.
     queue: Option<mpsc::Sender<wire::ExchangeRequest>>,
     pending: BTreeMap<u64, PendingCall>,
-    /// True if no other call was waiting for its answer when the last one began.
+    /// Whether no other call was waiting for its response when the last one began.
     last_was_alone: bool,
 }
 
 #[derive(Debug)]
 struct PendingCall {
     answer: oneshot::Sender<Result<Answer, PeerError>>,
-    /// The last sign of life for this call.
+    /// The last keepalive for this call.
     last_sign_of_life: Option<Instant>,
 }
 
@@ -86,7 +86,7 @@ impl StreamCalls {
         })
     }
 
-    /// Sends a message without an answer of its own, if the queue has room.
+    /// Sends a message that has no response, unless the queue is full.
     pub(super) fn send(&self, request: wire::ExchangeRequest) {
         let queue = self.state.lock().queue.clone();
         if queue.is_some_and(|queue| queue.try_send(request).is_ok())
@@ -107,13 +107,13 @@ impl StreamCalls {
         self.state.lock().queue.is_none()
     }
 
-    /// True once no more calls are sent, and none waits for an answer.
+    /// True once no more calls are sent, and none waits for a response.
     pub(super) fn is_over(&self) -> bool {
         let state = self.state.lock();
         state.queue.is_none() && state.pending.is_empty()
     }
 
-    /// Delivers an answer to its caller.
+    /// Delivers a response to its caller.
     pub(super) fn deliver(&self, response: wire::ExchangeResponse) {
         let Some(answer) = response.answer else { return };
         let mut state = self.state.lock();
@@ -129,7 +129,7 @@ impl StreamCalls {
             answer => {
                 let pending = state.pending.remove(&response.id);
                 drop(state);
-                // A caller that waits no longer has cancelled the call.
+                // If the caller has stopped waiting, it has cancelled the call.
                 pending.map(|pending| pending.answer.send(Ok(answer)));
             }
         }
@@ -147,18 +147,18 @@ impl StreamCalls {
     }
 }
 
-/// A call in progress; cancelled when dropped before its answer arrives.
+/// A call in progress; cancelled when dropped before its response arrives.
 pub(super) struct CallGuard {
     calls: Arc<StreamCalls>,
     id: u64,
-    /// True if this call and the one before were alone. The first call after a batch of answers is alone, too, but
+    /// Whether this call and the one before were alone. The first call after a batch of responses is alone, too, but
     /// others are about to follow it.
     is_quiet: bool,
 }
 
 impl CallGuard {
-    /// Writes the call: on a busy stream together with those that other tasks queue meanwhile, else at once. To wait
-    /// for others costs a poll of the sockets, and wakes another thread.
+    /// Writes the call: batched with those of other tasks on a busy stream, and otherwise immediately. Waiting for
+    /// others costs a socket poll and wakes another thread.
     pub(super) async fn write(&self) {
         match self.calls.writer() {
             // After an error the reader fails the call.
@@ -168,7 +168,7 @@ impl CallGuard {
         }
     }
 
-    /// The last sign of life for this call.
+    /// The last keepalive for this call.
     pub(super) fn last_sign_of_life(&self) -> Option<Instant> {
         self.calls.state.lock().pending.get(&self.id)?.last_sign_of_life
     }

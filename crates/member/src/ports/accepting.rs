@@ -10,25 +10,25 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::ports::io::BoxedIo;
 
-/// Idle time after which the system probes whether the other end is still there.
+/// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(20);
 
-/// Time between two such probes.
+/// Interval between such probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The system closes a connection whose other end acknowledges nothing for this long.
+/// The kernel closes a connection whose peer acknowledges nothing for this long.
 const USER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection that is ready to be read.
 pub struct Accepted {
     /// The stream.
     pub io: BoxedIo,
-    /// The identity of the client, where clients show a certificate.
+    /// The identity of the client, where clients present a certificate.
     pub caller: Option<Identity>,
 }
 
-/// The rest of accepting a connection, for example a TLS handshake. It runs in the connection's own task, within the
-/// timeout for the first bytes.
+/// The remaining setup of an accepted connection, such as a TLS handshake. It runs in the connection's own task, within
+/// the timeout for the first bytes.
 pub type Opening = BoxFuture<'static, io::Result<Accepted>>;
 
 /// Accepts the connections of one port.

@@ -1,5 +1,5 @@
-//! Runs the calls of an HTTP/2 connection: each in its own task, or in that of the connection if its response is ready
-//! at once, or as soon as its message has arrived.
+//! The executor for the calls of an HTTP/2 connection. A call runs inline in the connection's task if it can respond as
+//! soon as its message has arrived, and in its own task otherwise.
 
 use std::future::poll_fn;
 use std::mem;
@@ -39,7 +39,7 @@ impl CallTasks {
         CallTasks(Arc::new(Shared { unsent, starts_here, waits, leaves, waiting }))
     }
 
-    /// The next call starts in the connection's task. It moves to its own unless it ends at once, or waits for its
+    /// Starts the next call inline. It moves to its own task unless it completes immediately or is waiting for its
     /// message.
     pub(super) fn start_next_here(&self) {
         self.0.starts_here.store(true, Ordering::Relaxed);
@@ -68,7 +68,7 @@ impl CallTasks {
         !self.0.waiting.lock().is_empty()
     }
 
-    /// Polls the calls that wait for their messages. True if one does not wait any more.
+    /// Polls the calls that are waiting for their messages. Returns whether any has stopped waiting.
     pub(super) fn poll_waiting(&self) -> bool {
         let calls = mem::take(&mut *self.0.waiting.lock());
         let before = calls.len();
@@ -96,7 +96,7 @@ impl CallTasks {
         if self.0.leaves.swap(false, Ordering::Relaxed) {
             tokio::spawn(call);
         } else {
-            // The answer is ready, but the client's flow-control window is full.
+            // The response is ready, but the client's flow-control window is full.
             let unsent = &self.0.unsent;
             let answer = unsent.hold(unsent.begin_call());
             tokio::spawn(async move {

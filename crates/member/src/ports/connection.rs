@@ -1,4 +1,4 @@
-//! The connection of a call: the responses that it still sends, and whether it is being closed.
+//! Per-connection state that calls can see: unsent responses, and whether the connection is closing.
 
 use groupcache_tls::identity::Identity;
 use http::Extensions;
@@ -13,7 +13,7 @@ pub struct Connection {
     pub unsent: UnsentResponses,
     /// Cancelled once the connection is being closed.
     pub ending: CancellationToken,
-    /// The identity of the client, where clients show a certificate.
+    /// The identity of the client, where clients present a certificate.
     pub caller: Option<Identity>,
 }
 

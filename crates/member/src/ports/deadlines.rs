@@ -1,4 +1,4 @@
-//! The deadline of each request, which also ends calls that never arrive completely and so reach no handler.
+//! Enforces request deadlines, including for requests that never arrive completely and so reach no handler.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
-/// The timeout of calls that set none, and the longest that a call may have.
+/// The default and maximum timeout of a call.
 pub const MAX_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Handlers answer at the deadline. A request that has no response this much later is ended here.
+/// Grace period. Handlers respond at the deadline; a request with no response this much later is ended here.
 const SLACK: Duration = Duration::from_millis(25);
 
 /// The header with the timeout of a gRPC call.
 pub const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// Why a request is answered before its handler does.
+/// Why a request is rejected before its handler responds.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
     /// The `grpc-timeout` is invalid.
@@ -40,11 +40,11 @@ impl From<Refusal> for Status {
     }
 }
 
-/// Makes the response to a refused request; the first argument is true for a gRPC call. Each port has its own errors.
+/// Builds the response to a rejected request, in the port's own error format. The first argument is true for gRPC.
 pub type Refuse = fn(bool, Refusal) -> Response<Body>;
 
-/// Sends a request that has arrived at this time to the router, and answers with an error once its deadline has passed.
-/// A stream must have begun by then.
+/// Routes a request, and responds with an error once its deadline has passed. A streaming response must have started by
+/// then.
 pub(super) async fn call_with_deadline(
     (router, refuse): (Router, Refuse),
     request: Request<Body>,

@@ -14,7 +14,7 @@ use crate::ports::io::BoxedIo;
 /// How long an attempt to connect may take.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The system closes a connection whose other end acknowledges nothing for this long, the time of two pings.
+/// The kernel closes a connection whose peer acknowledges nothing for this long, which is two ping intervals.
 const USER_TIMEOUT: Duration = Duration::from_secs(4);
 
 type Dial = dyn Fn(&str) -> BoxFuture<'static, io::Result<BoxedIo>> + Send + Sync;

@@ -1,4 +1,4 @@
-//! Messages on connections without HTTP: each one follows its length.
+//! Length-prefixed messages, for connections without HTTP.
 
 use std::io;
 use std::marker::PhantomData;
@@ -7,10 +7,10 @@ use bytes::{BufMut, BytesMut};
 use prost::Message;
 use tokio_util::codec::{Decoder, LengthDelimitedCodec};
 
-/// The first bytes of such a connection, which the node repeats. An older node refuses them as an invalid HTTP request.
+/// The first bytes of a framed connection, which the server echoes. An older node rejects them as invalid HTTP.
 pub(crate) const HELLO: &[u8; 24] = b"groupcache streams 1\r\n\r\n";
 
-/// Largest message: a value and the fields around it.
+/// Maximum message size: a value plus its surrounding fields.
 const MAX_BYTES: usize = 16 << 20;
 
 /// Reads messages of one kind.

@@ -1,7 +1,7 @@
-//! Gathers what an HTTP/2 connection writes, so that responses that are ready together are sent together.
+//! Write coalescing for HTTP/2 connections: responses that are ready together are sent together.
 //!
-//! The HTTP/2 library flushes its stream before it accepts each call. Without this, every response to a call that is
-//! answered at once would be a system call, and often a packet, of its own.
+//! The HTTP/2 library flushes its stream before it accepts each call. Without coalescing, every immediate response
+//! would cost its own system call, and often its own packet.
 
 use std::io::{self, IoSlice};
 use std::mem;
@@ -15,30 +15,30 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use crate::ports::outgoing::calls::HeldAnswer;
 use crate::ports::outgoing::{SMALL_BYTES, UnsentResponses};
 
-/// Most bytes that are gathered. With more, writes wait until the system takes them.
+/// Maximum bytes to buffer. Beyond that, writes wait until the kernel accepts the data.
 const MAX_BYTES: usize = 16 << 10;
 
-/// Bytes that are read at a time while most of the room for calls is taken. The HTTP/2 library keeps space for as many
-/// calls as it has ever read before they were answered: more than a hundred kilobytes for each connection.
+/// Read size while most of the budget for calls is in use. The HTTP/2 library retains memory for the most calls that it
+/// has ever read ahead, which can exceed 100 KB per connection.
 const CROWDED_READ_BYTES: usize = 2 << 10;
 
-/// A connection keeps this much memory for the next responses.
+/// Buffer capacity that a connection retains for later responses.
 const KEPT_BYTES: usize = 2 << 10;
 
-/// A stream that gathers small writes until [`Gathered::poll_send`]. Cheap to clone; clones share it.
+/// A stream that buffers small writes until [`CoalescingStream::poll_send`]. Cheap to clone; clones share it.
 pub(super) struct Gathered<S>(Arc<Mutex<Inner<S>>>);
 
 struct Inner<S> {
     stream: S,
     responses: UnsentResponses,
-    /// Set while the system takes no more, because the client does not read.
+    /// Set while the socket is full because the client is not reading.
     held: Option<HeldAnswer>,
     unsent: Vec<u8>,
     /// Something was written to the stream since it was flushed. It may have a buffer of its own.
     is_unflushed: bool,
     /// Something was read since the last call of [`Gathered::take_has_read`].
     has_read: bool,
-    /// The calls that were just read are to be answered before more is read.
+    /// Respond to the calls just read before reading more.
     answers_first: bool,
 }
 
@@ -56,12 +56,12 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
         Gathered(Arc::new(Mutex::new(inner)))
     }
 
-    /// True if something was read since the last call.
+    /// Whether something was read since the last call.
     pub(super) fn take_has_read(&self) -> bool {
         mem::take(&mut self.0.lock().has_read)
     }
 
-    /// Sends all that was written.
+    /// Sends everything that was written.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
         ready!(inner.poll_write_gathered(cx))?;
@@ -136,7 +136,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
             ready!(inner.poll_write_gathered(cx))?;
         }
         if bytes >= SMALL_BYTES {
-            // Not copied: the memory of a large response counts until the system has taken it.
+            // Not copied, because a large response must count against the budget until the kernel has accepted it.
             inner.is_unflushed = true;
             let written = Pin::new(&mut inner.stream).poll_write_vectored(cx, bufs);
             return inner.note_write(written);
@@ -149,7 +149,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
         self.0.lock().stream.is_write_vectored()
     }
 
-    /// Does nothing: the connection sends once it has nothing more to do.
+    /// Does nothing: the connection sends once it has no more work.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

@@ -1,8 +1,7 @@
-//! An HTTP/1.1 connection that answers Gets of cached keys without hyper.
+//! An HTTP/1.1 connection that serves cache hits without hyper.
 //!
-//! For another plain request, such as a miss, the connection is `lent` to hyper and comes back: otherwise it would be
-//! quick only until its first miss. With any other request it goes on in hyper for good, with every byte that was not
-//! answered.
+//! Other plain requests, such as misses, fall back to hyper one at a time (`hyper_fallback`), so that the fast path
+//! survives a miss. Any other request switches the connection to hyper permanently, along with all unprocessed bytes.
 
 use std::future::poll_fn;
 use std::io;
@@ -26,24 +25,24 @@ use crate::ports::serving::{ConnectionService, Hits, MAX_HEAD_BYTES, Served};
 
 mod lent;
 
-/// How long a connection may be idle, or take to send the head of a request. The pools of common clients close idle
-/// connections after 90 s. A longer timeout here makes it rare that a request meets the end of its connection.
+/// How long a connection may be idle, or take to send a request head. Common client pools close idle connections after
+/// 90 s; a longer timeout here makes it unlikely that a request races with the close.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A request with more headers is left to hyper.
 const MAX_HEADERS: usize = 64;
 
-/// What a connection does after the hits that have arrived.
+/// What a connection does after serving the hits received so far.
 enum Next {
-    /// It sends their responses, and then answers more that have arrived.
+    /// Send their responses, then serve the remaining buffered requests.
     Send,
-    /// It waits for the client.
+    /// Wait for the client.
     Read,
-    /// hyper answers the request in the next `bytes`, which gets these extensions.
+    /// Let hyper serve the request in the next `bytes`, with these extensions.
     Lend { bytes: usize, extensions: Extensions },
-    /// hyper answers all further requests.
+    /// Let hyper serve all further requests.
     HandOver,
-    /// It ends.
+    /// Close the connection.
     End,
 }
 
@@ -56,7 +55,7 @@ pub(super) async fn serve(
     if let Some(hits) = &service.served().endpoints.hits
         && !serve_plain(&mut stream, &service, &**hits, shut_down).await?
     {
-        // It tells a client with TLS that nothing is missing. The client may be gone, or may not read.
+        // Tells a TLS client that nothing was truncated. Best effort: the client may be gone or not reading.
         drop(stream.shutdown().now_or_never());
         return Ok(());
     }
@@ -74,7 +73,7 @@ pub(super) async fn serve(
     Ok(http.await?)
 }
 
-/// Answers plain requests. True if the connection goes on with another kind.
+/// Serves plain requests. Returns true if the connection must switch to hyper.
 async fn serve_plain(
     stream: &mut PeekedStream,
     service: &ConnectionService,
@@ -82,7 +81,7 @@ async fn serve_plain(
     shut_down: &CancellationToken,
 ) -> Result<bool, BoxError> {
     let (served, mut responses) = (service.served(), Responses::default());
-    // One timer for all requests: setting one for each costs as much as the look-up of a key.
+    // One timer for all requests, because setting one per request costs as much as a key lookup.
     let mut idle = pin!(poll_on_wake(async {
         shut_down.run_until_cancelled(served.last_use.wait_until_idle(HEAD_TIMEOUT)).await;
     }));
@@ -101,8 +100,8 @@ async fn serve_plain(
     }
 }
 
-/// Answers hits, until another request arrives or the client has ended the connection. All their responses are sent by
-/// then.
+/// Serves hits until another kind of request arrives or the client closes the connection. All responses have been sent
+/// when it returns.
 async fn serve_hits(
     stream: &mut PeekedStream,
     served: &Served,
@@ -125,7 +124,7 @@ async fn serve_hits(
     }
 }
 
-/// Answers the hits at the beginning of what has arrived, as many as are worth one write.
+/// Serves the leading hits in the read buffer, up to one write's worth.
 fn answer_arrived(
     stream: &mut PeekedStream,
     served: &Served,
@@ -142,10 +141,10 @@ fn answer_arrived(
         let bytes = match head.parse_with_uninit_headers(arrived, &mut headers) {
             Ok(httparse::Status::Complete(bytes)) if bytes < max_bytes => bytes,
             Ok(httparse::Status::Partial) if arrived.len() < max_bytes => break,
-            // hyper says what is wrong.
+            // Let hyper report the error.
             _ => return Next::HandOver,
         };
-        // hyper also tells the client that the connection ends.
+        // hyper also tells the client that the connection is closing.
         let Some(request) = PlainRequest::of(&head).filter(|_| !served.connection.ending.is_cancelled())
         else {
             return Next::HandOver;

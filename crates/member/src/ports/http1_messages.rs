@@ -1,4 +1,4 @@
-//! The plain requests of HTTP/1.1, which can be answered without hyper, and the text of their responses.
+//! Plain HTTP/1.1 requests, which can be served without hyper, and their serialized responses.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -6,11 +6,11 @@ use bytes::{BufMut, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use httparse::Header;
 
-/// Headers with which a request may have a body, or changes its connection. Only hyper decides where such a request
-/// ends: if two parsers did, a body could be taken for the next request.
+/// Headers that can give a request a body or change its connection. Only hyper may decide where such a request ends:
+/// with two parsers, a body could be mistaken for the next request (request smuggling).
 const FRAMING: [&str; 4] = ["content-length", "transfer-encoding", "expect", "upgrade"];
 
-/// A request of HTTP/1.1 that ends with its head, and after which the connection stays open.
+/// An HTTP/1.1 request that has no body and keeps the connection open.
 #[derive(Debug)]
 pub struct PlainRequest<'a> {
     /// Its target.
@@ -20,7 +20,7 @@ pub struct PlainRequest<'a> {
 }
 
 impl<'a> PlainRequest<'a> {
-    /// `None` for any other request, also for an invalid one.
+    /// Returns `None` for any other request, including an invalid one.
     pub(super) fn of(head: &'a httparse::Request<'_, 'a>) -> Option<Self> {
         let is_plain = |Header { name, value }: &Header<'_>| match name.eq_ignore_ascii_case("connection") {
             true => value.eq_ignore_ascii_case(b"keep-alive"),
@@ -42,7 +42,7 @@ impl<'a> PlainRequest<'a> {
             .map(|header| header.value)
     }
 
-    /// Those of its headers that have one of these names. Most requests have none, and then nothing is allocated.
+    /// The headers with one of these names. Does not allocate in the common case that there are none.
     #[must_use]
     pub fn headers(&self, names: &[HeaderName]) -> Option<HeaderMap> {
         let mut found = HeaderMap::new();
@@ -55,7 +55,7 @@ impl<'a> PlainRequest<'a> {
     }
 }
 
-/// Responses that are not sent yet, byte by byte as hyper would write them.
+/// Unsent responses, serialized byte for byte as hyper would.
 #[derive(Debug, Default)]
 pub struct Responses {
     pub(super) text: BytesMut,
@@ -65,7 +65,7 @@ pub struct Responses {
 }
 
 impl Responses {
-    /// Adds a response. `put_headers` writes whole lines, but not those of the length and the date.
+    /// Adds a response. `put_headers` writes complete header lines, except `content-length` and `date`.
     pub fn add(&mut self, status: StatusCode, put_headers: impl FnOnce(&mut BytesMut), body: &[u8]) {
         let now = SystemTime::now();
         let second = Some(now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());

@@ -1,4 +1,4 @@
-//! An HTTP/2 connection that answers some calls in its own task, and sends responses that are ready together at once.
+//! An HTTP/2 connection that runs some calls inline, and coalesces responses that are ready together.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -32,7 +32,7 @@ impl<C, S> Http2Connection<C, S> {
         Http2Connection { http, stream, tasks, timeout: None }
     }
 
-    /// Polls calls that have waited for too long, so that they go on in tasks of their own. True if there may be some.
+    /// Polls calls that have waited too long, so that they move to their own tasks. Returns whether there may be any.
     fn poll_overdue(&mut self, cx: &mut Context<'_>) -> bool {
         if !self.tasks.has_waiting() {
             return false;
@@ -48,7 +48,7 @@ impl<C, S> Http2Connection<C, S> {
 }
 
 impl<C: GracefulConnection + Unpin, S> Http2Connection<C, S> {
-    /// Accepts no more calls, and ends the connection after the present ones.
+    /// Stops accepting calls, and closes the connection once the current ones finish.
     pub(super) fn shut_down(mut self: Pin<&mut Self>) {
         Pin::new(&mut self.http).graceful_shutdown();
     }
@@ -84,7 +84,7 @@ where
 }
 
 impl<C, S> Drop for Http2Connection<C, S> {
-    /// Waiting calls refer to the connection's tasks, and these to them.
+    /// Breaks the reference cycle between waiting calls and the connection's tasks.
     fn drop(&mut self) {
         self.tasks.cancel_waiting();
     }

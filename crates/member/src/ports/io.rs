@@ -1,8 +1,8 @@
-//! A connection as the transport sees it: a stream of bytes in each direction.
+//! The transport's view of a connection: a bidirectional byte stream.
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// A stream of bytes in each direction.
+/// A bidirectional byte stream.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Io for T {}

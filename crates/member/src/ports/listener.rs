@@ -1,7 +1,6 @@
-//! Accepts the connections of one port, and limits what a hostile client can cost.
+//! Accepts the connections of one port, and bounds the cost of hostile clients.
 //!
-//! A client that is silent, sends garbage or exceeds the number of connections loses its own connection, and nothing
-//! else happens.
+//! A client that sends nothing, sends garbage or exceeds the connection limit loses only its own connection.
 
 use std::future::Future;
 use std::io;
@@ -36,19 +35,19 @@ pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
 /// often learns of the close from `Connection: close` in a response.
 const IDLE_BEFORE_CLOSE: Duration = Duration::from_secs(10);
 
-/// How long a new connection may still take for its first bytes once the port closes: they may be on their way.
+/// How long a new connection may still take to send its first bytes once the port closes; they may be in transit.
 const CLOSING_FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Pause after an accept that failed, so that a lack of file descriptors does not become a busy loop.
+/// Backoff after a failed accept, so that running out of file descriptors does not cause a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Time between HTTP/2 pings.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
 
-/// How long the answer to a ping may take.
+/// How long the response to a ping may take.
 const PING_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Most bytes that wait to be sent on one HTTP/2 stream beyond its window.
+/// Maximum bytes buffered per HTTP/2 stream beyond its flow-control window.
 const MAX_SEND_BUFFER_BYTES: usize = 256 << 10;
 
 /// How long running calls may take once their connection is being closed: the longest deadline.
@@ -59,12 +58,11 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(30);
 pub struct Limits {
     /// The port's name in metrics and logs, such as `data` or `cluster`.
     pub port: &'static str,
-    /// Most connections at a time.
+    /// Maximum concurrent connections.
     pub max_connections: usize,
-    /// Most calls at a time on one HTTP/2 connection.
+    /// Maximum concurrent calls per HTTP/2 connection.
     pub max_streams: u32,
-    /// The age at which a connection is closed, give or take a tenth, so that clients also connect to new nodes.
-    /// `None`: at no age.
+    /// Maximum connection age, with 10% jitter, so that clients also spread to new nodes. `None` means unlimited.
     pub max_age: Option<Duration>,
     /// When the port closes, its connections are closed at random moments within this time.
     pub spread: Duration,
@@ -73,9 +71,9 @@ pub struct Limits {
 /// Signals that end a port.
 #[derive(Clone, Debug, Default)]
 pub struct PortShutdown {
-    /// Accepts no more connections, and closes the present ones once their calls have ended.
+    /// Stops accepting connections, and closes open ones once their calls have finished.
     pub close: CancellationToken,
-    /// Cuts all connections.
+    /// Aborts all connections.
     pub abort: CancellationToken,
 }
 
@@ -116,7 +114,7 @@ pub async fn accept_all<F>(
             return;
         };
         metrics.opened.with([limits.port]).inc();
-        // Boxed, because the task would have room for it twice: before and after it is moved into the `select!`.
+        // Boxed, because the task would otherwise store it twice: before and after it moves into the `select!`.
         let (served, abort) = (Box::pin(connection(opening)), end.abort.clone());
         connections.spawn(async move {
             tokio::select! {
@@ -129,7 +127,7 @@ pub async fn accept_all<F>(
         });
     };
     loop {
-        // Dropping this future loses no connection: the system keeps those that were not accepted.
+        // Cancellation-safe: connections that were not accepted stay in the kernel's backlog.
         let accepted = tokio::select! {
             biased;
             () = end.close.cancelled() => break,
@@ -143,7 +141,7 @@ pub async fn accept_all<F>(
             }
         }
     }
-    // Connections that already wait at the system are still served: it would reset them when the port is closed.
+    // Serve the connections already in the backlog, which the kernel would reset when the port closes.
     while let Some(Ok(opening)) = acceptor.accept().now_or_never() {
         start(opening);
     }
@@ -227,8 +225,8 @@ fn limit_http2(http: &mut http2::Builder<CallTasks>, limits: Limits) {
         .max_send_buf_size(MAX_SEND_BUFFER_BYTES);
 }
 
-/// Runs a connection until it ends, or cuts it when its client does not read a response. The connection is
-/// borrowed, because the future of an `async fn` has room for an argument twice.
+/// Runs a connection until it ends, or aborts it if its client stops reading. The connection is borrowed, because the
+/// future of an `async fn` stores its arguments twice.
 pub async fn run_unless_stalled(
     connection: Pin<&mut impl Future<Output = ()>>,
     stalled: impl Future<Output = ()>,
@@ -264,7 +262,7 @@ async fn run_until<C, E: std::fmt::Display>(
         Some(result) => result,
         None => {
             shut_down(connection.as_mut());
-            // Also tells streams, which would never end.
+            // Also notifies streaming calls, which would otherwise never end.
             ending.cancel();
             let Ok(result) = timeout(SHUTDOWN_GRACE, connection).await else { return };
             result
@@ -279,7 +277,7 @@ async fn run_until<C, E: std::fmt::Display>(
 async fn wait_for_close(limits: Limits, end: &PortShutdown) {
     let aged = async {
         match limits.max_age {
-            // A tenth either way, so that connections made together do not end together.
+            // 10% jitter, so that connections opened together do not close together.
             Some(age) => {
                 let age = age.mul_f64(rand::random_range(0.9..1.1));
                 sleep_until(Instant::now() + age).await;

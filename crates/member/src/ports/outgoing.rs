@@ -1,9 +1,8 @@
-//! Responses that are being sent: a large one needs a permit from a memory budget, and a client that does not read
-//! loses its connection.
+//! Memory accounting for responses: a large one needs a permit from a budget, and a client that does not read is
+//! disconnected.
 //!
-//! Otherwise a few clients that do not read could fill any amount of memory with encoded responses. `buffered` limits
-//! the memory of values that wait for a permit, or for the other values of their call. `calls` limits the memory of
-//! small responses, and of calls that have none yet.
+//! Otherwise a few such clients could fill unbounded memory with encoded responses. `buffered` bounds the values that
+//! wait for a permit or for the rest of their call. `calls` bounds small responses and calls that have no response yet.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -30,28 +29,27 @@ mod write;
 /// Smaller responses need no permit, and are only tracked if their client does not read.
 pub const SMALL_BYTES: usize = 4 << 10;
 
-/// A response is sent in pieces of this size, and each piece that is sent counts as progress. It is the largest frame
-/// of HTTP/2, unless both sides agree on more.
+/// Responses are sent in chunks of this size, and each sent chunk counts as progress. It is HTTP/2's default maximum
+/// frame size.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// A response may make no progress for this long: a client must read only about a kilobyte per second.
+/// How long a response may make no progress. A client only has to read about a kilobyte per second.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The same while other responses wait for a permit.
+/// The stall timeout under memory pressure, that is, while other responses wait for a permit.
 const PRESSED_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// While other responses wait, a client must also read this many bytes per second on average: a few slow clients must
-/// not hold the memory that all others wait for.
+/// Minimum average read rate under memory pressure, so that a few slow clients cannot hold the memory that all others
+/// need.
 const PRESSED_BYTES_PER_SECOND: u64 = 1 << 20;
 
-/// Time between two checks for stalled responses.
+/// Interval between checks for stalled responses.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// One connection may use this fraction of the budget: one eighth.
+/// One connection may use 1/8 of the budget.
 const SHARES: u64 = 8;
 
-/// With this many tracked responses of a connection, those that were sent are removed from the list: twice the number
-/// of its streams.
+/// Sent responses are pruned once a connection tracks this many, which is twice its stream limit.
 const CLEAN_UP_AT: usize = 256;
 
 /// The memory budget for responses. Cheap to clone; clones share it.
@@ -67,8 +65,7 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    /// Allows `bytes` for responses that are being sent, as many for buffered values, and as many for calls in
-    /// progress.
+    /// Creates three budgets of `bytes` each: for responses being sent, for buffered values and for calls in progress.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         let [budget, buffered, running] = [(); 3].map(|()| ByteBudget::new(bytes));
@@ -111,8 +108,8 @@ pub struct SendPermit {
     _budget: Reserved,
 }
 
-/// Permits of answers that were handed to the HTTP server, but are not part of a body yet. They are an extension of the
-/// HTTP response; a stream adds the permit of each answer. Cheap to clone; clones share them.
+/// Permits of responses that were handed to the HTTP server, but are not part of a body yet. They are an extension of
+/// the HTTP response; a stream adds the permit of each response. Cheap to clone; clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct AttachedPermits {
     permits: Arc<Mutex<Vec<SendPermit>>>,
@@ -128,7 +125,7 @@ impl AttachedPermits {
         }
     }
 
-    /// Adds the permit of an answer that is handed to the HTTP server.
+    /// Adds the permit of a response that is handed to the HTTP server.
     pub fn add(&self, permit: Option<SendPermit>) {
         if let Some(permit) = permit {
             self.permits.lock().push(permit);
@@ -177,16 +174,16 @@ pub struct UnsentResponses {
 #[derive(Debug)]
 struct Inner {
     outgoing: Outgoing,
-    /// The connection's share of the budget: a client that does not read blocks itself first.
+    /// The connection's share of the budget, so that a client that does not read blocks itself first.
     share: ByteBudget,
     /// Locked only briefly, and only by this connection.
     responses: Mutex<Vec<Weak<SendProgress>>>,
     added: Notify,
     /// The number of calls in progress.
     running: AtomicUsize,
-    /// The number of small answers that the client must read before it is sent more.
+    /// The number of small responses that the client must read before it is sent more.
     held: AtomicUsize,
-    /// The common progress of the small answers that wait until the client reads.
+    /// The shared progress of the small responses that are waiting for the client to read.
     small_progress: Mutex<Weak<SendProgress>>,
 }
 
@@ -203,7 +200,7 @@ impl SendProgress {
         *self.last_progress.lock() = Instant::now();
     }
 
-    /// True if the client reads this response too slowly.
+    /// Whether the client reads this response too slowly.
     fn is_stalled(&self, is_pressed: bool) -> bool {
         let still = self.last_progress.lock().elapsed();
         if !is_pressed {
@@ -212,7 +209,7 @@ impl SendProgress {
         let bytes: usize = self.permits.iter().map(|permit| permit.bytes).sum();
         let time =
             PRESSED_STALL_TIMEOUT + Duration::from_secs_f64(bytes as f64 / PRESSED_BYTES_PER_SECOND as f64);
-        // Without permits it is a stream of small answers, which may go on for any time.
+        // Without permits, this is a stream of small responses, which may run indefinitely.
         still > PRESSED_STALL_TIMEOUT || (bytes > 0 && self.started.elapsed() > time)
     }
 }
@@ -275,7 +272,7 @@ impl UnsentResponses {
             }
             let outgoing = &self.shared.outgoing;
             let (is_pressed, lacks_room) = (outgoing.is_pressed(), outgoing.lacks_call_room());
-            // Small answers have no permits, but hold the room of their calls.
+            // Small responses have no permits, but hold their calls' reservations.
             let is_stalled = |progress: &Arc<SendProgress>| {
                 progress.is_stalled(is_pressed || (lacks_room && progress.permits.is_empty()))
             };
@@ -312,7 +309,7 @@ impl UnsentResponses {
 mod tests {
     use super::*;
 
-    /// Catches: a client that reads a little now and then, and so holds the memory that all others wait for.
+    /// Catches: a client that reads just a little now and then, and so holds memory that all others are waiting for.
     #[tokio::test(start_paused = true)]
     async fn a_response_must_be_read_faster_while_others_wait() {
         let unsent = UnsentResponses::new(&Outgoing::new(64 << 20));

@@ -1,4 +1,4 @@
-//! A request body that is looked at before the request has a handler. The handler reads all of it.
+//! A request body that can be inspected before the request has a handler. The handler still reads all of it.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
@@ -26,8 +26,9 @@ where
         PeekedBody { read: Bytes::new(), after: None, rest }
     }
 
-    /// The whole body if it is smaller than `limit`; `None` if it is not, or ends with trailers or an error. Pending if
-    /// more of it has to arrive. That wakes no task: the caller asks again when its connection has read more.
+    /// Returns the whole body if it is smaller than `limit`; `None` if it is not, or ends with trailers or an error.
+    /// `Pending` means that more must arrive. It registers no waker: the caller retries when its connection has read
+    /// more.
     pub fn peek(&mut self, limit: usize) -> Poll<Option<&Bytes>> {
         while self.after.is_none() && self.read.len() < limit && !self.rest.is_end_stream() {
             let frame = Pin::new(&mut self.rest).poll_frame(&mut Context::from_waker(Waker::noop()));
@@ -82,7 +83,7 @@ where
     }
 }
 
-/// The size of a body that begins with `read`, and goes on with a rest of this size.
+/// The size of a body that begins with `read`, and continues with a rest of this size.
 pub(super) fn size_after(read: &Bytes, rest: &SizeHint) -> SizeHint {
     let (mut size, read) = (SizeHint::new(), read.len() as u64);
     size.set_lower(rest.lower() + read);

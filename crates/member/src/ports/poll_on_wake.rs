@@ -1,11 +1,11 @@
-//! Keeps futures that seldom end out of the way of requests.
+//! Polls long-lived futures only when they are woken.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
-/// Wakes a task, and notes that one of its futures has asked for that.
+/// Wakes a task, and records that the wrapped future caused the wake-up.
 struct Signal {
     task: Waker,
     is_woken: AtomicBool,
@@ -18,7 +18,7 @@ impl Wake for Signal {
     }
 }
 
-/// Polls a future only when it is woken itself. In a plain `select!` with a connection it would be polled for every
+/// Polls a future only when its own waker fires. In a plain `select!` with a connection, it would be polled for every
 /// request. `FuturesUnordered` does the same, but writes to shared memory each time.
 pub async fn poll_on_wake(future: impl Future<Output = ()>) {
     let (mut future, mut signal) = (Box::pin(future), None::<Arc<Signal>>);

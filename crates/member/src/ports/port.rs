@@ -26,7 +26,7 @@ impl Port {
         Port { server: tokio::spawn(serve(end.clone())), end }
     }
 
-    /// Accepts no more connections, and waits for the present ones; true if all ended before the deadline.
+    /// Stops accepting connections and waits for open ones. Returns whether all finished before the deadline.
     pub async fn close(&mut self, deadline: Instant) -> bool {
         self.end.close.cancel();
         timeout_at(deadline, &mut self.server).await.is_ok()

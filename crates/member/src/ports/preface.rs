@@ -17,7 +17,7 @@ const HTTP2: &[u8; HELLO.len()] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// vectored write.
 const MAX_COPIED_BYTES: usize = 1 << 10;
 
-/// The least room for what is read ahead.
+/// Minimum buffer capacity for reading ahead.
 const PEEK_BYTES: usize = 4 << 10;
 
 /// The protocol of a connection.
@@ -25,9 +25,9 @@ const PEEK_BYTES: usize = 4 << 10;
 pub(super) enum Protocol {
     /// HTTP/1.1, or anything else that is neither of the others.
     Http1,
-    /// HTTP/2 without negotiation, as gRPC speaks it.
+    /// HTTP/2 with prior knowledge, as gRPC uses it.
     Http2,
-    /// Messages behind their lengths, without HTTP; only between nodes.
+    /// Length-prefixed messages without HTTP, used only between nodes.
     Frames,
 }
 
@@ -67,7 +67,7 @@ impl PeekedStream {
         self.peeked.advance(count);
     }
 
-    /// Reads more bytes behind them, and returns how many; 0 at the end of the connection.
+    /// Reads more bytes into the peek buffer, and returns how many; 0 means EOF.
     pub(super) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         self.peeked.reserve(PEEK_BYTES);
         pin!(self.stream.read_buf(&mut self.peeked)).poll(cx)

@@ -1,4 +1,4 @@
-//! TLS on the cluster port: both sides show a certificate.
+//! Mutual TLS on the cluster port.
 
 use std::io;
 
@@ -10,8 +10,8 @@ use crate::ports::accepting::{Accepted, Acceptor, Opening};
 use crate::ports::dialing::Dialer;
 use crate::ports::io::BoxedIo;
 
-/// Accepts connections of callers whose certificate the keeper's credentials trust at that time. Without a keeper it
-/// accepts all connections, without TLS.
+/// Accepts callers whose certificate the reloader's current credentials trust. Without a reloader, accepts every
+/// connection without TLS.
 pub fn acceptor(tcp: impl Acceptor, reloader: Option<&Reloader>) -> Box<dyn Acceptor> {
     match reloader {
         Some(reloader) => Box::new(Secured { tcp, reloader: reloader.clone() }),
@@ -44,7 +44,7 @@ impl<A: Acceptor> Acceptor for Secured<A> {
     }
 }
 
-/// Connects over TCP. With a keeper it shows this node's certificate, and talks only to nodes of its cluster.
+/// Connects over TCP. With a reloader, presents this node's certificate and only accepts nodes of the same cluster.
 #[must_use]
 pub fn dialer(reloader: Option<&Reloader>) -> Dialer {
     let tcp = Dialer::tcp();

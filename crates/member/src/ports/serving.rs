@@ -1,4 +1,4 @@
-//! The HTTP service of one connection: answers Gets of cached keys itself, and sends all other requests to the router.
+//! The HTTP service of one connection: serves cache hits directly, and passes all other requests to the router.
 
 use std::fmt;
 use std::future::{Ready, poll_fn, ready};
@@ -30,25 +30,25 @@ use crate::ports::io::BoxedIo;
 use crate::ports::outgoing::calls::RunningCall;
 use crate::ports::peeked_body::PeekedBody;
 
-/// Largest head of a request.
+/// Maximum size of a request head.
 pub(super) const MAX_HEAD_BYTES: u32 = 16 << 10;
 
-/// Answers some requests before the router does, because their responses are ready.
+/// The fast path: serves requests whose responses are ready, bypassing the router.
 pub trait Hits: Send + Sync + 'static {
-    /// The response; `None` if the router must answer the request. Pending if more of its body has to arrive: the
-    /// caller asks again when the connection has read more.
+    /// Returns the response, or `None` if the router must handle the request. `Pending` means that more of the body
+    /// must arrive; the caller retries when the connection has read more.
     fn answer(&self, request: &mut Request<PeekedBody>) -> Poll<Option<Response<SmallBody>>>;
 
-    /// The same for a GET that has not reached hyper. Adds its response, whose body is small.
+    /// The same for a GET that has not gone through hyper. Appends its response, whose body is small.
     ///
     /// # Errors
-    /// If the router must answer the request: the extensions that it gets with it.
+    /// The extensions to attach to the request, if the router must handle it.
     fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions>;
 }
 
-/// Serves connections on which messages follow each other without HTTP.
+/// Serves framed connections, which carry length-prefixed messages without HTTP.
 pub trait FramedCalls: Send + Sync + 'static {
-    /// Answers the calls of one connection until it ends. The caller's hello has been read already.
+    /// Handles the calls of one connection until it ends. The caller's hello has been read already.
     fn serve(&self, io: BoxedIo, connection: Connection) -> BoxFuture<'static, io::Result<()>>;
 }
 
@@ -57,11 +57,11 @@ pub trait FramedCalls: Send + Sync + 'static {
 pub struct Endpoints {
     /// The routes of all endpoints.
     pub router: Router,
-    /// Makes the response to a request that is refused before a handler answers it.
+    /// Builds the response to a request that is rejected before a handler responds.
     pub refuse: Refuse,
-    /// Answers Gets of cached keys. Only at the data port.
+    /// Handles Gets of cached keys. Only at the data port.
     pub hits: Option<Arc<dyn Hits>>,
-    /// Answers other nodes that connect without HTTP. Only at the cluster port.
+    /// Handles other nodes that connect without HTTP. Only at the cluster port.
     pub framed: Option<Arc<dyn FramedCalls>>,
 }
 
@@ -71,7 +71,7 @@ impl fmt::Debug for Endpoints {
     }
 }
 
-/// The body of a response that is sent at once.
+/// The body of a response that is sent immediately.
 #[derive(Debug)]
 pub struct SmallBody {
     /// The data, at most one frame.
@@ -114,7 +114,7 @@ impl LastUse {
         LastUse(Arc::new(Mutex::new(Instant::now())))
     }
 
-    /// Notes that the connection is used now, and returns that time.
+    /// Records that the connection is used now, and returns that time.
     pub(super) fn touch(&self) -> Instant {
         let now = Instant::now();
         *self.0.lock() = now;
@@ -133,7 +133,7 @@ impl LastUse {
     }
 }
 
-/// Answers the requests of one connection. Cheap to clone.
+/// Handles the requests of one connection. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct ConnectionService(Arc<Served>);
 
@@ -145,7 +145,7 @@ pub(super) struct Served {
     pub(super) tasks: CallTasks,
 }
 
-/// The error refuses the request.
+/// An error rejects the request.
 type ServiceResult = Result<Response<EitherBody<SmallBody, Body>>, h2::Error>;
 
 impl Service<Request<Incoming>> for ConnectionService {
@@ -192,14 +192,14 @@ impl ConnectionService {
         &self.0
     }
 
-    /// Sends a request to the router that is known to be no small hit.
+    /// Routes a request that is known not to be a small hit.
     pub(super) fn call_router(&self, request: Request<Incoming>) -> BoxFuture<'static, ServiceResult> {
         let (arrived, call) = (self.0.last_use.touch(), self.0.connection.unsent.begin_call());
         Box::pin(self.clone().route(request.map(Body::new), arrived, call))
     }
 
-    /// Waits for the message of a Get in the connection's task. If that takes too long, or the Get is no hit, the
-    /// router answers it in a task of its own.
+    /// Waits inline for the message of a Get. If that takes too long or the Get is not a hit, the router handles it in
+    /// a separate task.
     async fn answer_when_complete(
         self,
         hits: Arc<dyn Hits>,
@@ -219,13 +219,13 @@ impl ConnectionService {
         Box::pin(self.route(request.map(Body::new), arrived, Some(call))).await
     }
 
-    /// Begins a call that takes memory, or refuses it. HTTP/2 clients know that a refused call was not begun, and
-    /// repeat it. Over HTTP/1.1 no call is refused, because a connection has only one at a time.
+    /// Starts a call that needs memory, or rejects it. HTTP/2 clients know that a `REFUSED_STREAM` call never started,
+    /// and retry it. HTTP/1.1 calls are never rejected, because a connection runs only one at a time.
     fn begin_call(&self) -> Result<RunningCall, h2::Error> {
         self.0.connection.unsent.begin_call().ok_or_else(|| h2::Reason::REFUSED_STREAM.into())
     }
 
-    /// The response with a cached value. If the client has not read earlier ones, it takes memory.
+    /// The response to a hit. It counts against the budget if the client has not read earlier responses.
     fn hit(&self, mut hit: Response<SmallBody>) -> ServiceResult {
         let unsent = &self.0.connection.unsent;
         if unsent.is_behind() {

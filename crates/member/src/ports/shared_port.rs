@@ -1,5 +1,5 @@
-//! Shares one port between the members of a ring and an application. The first bytes of a connection tell them apart:
-//! members begin a TLS handshake with the server name of their cluster. The bytes stay unread, for either side.
+//! Shares one port between ring members and an application. Members are recognized by a TLS handshake with their
+//! cluster's server name (SNI). The first bytes are only peeked at, so either side can still read them.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,21 +19,21 @@ use crate::ports::accepting::{Acceptor, Opening, accepted_tcp};
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 
-/// The hello of a member is much shorter than this.
+/// A member's ClientHello is much shorter than this.
 const MAX_HELLO_BYTES: usize = 4 << 10;
 
-/// How often an incomplete hello is looked at again. A socket with unread bytes does not tell when more arrive.
+/// Polling interval for an incomplete ClientHello. A socket with unread bytes does not signal when more arrive.
 const HELLO_INTERVAL: Duration = Duration::from_millis(20);
 
-/// How long a connection may take for its first bytes. It is closed earlier once this many newer ones have arrived:
-/// silent connections must not keep members out.
+/// Timeout for a connection's first bytes. It is closed sooner once `MAX_UNCLASSIFIED` newer connections have arrived,
+/// so that idle connections cannot lock members out.
 const FIRST_BYTE: Duration = Duration::from_secs(10);
 const MAX_SILENT: usize = 1024;
 
-/// Most connections of each kind that wait to be accepted. Further ones are closed.
+/// Maximum connections of each kind that wait to be accepted. Further ones are closed.
 const MAX_WAITING: usize = 1024;
 
-/// Pause after an accept that failed: a lack of file descriptors must not become a busy loop.
+/// Backoff after a failed accept, so that running out of file descriptors does not cause a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 type Connection = (TcpStream, SocketAddr);
@@ -49,7 +49,7 @@ pub struct ApplicationPort {
 /// The members' side of a shared port.
 pub struct MembersPort {
     connections: mpsc::Receiver<Connection>,
-    /// Sorts the connections until this is dropped.
+    /// Dispatches connections until this is dropped.
     _sorting: AbortOnDropHandle<()>,
 }
 
@@ -98,7 +98,7 @@ async fn sort_connections(
     }
 }
 
-/// True if a member calls; `None` if the connection has ended.
+/// Whether the client is a member; `None` if the connection has closed.
 async fn is_member(stream: &TcpStream, cluster: &str) -> Option<bool> {
     let mut first = [0];
     stream.peek(&mut first).await.ok().filter(|count| *count > 0)?;
@@ -180,8 +180,8 @@ mod tests {
         hello
     }
 
-    /// Catches: a port that accepts no connection while too many are silent, or that keeps each one for an
-    /// application that takes none.
+    /// Catches: a port that accepts nothing while too many connections are idle, or that queues without bound for an
+    /// application that accepts none.
     #[tokio::test]
     async fn silent_connections_and_a_busy_application_do_not_keep_members_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

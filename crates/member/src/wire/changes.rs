@@ -1,4 +1,4 @@
-//! The messages that Removes and Sets need: purges, stores, heartbeats and bars.
+//! The messages for Removes and Sets: purges, stores, heartbeats and fencing (`Bar` on the wire).
 
 use std::time::Duration;
 
@@ -51,14 +51,14 @@ impl RequestMessage for wire::PurgeRequest {
             what: if self.whole_group {
                 PurgeTarget::Group
             } else {
-                // A key that no group allows is in no cache.
+                // A key that no group allows cannot be cached.
                 PurgeTarget::Keys(self.keys.into_iter().filter_map(any_key).collect())
             },
             window: Duration::from_millis(self.window_ms).min(MAX_PURGE_TIMEOUT),
             source_version: self.source_version,
             id: RemoveId(self.purge_id),
             round: self.round,
-            // An older release does not say it: a purge of one key may belong to a Set.
+            // Older releases omit this field, so assume that a single-key purge may belong to a Set.
             store_follows: self.store_follows.unwrap_or(keys == 1),
             change: self.change.and_then(|change| change_from_wire(change, now)),
         };
@@ -118,7 +118,7 @@ fn change_to_wire(change: &Change, now: Instant) -> wire::Change {
     }
 }
 
-/// `None` if this release does not know the kind of the change.
+/// `None` if this release does not know the kind of write.
 fn change_from_wire(change: wire::Change, now: Instant) -> Option<Change> {
     let step = match change.step? {
         change::Step::Announce(_) => Step::Announce,
@@ -127,7 +127,7 @@ fn change_from_wire(change: wire::Change, now: Instant) -> Option<Change> {
         change::Step::Remove(_) => Step::Remove,
     };
     let basis = change.basis.map(basis_from_wire);
-    // In earlier releases a stored value always prevails.
+    // In older releases a stored value always wins.
     let prevails = change.prevails.unwrap_or(step == Step::Stored);
     Some(Change { number: change.number, as_of: change.as_of, step, basis, prevails })
 }
@@ -237,7 +237,7 @@ impl RequestMessage for wire::BarRequest {
 
     fn read_answer(answer: wire::BarResponse, _: Instant) -> Option<Reply<Duration>> {
         let remaining = answer.remaining.iter().map(|one| one.remaining_ms).max().unwrap_or(0);
-        // The time was rounded down in the message: one millisecond more is on the safe side.
+        // The message rounds the time down, so add a millisecond to be safe.
         let remaining = Duration::from_millis(remaining.saturating_add(1));
         Some(Reply { version: convert::version(answer.version.as_ref()), answer: remaining })
     }

@@ -1,4 +1,4 @@
-//! The messages by which a node gets entries from another node's main cache: peeks, and lists of keys.
+//! The messages for reading entries from another node's main cache during a handoff: peeks and key lists.
 
 use bytes::Bytes;
 use groupcache_group::peer::{KeysRequest, PeekManyRequest, PeekRequest, Reply};
@@ -14,10 +14,10 @@ use crate::wire::{
     Head, RequestMessage, check_count, entry_from_wire, entry_to_wire, invalid, require_caller,
 };
 
-/// Keys in one part of a list: 1 MiB at most, if all are as long as a key may be by default.
+/// Keys per part of a list: at most 1 MiB with the default maximum key size.
 const KEYS_IN_A_PART: usize = 1000;
 
-/// A key that may be in a cache. The limit is not the group's: entries from before it was lowered are still cached.
+/// Parses a key that may be cached. The group's limit does not apply, because entries may predate a lower limit.
 pub(super) fn any_key(bytes: Bytes) -> Option<Key> {
     key(bytes).ok()
 }

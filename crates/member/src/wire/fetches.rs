@@ -1,4 +1,4 @@
-//! The messages by which a node gets keys from their owner.
+//! The messages for fetching keys from their owner.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ impl RequestMessage for wire::FetchRequest {
 
 impl RequestMessage for wire::FetchManyRequest {
     type Request = FetchManyRequest;
-    /// One of several messages: an answer may be too large for one.
+    /// One of several messages: a response may be too large for one.
     type Answer = wire::FetchManyResponse;
 
     fn new(Head { caller, group, deadline_ms }: Head, request: &FetchManyRequest, _: Instant) -> Self {
@@ -95,7 +95,7 @@ fn response(version: Option<Version>, outcome: FetchOutcome, now: Instant) -> wi
     wire::FetchResponse { version: version.map(convert::version_to_wire), outcome: Some(outcome) }
 }
 
-/// Converts an owner's response. `None` for a sign of life: the answer is still to come.
+/// Converts an owner's response. `None` for a keepalive: the response is still to come.
 #[must_use]
 pub fn fetched(response: wire::FetchResponse, now: Instant) -> Option<Reply<FetchOutcome>> {
     use fetch_response::Outcome as Wire;

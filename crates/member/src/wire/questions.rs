@@ -1,4 +1,4 @@
-//! The message for all requests that have none of their own: at present, questions about groups without a loader.
+//! The message for all requests without a dedicated one. These are the requests about key-value groups.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use crate::wire::{
     Head, RequestMessage, check_count, entry_from_wire, entry_to_wire, invalid, millis, require_caller,
 };
 
-/// Most prefixes in a question for keys. Each is compared with every key.
+/// Maximum prefixes in a list request. Each is compared with every key.
 const MAX_PREFIXES: usize = 16;
 
 impl RequestMessage for wire::AskRequest {

@@ -1,4 +1,4 @@
-//! No entry lives longer at other nodes than where it came from.
+//! An entry never lives longer on other nodes than on the node it came from.
 
 use proptest::prelude::*;
 
@@ -55,7 +55,7 @@ async fn an_entry_without_expiry_has_none_at_the_next_node() {
     assert_eq!(current.expires, None);
 }
 
-/// Numbers that no honest node sends must not overflow the receiver's clock.
+/// Values that no correct node sends must not overflow the receiver's clock.
 #[tokio::test(start_paused = true)]
 async fn times_beyond_the_clock_are_accepted() {
     let wire = wire::Entry { ttl_remaining_ms: Some(u64::MAX), age_ms: u64::MAX, ..Default::default() };

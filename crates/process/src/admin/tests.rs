@@ -78,14 +78,14 @@ async fn an_invalid_or_silent_client_does_not_stop_the_port() {
     server.task.await.expect("it ends when stopped");
 }
 
-/// Catches: connections without a time limit; a new connection that has to wait for an old one to end.
+/// Catches: connections without a timeout; a new connection that has to wait for an old one to end.
 #[tokio::test(start_paused = true)]
 async fn incomplete_requests_do_not_block_a_probe() {
     let server = serve().await;
     let mut slow = Vec::new();
     for _ in 0..3 * MAX_CONNECTIONS {
         let mut stream = TcpStream::connect(server.address).await.expect("it listens");
-        // A connection that was closed already may refuse further bytes.
+        // A connection that was closed already may reject further bytes.
         let _ = stream.write_all(INCOMPLETE_REQUEST.as_bytes()).await;
         slow.push(stream);
     }
@@ -98,7 +98,7 @@ async fn incomplete_requests_do_not_block_a_probe() {
     assert!(started.elapsed() <= CONNECTION_TIMEOUT, "{:?}", started.elapsed());
 }
 
-/// Catches: a time limit for requests but not for answers.
+/// Catches: a timeout for requests but not for answers.
 #[tokio::test(start_paused = true)]
 async fn a_client_that_does_not_read_loses_its_connection() {
     let server = serve().await;

@@ -1,4 +1,4 @@
-//! Metrics that the code updates where something happens: `metrics.loads.with([group]).inc()`.
+//! Metrics that the code updates as events happen: `metrics.loads.with([group]).inc()`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,7 @@ use prometheus_client::metrics::{TypedMetric, counter, gauge, histogram};
 
 use crate::metrics::{Label, Metric};
 
-/// A metric that the code updates, with a number for each combination of labels. Clones share the numbers.
+/// A metric that the code updates, with one series per combination of labels. Clones share the series.
 #[derive(Clone, Debug)]
 pub struct MetricFamily<N> {
     /// The declaration.
@@ -20,9 +20,9 @@ pub struct MetricFamily<N> {
     series: Arc<RwLock<BTreeMap<Vec<String>, N>>>,
 }
 
-/// A number that only grows.
+/// A monotonically increasing value.
 pub type Counter = MetricFamily<counter::Counter>;
-/// A number that goes up and down.
+/// A value that can go up and down.
 pub type Gauge = MetricFamily<gauge::Gauge>;
 /// A distribution, counted in buckets.
 pub type Histogram = MetricFamily<histogram::Histogram>;
@@ -64,7 +64,7 @@ impl<N: Clone + EncodeMetric + TypedMetric> MetricFamily<N> {
         counted
     }
 
-    /// The number for these values of the labels.
+    /// The series with these label values.
     #[must_use]
     pub fn with<const L: usize>(&self, values: [&str; L]) -> N {
         let is_declared = |((_, values), value): (&Label, &str)| values.is_empty() || values.contains(&value);
@@ -80,8 +80,8 @@ impl<N: Clone + EncodeMetric + TypedMetric> MetricFamily<N> {
         self.series.write().entry(values).or_insert_with(self.zero).clone()
     }
 
-    /// Starts the series at zero whose first labels have these values, if the values of the other labels are known in
-    /// advance.
+    /// Initializes to zero the series whose leading labels have these values, if the values of the remaining labels are
+    /// known in advance.
     pub fn begin(&self, first: &[&str]) {
         let open = self.metric.labels.iter().take_while(|(_, values)| values.is_empty()).count();
         if open < first.len() {
@@ -102,7 +102,7 @@ impl<N: Clone + EncodeMetric + TypedMetric> MetricFamily<N> {
         }
     }
 
-    /// Replaces all series whose first labels have these values. Scrapes see either the old series or the new ones.
+    /// Replaces all series whose leading labels have these values. Scrapes see either the old series or the new ones.
     pub fn replace(&self, first: &[&str], by: impl IntoIterator<Item = (Vec<String>, N)>) {
         let mut series = self.series.write();
         series.retain(|values, _| {
@@ -111,7 +111,7 @@ impl<N: Clone + EncodeMetric + TypedMetric> MetricFamily<N> {
         series.extend(by);
     }
 
-    /// Removes the series whose first labels have these values.
+    /// Removes the series whose leading labels have these values.
     pub fn end(&self, first: &[&str]) {
         self.replace(first, []);
     }
@@ -160,13 +160,13 @@ macro_rules! metrics {
         }
 
         impl $set {
-            /// Starts the series at zero whose first labels have these values, if the values of the other labels are
-            /// known in advance.
+            /// Initializes to zero the series whose leading labels have these values, if the values of the remaining
+            /// labels are known in advance.
             $vis fn begin(&self, first: &[&str]) {
                 $(self.$field.begin(first);)+
             }
 
-            /// Removes the series whose first labels have these values.
+            /// Removes the series whose leading labels have these values.
             $vis fn end(&self, first: &[&str]) {
                 $(self.$field.end(first);)+
             }

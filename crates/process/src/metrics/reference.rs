@@ -7,7 +7,7 @@ use prometheus_client::metrics::MetricType;
 
 use crate::metrics::Metric;
 
-/// The environment variable with which the tests write the page instead of checking it. `cargo xtask metrics` sets it.
+/// The environment variable that makes the tests write the page instead of checking it. `cargo xtask metrics` sets it.
 const WRITE: &str = "GROUPCACHE_WRITE_REFERENCE";
 
 /// Checks in a test that the table under `heading` is that of these metrics.

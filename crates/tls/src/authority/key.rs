@@ -1,8 +1,8 @@
-//! Reads an authority's private key in all usual encodings, and converts it to the one that can sign.
+//! Reads a CA's private key in any common encoding, and converts it to the one that the signing library accepts.
 //!
 //! cert-manager writes PKCS #1 and SEC 1 by default, openssl writes either, and Java writes PKCS #8 without the public
-//! key. The cryptography library accepts only PKCS #8, and elliptic keys only with the public key, which is taken from
-//! the certificate.
+//! key. The library accepts only PKCS #8, and elliptic-curve keys only with the public key, which is taken from the
+//! certificate.
 
 #![expect(
     clippy::redundant_closure_for_method_calls,
@@ -72,7 +72,7 @@ fn to_pkcs8(key: &PrivateKeyDer<'_>, public: &[u8]) -> ASN1Result<Vec<u8>> {
     }
 }
 
-/// Converts an elliptic key from its own structure (RFC 5915) to PKCS #8. Only the private number is always present.
+/// Converts an elliptic-curve key (RFC 5915) to PKCS #8. Only the private scalar is always present.
 fn elliptic(key: &[u8], outer_curve: Option<Vec<u8>>, public: &[u8]) -> ASN1Result<Vec<u8>> {
     let (number, inner_curve, inner_point) = parse_der(key, |reader| {
         reader.read_sequence(|reader| {
@@ -96,7 +96,7 @@ fn elliptic(key: &[u8], outer_curve: Option<Vec<u8>>, public: &[u8]) -> ASN1Resu
     let curve = curve.ok_or(ASN1Error::new(ASN1ErrorKind::Invalid))?;
     let point = inner_point.map(|(point, _)| point).filter(|point| point.first() == Some(&UNCOMPRESSED));
     let point = point.unwrap_or(certificate_point);
-    // Some programs omit leading zeros of the number.
+    // Some tools omit the scalar's leading zeros.
     let mut padded = vec![0; (point.len() / 2).saturating_sub(number.len())];
     padded.extend(number);
     let key = construct_der(|writer| {

@@ -1,4 +1,4 @@
-//! An authority that several processes derive from a shared key, each the same one.
+//! A CA that processes derive deterministically from a shared key.
 
 use std::time::Duration;
 
@@ -14,14 +14,14 @@ use crate::authority::{Authority, AuthorityError, distinguished_name};
 /// The structure around the 32 bytes of an Ed25519 key in PKCS #8 (RFC 8410, section 7).
 const PKCS8: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
-/// The authority is valid from the beginning of 2020.
+/// The CA is valid from the beginning of 2020.
 const VALID_FROM: i64 = 1_577_836_800;
-/// Practically forever: a shared key is replaced, and does not expire.
+/// Effectively unlimited: a shared key is rotated, and does not expire.
 const LIFETIME: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 impl Authority {
-    /// The authority of this shared key. Every process derives exactly the same one, so processes with the key trust
-    /// each other's certificates, and no others.
+    /// The CA of this shared key. Every process derives exactly the same one, so processes with the key trust each
+    /// other's certificates, and no others.
     ///
     /// # Errors
     /// If the certificate cannot be made.

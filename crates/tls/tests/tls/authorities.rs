@@ -1,4 +1,4 @@
-//! Authorities whose keys are encoded as cert-manager, openssl and Java write them.
+//! CAs whose keys are encoded as cert-manager, openssl and Java write them.
 //!
 //! Each file has a certificate and its key, and was made with openssl for these tests.
 

@@ -1,4 +1,4 @@
-//! A test authority, and connections in memory.
+//! A test CA, and connections in memory.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! Certificates in files that are replaced at once while a process reads them, as in a Kubernetes volume.
+//! Certificates in files that are replaced atomically while a process reads them, as in a Kubernetes volume.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,4 +1,4 @@
-//! Connections between nodes and the operator of a cluster are accepted, and all others are refused.
+//! Connections between nodes and the operator of a cluster are accepted, and all others are rejected.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -31,7 +31,7 @@ async fn nodes_and_the_operator_of_a_cluster_can_connect() {
 async fn a_client_with_another_authority_is_refused() {
     let (ours, theirs) = (new_authority("ours"), new_authority("theirs"));
     let called = reloader(&ours, "uid-1", Role::Node);
-    // It trusts our authority, so that the server refuses and not the client.
+    // It trusts our CA, so that the server rejects and not the client.
     let caller = Reloader::new(credentials(&theirs, "uid-1", Role::Node, &[&theirs, &ours]));
     let (seen, answered) = meet(&called, &caller).await;
     assert!(matches!(seen, Err(HandshakeError::Tls(_))), "{seen:?}");
@@ -99,7 +99,7 @@ async fn plain_text_is_refused() {
 async fn all_nodes_can_connect_during_a_change_of_the_authority() {
     let (old, new) = (new_authority("old"), new_authority("new"));
     let node = |by, trusted: &[_]| Reloader::new(credentials(by, "uid-1", Role::Node, trusted));
-    // The order of steps: trust the new authority as well, use its certificates, stop trusting the old one.
+    // The order of steps: trust the new CA as well, use its certificates, stop trusting the old one.
     let steps =
         [node(&old, &[&old]), node(&old, &[&old, &new]), node(&new, &[&new, &old]), node(&new, &[&new])];
     for pair in steps.windows(2) {

@@ -22,7 +22,7 @@ fn members(names: &str) -> Vec<Member> {
     names.chars().map(member).collect()
 }
 
-/// A ledger that has settled at 3.5. All members are grantors.
+/// A ledger that has settled at 3.5. All members are voters.
 fn in_force(
     cluster_uid: &str,
     version: Version,

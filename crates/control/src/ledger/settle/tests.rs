@@ -39,7 +39,7 @@ struct World {
 }
 
 impl World {
-    /// A ring with these memberships: version, members, grantors. The last one is in force. `settled`: the settled
+    /// A ring with these memberships: version, members, voters. The last one is in effect. `settled`: the settled
     /// version; 0 if it was lost.
     fn new(settled: u64, chain: &[(u64, &str, &str)]) -> Self {
         let (&(version, of, voters), earlier) = chain.split_last().expect("a membership");
@@ -260,7 +260,7 @@ async fn an_impossible_version_does_not_count_as_adopted() {
     assert_eq!(world.after(BOUND).settled(), 1);
 }
 
-/// Catches: a member that keeps copies while a node that coordinates Removes does not know it.
+/// Catches: a member that caches entries while a coordinator of Removes does not know it.
 #[tokio::test(start_paused = true)]
 async fn only_a_third_owner_comes_early_and_only_when_all_binding_members_know_it() {
     let third = |chain: &[(u64, &str, &str)], adopters: &str| {

@@ -1,4 +1,4 @@
-//! A shorter staleness bound: what still depends on the former one, and until when.
+//! A shorter staleness bound: what still depends on the previous one, and until when.
 
 use super::*;
 

@@ -6,11 +6,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use foca::Identity;
 use serde::{Deserialize, Serialize};
 
-/// The seconds by which the first renewal raises the order of an identity. Each further renewal raises it by twice as
-/// much.
+/// Seconds by which the first renewal raises an identity's order. The step doubles with each renewal.
 const FIRST_STEP: u64 = 60;
 
-/// The most doublings of the step, which is then about a month long.
+/// Maximum number of doublings, after which the step is about a month.
 const MAX_DOUBLINGS: u8 = 15;
 
 /// A process, with its name, its address and a unique number.
@@ -22,8 +21,8 @@ pub struct Process {
     pub address: SocketAddr,
     /// A random number; 0 stands for any process at the address.
     pub id: u64,
-    /// Of two processes at one address, the one with the higher order counts. It is the time of the start in seconds,
-    /// and rises when others report that the process is gone.
+    /// Breaks ties between two processes at one address: the higher order wins. It starts as the start time in seconds,
+    /// and increases when others declare the process down.
     order: u64,
     renewals: u8,
 }
@@ -36,13 +35,13 @@ impl Process {
         Process { name: name.to_owned(), address, id: rand::random::<u64>().max(1), order, renewals: 0 }
     }
 
-    /// Stands for any process at this address.
+    /// A wildcard for any process at this address.
     #[must_use]
     pub fn at(address: SocketAddr) -> Self {
         Process { name: String::new(), address, id: 0, order: 0, renewals: 0 }
     }
 
-    /// The number as text, which has the role of a pod's uid in Kubernetes.
+    /// The id as a string. It plays the role of a pod's uid on Kubernetes.
     #[must_use]
     pub fn uid(&self) -> String {
         format!("{:016x}", self.id)
@@ -52,8 +51,8 @@ impl Process {
 impl Identity for Process {
     type Addr = SocketAddr;
 
-    /// The identity with which a process comes back that others believe to be gone. The steps grow, because the clock
-    /// of the previous process at this address may have been far ahead.
+    /// The identity with which a process rejoins after being declared down. The step grows, because the clock of the
+    /// previous process at this address may have been far ahead.
     fn renew(&self) -> Option<Self> {
         let order = self.order.saturating_add(FIRST_STEP << self.renewals.min(MAX_DOUBLINGS));
         Some(Process { order, renewals: self.renewals.saturating_add(1), ..self.clone() })

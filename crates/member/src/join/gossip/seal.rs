@@ -1,7 +1,7 @@
-//! Encrypts datagrams with a key that all processes of a cluster share, so that no other process can join or listen.
+//! Encrypts datagrams with the cluster's shared key, so that other processes can neither join nor eavesdrop.
 //!
-//! Every process encrypts with its own key, which is derived from the shared key and a random salt. Therefore a counter
-//! is enough as the nonce: no nonce is used twice with the same key.
+//! Each process derives its own key from the shared key and a random salt. A counter therefore suffices as the nonce:
+//! it never repeats under the same key.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,7 +9,7 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use ring::hkdf::{HKDF_SHA256, KeyType, Prk, Salt};
 use thiserror::Error;
 
-/// The shortest shared key in bytes: 128 random bits as hexadecimal text have twice as many.
+/// Minimum length of the shared key in bytes. 128 random bits in hexadecimal take twice as many.
 pub const MIN_KEY_BYTES: usize = 16;
 
 /// The beginning of every datagram: the protocol and its version.
@@ -19,7 +19,7 @@ const COUNT_BYTES: usize = 8;
 /// The magic bytes, a four-byte id of the shared key, the salt and the counter.
 const HEADER_BYTES: usize = 8 + SALT_BYTES + COUNT_BYTES;
 
-/// Bytes that a seal adds to a datagram.
+/// Bytes that encryption adds to a datagram.
 pub const SEAL_BYTES: usize = HEADER_BYTES + 16;
 
 /// Why a datagram is dropped.
@@ -31,7 +31,7 @@ pub enum DatagramError {
     /// It comes from another cluster.
     #[error("it is sealed with another key")]
     OtherKey,
-    /// It was changed on its way, or forged.
+    /// It was corrupted in transit, or forged.
     #[error("it was changed on its way, or forged")]
     Damaged,
 }
@@ -61,7 +61,7 @@ impl KeyType for Length {
 }
 
 impl Seal {
-    /// The seal of a process with this shared key.
+    /// Creates this process's cipher from the shared key.
     #[must_use]
     pub fn new(shared_key: &[u8]) -> Self {
         let shared = Salt::new(HKDF_SHA256, b"groupcache gossip").extract(shared_key);

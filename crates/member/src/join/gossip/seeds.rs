@@ -1,4 +1,4 @@
-//! The seeds: addresses that a process calls to join. Their names are resolved repeatedly, because addresses change.
+//! The seeds: addresses that a process contacts to join. Names are resolved periodically, because addresses change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,16 +8,16 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::sync::watch;
 
-/// The time between two resolutions of a name.
+/// Interval between resolutions of a name.
 const RESOLVE_EVERY: Duration = Duration::from_secs(5);
 
-/// The present addresses of the seeds.
+/// The current addresses of the seeds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seeds {
     /// The addresses of all names.
     pub addresses: BTreeSet<SocketAddr>,
-    /// The number of names that have never been resolved. Each counts as one more address. Otherwise a process that
-    /// cannot reach the name server would take the few addresses that it knows for all of them.
+    /// The number of names that have never resolved. Each counts as one address; otherwise a process without DNS would
+    /// mistake the few addresses it knows for the complete set.
     pub unknown: usize,
 }
 
@@ -35,8 +35,7 @@ impl FromIterator<SocketAddr> for Seeds {
     }
 }
 
-/// Resolves names repeatedly, as long as it is polled. Each is a host or an IP address, with a port. `me` is the
-/// address under which others know this process.
+/// Resolves `host:port` names periodically, for as long as it is polled. `me` is this process's advertised address.
 pub async fn look_up(names: Vec<String>, me: SocketAddr, found: watch::Sender<Seeds>) {
     let mut names: BTreeMap<String, ResolvedName> =
         names.into_iter().map(|name| (name, ResolvedName::default())).collect();
@@ -62,7 +61,7 @@ struct ResolvedName {
 }
 
 impl ResolvedName {
-    /// Takes over the result of a resolution. After an error the last addresses are kept.
+    /// Applies the result of a lookup. On an error, the previous addresses are kept.
     fn update(&mut self, name: &str, result: io::Result<Vec<SocketAddr>>, me: SocketAddr) {
         let result = result.and_then(|found| {
             let found: BTreeSet<_> =
@@ -91,8 +90,8 @@ fn seeds<'a>(names: impl Iterator<Item = &'a ResolvedName>) -> Seeds {
     seeds
 }
 
-/// Replaces a loopback address by the one that others see: on Debian and others, a machine resolves its own name to
-/// 127.0.1.1.
+/// Replaces a loopback address with the one that others see. On Debian and similar systems, a host resolves its own
+/// name to 127.0.1.1.
 fn as_others_see(seed: SocketAddr, me: SocketAddr) -> SocketAddr {
     let is_this_machine = seed.ip().is_loopback() && !me.ip().is_loopback();
     if is_this_machine { SocketAddr::new(me.ip(), seed.port()) } else { seed }
@@ -106,18 +105,18 @@ mod tests {
         address.parse().expect("an address")
     }
 
-    /// Catches: a process that does not recognise itself among the seeds, and therefore does not start a ring.
+    /// Catches: a process that does not recognize itself among the seeds, and therefore does not start a ring.
     #[test]
     fn the_own_name_resolves_to_the_address_that_others_know() {
         let mut known = ResolvedName::default();
         known.update("a:8081", Ok(vec![at("127.0.1.1:8081"), at("[::1]:8081")]), at("10.0.0.1:8081"));
         assert_eq!(seeds([&known].into_iter()), [at("10.0.0.1:8081")].into_iter().collect());
-        // Processes that all run on one machine use loopback addresses.
+        // Processes that all run on one host use loopback addresses.
         known.update("a:8081", Ok(vec![at("127.0.0.1:8081")]), at("127.0.0.2:8081"));
         assert_eq!(seeds([&known].into_iter()), [at("127.0.0.1:8081")].into_iter().collect());
     }
 
-    /// Catches: a process that takes the only name that it can resolve for the only seed, and starts a ring alone.
+    /// Catches: a process that mistakes the only name it can resolve for the only seed, and bootstraps a ring alone.
     #[test]
     fn an_unresolved_name_counts_as_an_address_and_errors_keep_the_last_addresses() {
         let (me, mut one, mut other) =

@@ -1,4 +1,4 @@
-//! The calls from a writer to other processes.
+//! The calls from a leader to other processes.
 
 use std::time::Duration;
 
@@ -10,19 +10,19 @@ use tokio::time::Instant;
 
 use crate::peers::TonicPeers;
 
-/// Time limit of a call, so that a frozen process does not delay the ring.
+/// Timeout of a call, so that a frozen process does not delay the ring.
 const CALL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Calls other processes.
 pub trait WriterClient: Send + Sync + 'static {
-    /// Asks a process to follow this writer; `None`: no response in time.
+    /// Asks a process to follow this leader; `None`: no response in time.
     fn follow<'a>(
         &'a self,
         process: &'a Process,
         request: FollowRequest,
     ) -> BoxFuture<'a, Option<FollowResponse>>;
 
-    /// Fetches the snapshot in force at a process; `None`: it has none, or no response in time.
+    /// Fetches the current snapshot at a process; `None`: it has none, or no response in time.
     fn snapshot<'a>(&'a self, process: &'a Process) -> BoxFuture<'a, Option<SignedSnapshot>>;
 }
 

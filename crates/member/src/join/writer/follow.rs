@@ -1,4 +1,4 @@
-//! Handles requests to follow a writer.
+//! Handles requests to follow a leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,20 +15,20 @@ use crate::join::writer::founding;
 use crate::join::writer::liveness::is_alive;
 use crate::membership::{Outcome, SnapshotInForce};
 
-/// After this time without grants, this node leaves its ring for any other one: its ring has lost the majority.
+/// After this long without a lease, this node assumes that its ring has lost its quorum, and will join any other.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(10);
 
-/// The writer that this process follows.
+/// The leader that this process follows.
 #[derive(Clone, Debug)]
 pub(super) struct FollowedWriter {
     /// 0: none yet.
     pub(super) epoch: u64,
     uid: String,
-    /// When this process last had grants to serve copies.
+    /// When this process last held a read lease.
     last_served: Instant,
-    /// When this process was last asked to follow another one that should write.
+    /// When this process was last asked to follow a legitimate leader.
     pub(super) last_asked: Instant,
-    /// The uid of the writer that sent the last snapshot, and its version. A writer sends only what it has adopted.
+    /// The uid of the leader that sent the last snapshot, and its version. A leader sends only what it has adopted.
     pub(super) last_sent: Option<(String, Version)>,
 }
 
@@ -43,14 +43,14 @@ impl FollowedWriter {
         }
     }
 
-    /// A process follows one writer per epoch, and none of an earlier epoch.
+    /// A process follows one leader per epoch, and none of an earlier epoch.
     fn may_follow(&self, epoch: u64, uid: &str) -> bool {
         epoch > self.epoch || (epoch == self.epoch && epoch > 0 && self.uid == uid)
     }
 }
 
 impl Writer {
-    /// Follows the caller if it should be the writer according to this process. Returns the status of this process.
+    /// Follows the caller if this process agrees that it should be the leader. Returns the status of this process.
     pub fn handle_follow(&self, request: FollowRequest) -> FollowResponse {
         let name = request.caller.map(|caller| caller.node).unwrap_or_default();
         let offered = request.snapshot.as_ref().and_then(parse);
@@ -75,8 +75,8 @@ impl Writer {
         let is_allowed = following.may_follow(epoch, uid);
         if is_allowed {
             (following.epoch, following.uid) = (epoch, uid.to_owned());
-            // Before the response with the version in force: after that, no snapshot of an earlier writer may be
-            // adopted.
+            // Must precede the response that reports the current version: from then on, no snapshot of an earlier
+            // leader may be adopted.
             self.membership.follow(epoch);
         }
         is_allowed
@@ -98,7 +98,7 @@ impl Writer {
             (Some(own_ring), Some(ring)) => {
                 let own_ring = own_ring.view.snapshot();
                 if own_ring.cluster_uid() == ring.cluster_uid() {
-                    // The offered snapshot may make another process the writer.
+                    // The offered snapshot may make another process the leader.
                     return writes(own_ring) || (ring.version() > own_ring.version() && writes(ring));
                 }
                 let is_cut_off = self.following.lock().last_served.elapsed() >= CUT_OFF_AFTER;
@@ -107,7 +107,7 @@ impl Writer {
         }
     }
 
-    /// Adopts the writer's snapshot. Returns its faults if it is invalid.
+    /// Adopts the leader's snapshot. Returns its errors if it is invalid.
     fn adopt(&self, signed: SignedSnapshot, offered: Option<&Snapshot>) -> Vec<String> {
         let ring = self.membership.ring();
         let is_of_another = ring
@@ -129,7 +129,7 @@ impl Writer {
         let following = self.following.lock().clone();
         let (ring, in_force, local_status) =
             (self.membership.ring(), self.membership.in_force(), (self.local_status)());
-        // Without a ring, the last version of this node tells a founder which members are up to date.
+        // Without a ring, this node's last version tells the bootstrapping process which members are up to date.
         let earlier =
             self.earlier.as_ref().filter(|_| ring.is_none()).map(|earlier| earlier.snapshot.version());
         let version = self.membership.version().max(earlier.unwrap_or_default());

@@ -1,4 +1,4 @@
-//! Founds a ring: writes the first membership, when no living process belongs to a ring with a writer.
+//! Bootstraps a ring: writes the first membership when no live process belongs to a ring with a leader.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -18,28 +18,27 @@ use crate::join::writer::observation::Statuses;
 use crate::join::writer::state::{Founding, WriterState};
 use crate::join::writer::{ACTIVE_PAUSE, Writer};
 
-/// Waiting time before founding, in which the members of an existing ring can be heard. They call lost members every
-/// second.
+/// Minimum wait before bootstrapping, to hear from an existing ring. Its members contact lost members every second.
 const MIN_WAIT: Duration = Duration::from_secs(3);
-/// Waiting time if some processes belong to a ring: its writer should ask this process to follow, which it does every
-/// second. The same if some do not respond.
+/// The wait if some processes do not respond, or belong to a ring, whose leader should contact this process within a
+/// second.
 const MIN_WAIT_FOR_WRITER: Duration = Duration::from_secs(10);
 
-/// After this time without a request to follow, no process at the addresses to join from considers itself the founder.
+/// After this long without a request to follow, this process assumes that no seed is bootstrapping a ring.
 const FOUNDER_SILENCE: Duration = Duration::from_secs(5);
 
-/// The living processes at the addresses to join from.
+/// The live processes at seed addresses.
 pub(super) fn at_seeds<'a>(alive: &'a [Process], seeds: &Seeds) -> impl Iterator<Item = &'a Process> {
     alive.iter().filter(|process| seeds.addresses.contains(&process.address))
 }
 
-/// The id of the process that founds the ring: of those at the addresses to join from, the first by name.
+/// The id of the process that bootstraps the ring: the live seed whose name sorts first.
 pub(super) fn founder<'a>(alive: &'a [Process], seeds: &Seeds) -> Option<&'a u64> {
     let first = at_seeds(alive, seeds).min_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
     first.map(|process| &process.id)
 }
 
-/// The last membership that a node knew before it restarted, from its file.
+/// The last membership that a node recorded before it restarted.
 #[derive(Clone, Debug)]
 pub struct EarlierRing {
     /// The membership.
@@ -49,22 +48,23 @@ pub struct EarlierRing {
 }
 
 impl Writer {
-    /// False while the ring of this node before its restart may go on without it. A second one would accept changes
+    /// False while this node's ring from before its restart may still be running. A second ring would accept writes
     /// that are lost when the two meet.
     pub(super) fn may_begin(&self, alive: &[Process]) -> bool {
         self.silent_ring(alive).is_none()
     }
 
-    /// The ring of this node before its restart, while most of its members may still run, but do not respond.
+    /// This node's ring from before its restart, while most of its members are unresponsive but may still be running.
     pub(super) fn silent_ring(&self, alive: &[Process]) -> Option<&EarlierRing> {
         let earlier = self.earlier.as_ref().filter(|_| self.membership.in_force().is_none())?;
         (!has_lost_majority(&earlier.snapshot, |member| has_ended(member, alive))).then_some(earlier)
     }
 
-    /// The addresses whose processes may found a ring: those to join from.
+    /// The addresses whose processes may bootstrap a ring: the seeds.
     ///
-    /// Processes that list only each other would all wait for another founder. So this one adds itself if most of them
-    /// are alive, and none has asked it to follow for some time. If their lists do not name it, they do not follow it.
+    /// Processes that list only each other would all wait for someone else to bootstrap. This process therefore adds
+    /// itself if most seeds are alive and none has asked it to follow for a while. They do not follow it unless their
+    /// own lists include it.
     pub(super) fn founding_seeds(&self, alive: &[Process]) -> Seeds {
         let seeds = self.seeds.borrow().clone();
         let mut with_me = seeds.clone();
@@ -75,11 +75,11 @@ impl Writer {
         if seeds.count() > 0 && are_most_alive && !is_asked { with_me } else { seeds }
     }
 
-    /// The uids of the processes that begin as Joining in a ring after an earlier one, and so drop their entries. The
-    /// others own keys at once, and keep their groups without a loader.
+    /// The uids of the processes that start as Joining when a ring replaces an earlier one, and so drop their entries.
+    /// The others own keys immediately and keep their key-value groups.
     ///
-    /// A process that lacks the last membership of the earlier ring was cut off, and would bring back old values. If
-    /// that is the founder, all begin as Joining: processes follow only the first owner.
+    /// A process that lacks the earlier ring's last membership was partitioned, and would bring back old values. If
+    /// that is the bootstrapping process, all start as Joining, because processes follow only the first owner.
     pub(super) fn outdated(&self, statuses: &Statuses) -> HashSet<String> {
         let version = |status: &FollowResponse| convert::version(status.version.as_ref());
         let last = statuses.values().map(version).max().unwrap_or_default();
@@ -91,8 +91,8 @@ impl Writer {
         statuses.iter().filter(|(uid, status)| is_outdated(uid, status)).map(|(uid, _)| uid.clone()).collect()
     }
 
-    /// Asks all processes to follow, and writes the first membership once most of the addresses to join from follow,
-    /// and no ring with a writer has been heard of. Returns the pause until the next round.
+    /// Asks all processes to follow, and writes the first membership once a majority of the seeds follow and no ring
+    /// with a leader has been seen. Returns the pause until the next round.
     pub(super) async fn found_ring(&self, alive: &[Process], state: &mut WriterState) -> Duration {
         self.request_followers(None, alive, state).await;
         let seeds = self.founding_seeds(alive);
@@ -109,7 +109,8 @@ impl Writer {
         };
         let founding = state.founding.get_or_insert_with(new_founding).clone();
         let is_ring_known = state.statuses.values().any(|status| !status.cluster_uid.is_empty());
-        // A process that is not in the first membership drops its entries, which may be the only ones that are left.
+        // A process that is missing from the first membership drops its entries, which may be the last remaining
+        // copies.
         let is_one_late = !alive.iter().all(|process| state.statuses.contains_key(&process.uid()));
         if founding.since.elapsed()
             < if is_ring_known || is_one_late { MIN_WAIT_FOR_WRITER } else { MIN_WAIT }

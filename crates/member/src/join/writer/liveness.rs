@@ -1,4 +1,4 @@
-//! Determines which members are alive, and whether a ring has ended because no writer can get a majority any more.
+//! Determines which members are alive, and whether a ring has permanently lost its quorum.
 
 use crate::join::gossip::process::Process;
 use groupcache_control::writer;
@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use crate::join::writer::{ACTIVE_PAUSE, Writer};
 
 impl Writer {
-    /// Leaves the ring if it has ended.
+    /// Leaves the ring if it has permanently lost its quorum.
     pub(super) fn leave_if_over(&self, ring: &Snapshot, alive: &[Process]) -> bool {
         let is_over = writer::has_lost_majority(ring, |member| has_ended(member, alive));
         if is_over {
@@ -20,8 +20,8 @@ impl Writer {
         is_over
     }
 
-    /// Waits until the others can change the ring without this process, which is leaving. While it is the only grantor
-    /// of a membership that binds, they would wait for it forever.
+    /// Waits until the others have a quorum without this process, which is leaving. If it left while it is the only
+    /// voter of a membership in effect, they would wait for it forever.
     pub async fn wait_until_dispensable(&self) {
         while let Some(ring) = self.membership.ring() {
             let (alive, me) = (self.alive.borrow().clone(), self.me.uid());
@@ -40,14 +40,14 @@ pub(super) fn is_alive(member: &Member, alive: &[Process]) -> bool {
     alive.iter().any(|process| process.uid() == member.pod_uid)
 }
 
-/// True if the member's process counts as ended, because another one has its name or its address. A silent process may
-/// only be cut off.
+/// Whether the member's process counts as terminated, because another process has taken its name or address. An
+/// unresponsive process may only be partitioned.
 pub(super) fn has_ended(member: &Member, alive: &[Process]) -> bool {
     let has_successor = alive.iter().any(|process| process.name == member.name);
     !is_alive(member, alive) && (has_successor || is_address_taken(member, alive))
 }
 
-/// True if another process is at the member's address: only one at a time can listen there.
+/// Whether another process listens at the member's address, which only one can do at a time.
 pub(super) fn is_address_taken(member: &Member, alive: &[Process]) -> bool {
     !is_alive(member, alive) && alive.iter().any(|process| process.address.to_string() == member.address)
 }

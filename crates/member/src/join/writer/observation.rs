@@ -1,4 +1,4 @@
-//! Converts what a writer knows about the other processes into the input of `groupcache-control`.
+//! Converts what a leader knows about the other processes into the input of `groupcache-control`.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -17,13 +17,13 @@ use tokio::time::Instant;
 use crate::join::writer::liveness::{has_ended, is_address_taken, is_alive};
 use crate::membership::check_name;
 
-/// How long a silent member stays in the ring, so that a short silence does not move keys to other owners.
+/// How long an unresponsive member stays in the ring, so that a brief outage does not trigger rebalancing.
 const LOST_AFTER: Duration = Duration::from_secs(2);
 
 /// The last status of the processes, by uid.
 pub(super) type Statuses = HashMap<String, FollowResponse>;
 
-/// The processes that should be members of the ring, including silent members that may return.
+/// The processes that should be members of the ring, including unresponsive members that may return.
 pub(super) fn endpoints(
     ring: &str,
     ledger: Option<&Ledger>,
@@ -43,15 +43,15 @@ pub(super) fn endpoints(
         if !is_member(&uid) && !is_free {
             continue;
         }
-        // With an invalid name in it, no further membership could be written.
+        // An invalid name would make every later membership invalid.
         if let Err(fault) = check_name(&process.name) {
             if log_limiter.is_due(&uid) {
                 tracing::warn!(address = %process.address, %fault, "a process cannot become a member because of its name: give it another one");
             }
             continue;
         }
-        // If two living processes have the same name, the present member stays, else the first one joins. The other
-        // never joins.
+        // If two live processes have the same name, the current member stays, else the first one joins. The other never
+        // joins.
         if let Some(same) = endpoints.iter_mut().find(|endpoint| endpoint.name == process.name) {
             if log_limiter.is_due((&uid, &same.pod_uid)) {
                 tracing::warn!(name = process.name, address = %process.address, other = same.address, "two processes have the same name, and only one of them can be a member: give each its own name");
@@ -74,8 +74,8 @@ pub(super) fn endpoints(
     let lost = members.iter().filter(|member| !is_alive(member, alive) && member.state != State::Draining);
     for member in lost.filter(|member| !is_address_taken(member, alive)) {
         let since = *silent.entry(member.pod_uid.clone()).or_insert(now);
-        // Removes reach one process of each name. So a process with this name joins only when the silent one, which may
-        // be cut off, has no grants to serve copies any more.
+        // Removes reach only one process per name. A successor therefore joins only after the lease of the unresponsive
+        // process, which may just be partitioned, has expired.
         let has_successor = endpoints.iter().any(|endpoint| endpoint.name == member.name);
         let idle_timeout =
             if has_successor { ledger.map_or(LOST_AFTER, |l| l.longest_bound) } else { LOST_AFTER };
@@ -94,7 +94,7 @@ pub(super) fn endpoints(
     endpoints
 }
 
-/// The snapshots that the processes of this ring have in force.
+/// The snapshots that the processes of this ring have adopted.
 pub(super) fn reports(ring: &str, statuses: &Statuses) -> HashMap<String, Report> {
     let report = |status: &FollowResponse| {
         let applied = Applied {
@@ -111,7 +111,8 @@ pub(super) fn reports(ring: &str, statuses: &Statuses) -> HashMap<String, Report
     statuses.iter().map(|(uid, status)| (uid.clone(), report(status))).collect()
 }
 
-/// The uids of all processes that may still act as members. That includes silent ones, which may only be cut off.
+/// The uids of all processes that may still act as members. That includes unresponsive ones, which may only be
+/// partitioned.
 pub(super) fn acting(ledger: Option<&Ledger>, alive: &[Process]) -> HashSet<String> {
     let living = alive.iter().map(Process::uid);
     let Some(ledger) = ledger else { return living.collect() };
@@ -124,8 +125,8 @@ pub(super) fn acting(ledger: Option<&Ledger>, alive: &[Process]) -> HashSet<Stri
     acting.chain(living).collect()
 }
 
-/// The new configuration, if more than half of the processes with their own file want the same one. For the first
-/// membership, the most wanted one is enough.
+/// The new configuration, if a majority of the processes with a configuration file agree on it. For the first
+/// membership, the most common one suffices.
 pub(super) fn configuration(is_first: bool, statuses: &Statuses) -> Option<Configuration> {
     let with_file = statuses.values().filter(|status| status.configured).count();
     let mut wanted: HashMap<Vec<u8>, usize> = HashMap::new();
@@ -137,8 +138,8 @@ pub(super) fn configuration(is_first: bool, statuses: &Statuses) -> Option<Confi
     is_enough.then(|| Configuration::decode(&*bytes).ok()).flatten()
 }
 
-/// The lowest epoch in which all processes could follow this writer. It is higher than those of all memberships and
-/// other writers, unless the writer already has the `present` epoch; 0: it has none.
+/// The lowest epoch in which all processes could follow this leader. It is above those of all memberships and other
+/// leaders, unless this leader already holds the `present` epoch (0 if it has none).
 pub(super) fn free_epoch(writer: &str, present: u64, statuses: &Statuses) -> u64 {
     let epochs = statuses.values().map(|status| {
         let known = status.epoch.max(convert::version(status.version.as_ref()).epoch);

@@ -1,4 +1,4 @@
-//! Delays the readiness of this process until its ring counts it as an owner, and can lose another member.
+//! Delays readiness until this process is an owner and the ring can tolerate the loss of another member.
 //!
 //! A rolling restart stops the next member as soon as this one is ready.
 
@@ -20,8 +20,9 @@ const FIRST_WARNING: Duration = Duration::from_secs(20);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 impl Writer {
-    /// Meets the condition once the ring counts this process and can lose another one. It holds for as long as the ring
-    /// counts the process: if a ring is in trouble, callers need the members that are left. The trouble is a remark.
+    /// Meets the condition once this process is an owner and the ring can tolerate the loss of another member. It then
+    /// stays met for as long as the process is in the ring, because callers need the remaining members of a degraded
+    /// ring. The degradation is reported as a remark.
     pub async fn update_readiness(&self, condition: Condition) {
         let mut in_force = self.membership.subscribe();
         loop {
@@ -41,14 +42,14 @@ impl Writer {
         }
     }
 
-    /// True if the ring has gone on without this process, which was paused or cut off.
+    /// Whether the ring has moved on without this process while it was paused or partitioned.
     fn must_join_again(&self) -> bool {
         self.membership.ring().is_some_and(|ring| {
             !ring.view.may_keep() && ring.view.snapshot().members().iter().any(|m| m.state == State::Active)
         })
     }
 
-    /// Why there is no majority that could begin or change a ring; `None` if there is one.
+    /// Why there is no quorum to bootstrap or change a ring; `None` if there is one.
     fn missing_majority(&self) -> Option<String> {
         let alive = self.alive.borrow().clone();
         let Some(ring) = self.membership.ring() else { return Some(self.missing_ring(&alive)) };
@@ -73,7 +74,7 @@ impl Writer {
         (!is_ready).then(|| "the ring is changing, and could not lose another member yet".to_owned())
     }
 
-    /// How many processes do not respond, although the ring needs some of them to begin or to change; 0 if it can.
+    /// The number of unresponsive processes, while the ring lacks a quorum to bootstrap or change; otherwise 0.
     #[must_use]
     pub fn missing_processes(&self) -> usize {
         let alive = self.alive.borrow().clone();

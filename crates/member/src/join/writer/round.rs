@@ -1,4 +1,4 @@
-//! One round of the writer: it asks all living processes to follow it, and writes the next membership.
+//! One round of the leader: it asks all live processes to follow it, and writes the next membership.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::join::writer::state::WriterState;
 use crate::join::writer::{ACTIVE_PAUSE, IDLE_PAUSE, Writer};
 use crate::membership::{Outcome, SnapshotInForce};
 
-/// How long a majority may be missing before a warning: after a crash, the ring needs some seconds.
+/// How long a quorum may be missing before a warning. A ring needs a few seconds to recover from a crash.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
 impl Writer {
@@ -40,12 +40,12 @@ impl Writer {
         let me = self.me.uid();
         let writer = writer(&ledger.snapshot, |member| is_alive(member, alive));
         if ledger.version() > current.version() && writer.is_none_or(|writer| writer.pod_uid != me) {
-            // Since that version another process is the writer. Asking for a higher epoch again would only delay it.
+            // As of that version, another process is the leader. Asking for a higher epoch again would only delay it.
             state.later = Some(ledger.snapshot);
             return ACTIVE_PAUSE;
         }
-        // An earlier membership may have settled, but its only grantor has died before that could be written. If
-        // that grantor was the writer, it has never reported its version, but it has sent it.
+        // A previous membership may have settled, but its only voter died before that was written. If that voter was
+        // the leader, it never reported its version, but having sent it proves that it adopted it.
         if let Some((uid, version)) = &self.following.lock().last_sent {
             state.settling.note(uid, *version);
         }
@@ -63,8 +63,8 @@ impl Writer {
         let known = ObservedVersions {
             status: Version::new(state.epoch - 1, 1),
             written: state.written(),
-            // A new writer must write the membership again: its followers refuse the one of an earlier epoch, and some
-            // may not have it.
+            // A new leader must rewrite the membership: its followers reject snapshots of earlier epochs, and some may
+            // not have it.
             recovered: state.written() != Some(ledger.version()),
             ..ObservedVersions::default()
         };
@@ -86,7 +86,7 @@ impl Writer {
         );
     }
 
-    /// Asks all living processes to follow this one in its epoch. If necessary, it first chooses a higher one.
+    /// Asks all live processes to follow this one in its epoch. If necessary, it first chooses a higher one.
     pub(super) async fn request_followers(
         &self,
         newest: Option<&SignedSnapshot>,
@@ -101,7 +101,7 @@ impl Writer {
         if free > state.epoch || !self.try_follow(state.epoch, &uid) {
             state.epoch = free;
             if !self.try_follow(state.epoch, &uid) {
-                // This process has just begun to follow another writer: the next round uses a higher epoch.
+                // This process has just begun to follow another leader: the next round uses a higher epoch.
                 return;
             }
         }
@@ -131,7 +131,7 @@ impl Writer {
         state.statuses.insert(uid, self.status(true, Vec::new()));
     }
 
-    /// The newest membership that any process of this ring has in force. It may be newer than that of a new writer.
+    /// The newest membership that any process of this ring has adopted. It may be newer than a new leader's own.
     async fn newest_membership(
         &self,
         ring: &SnapshotInForce,
@@ -188,7 +188,7 @@ impl Writer {
             endpoints: &endpoints,
             reports: &observation::reports(&cluster_uid, &state.statuses),
             alive: &observation::acting(ledger.as_ref(), alive),
-            // There is no desired number of members, so none is surplus.
+            // There is no desired number of members, so none is excess.
             replicas: usize::MAX,
             staying: usize::MAX,
             third_owner_early,

@@ -1,4 +1,4 @@
-//! The state of a writer between two rounds.
+//! The state of a leader between two rounds.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,15 +12,14 @@ use tokio::time::Instant;
 
 use crate::join::writer::observation::Statuses;
 
-/// A ring that is being founded.
+/// A ring that is being bootstrapped.
 #[derive(Clone, Debug)]
 pub(super) struct Founding {
     pub(super) since: Instant,
     pub(super) cluster_uid: String,
 }
 
-/// The state of a writer between two rounds. A new writer starts without it, and must therefore wait for some time
-/// limits again.
+/// The leader's state between rounds. A new leader starts without it, which restarts some timers.
 #[derive(Default)]
 pub(super) struct WriterState {
     /// The epoch in which this process writes; 0: not chosen yet.
@@ -32,13 +31,13 @@ pub(super) struct WriterState {
     pub(super) ledger: Option<Ledger>,
     pub(super) settling: SettlementTracker,
     pub(super) holds: RosterTimers,
-    /// When members became silent, by uid.
+    /// When members became unresponsive, by uid.
     pub(super) silent: HashMap<String, Instant>,
-    /// A newer membership than that of this process, which another one has in force.
+    /// A membership newer than this process's, which another process has adopted.
     pub(super) later: Option<Snapshot>,
-    /// Since when too few members follow this writer.
+    /// When this leader lost its majority.
     pub(super) blocked_since: Option<Instant>,
-    /// The first version of the present members, and since when this writer knows it.
+    /// The first version of the current members, and when this leader learned of it.
     pub(super) members_since: Option<(Version, Instant)>,
 }
 
@@ -51,31 +50,31 @@ impl WriterState {
         later.unwrap_or(in_force)
     }
 
-    /// True once the members have been the same for a purge timeout. Before that a new process may not peek at other
-    /// nodes' entries (K4), so as an owner it would load its keys again.
+    /// Whether the members have been stable for one purge timeout. Until then a new process may not peek at other
+    /// nodes' entries (K4), so as an owner it would reload its keys.
     pub(super) fn are_first_windows_closed(&mut self, ledger: &Ledger, now: Instant) -> bool {
         let known = self.members_since.filter(|(version, _)| *version == ledger.membership_since);
         let (_, since) = *self.members_since.insert(known.unwrap_or((ledger.membership_since, now)));
         now >= since + Duration::from_millis(ledger.configuration.purge_timeout_ms)
     }
 
-    /// True if this process has written that version.
+    /// Whether this process has written that version.
     pub(super) fn wrote(&self, version: Version) -> bool {
         self.ledger.as_ref().is_some_and(|ledger| ledger.version() == version)
     }
 
-    /// The version that this process has written last in the present epoch.
+    /// The version that this process has written last in the current epoch.
     pub(super) fn written(&self) -> Option<Version> {
         self.ledger.as_ref().map(Ledger::version).filter(|version| version.epoch == self.epoch)
     }
 
-    /// True if the process follows `writer` in the present epoch. Promises of earlier epochs do not count.
+    /// Whether the process follows `writer` in the current epoch. Promises of earlier epochs do not count.
     pub(super) fn is_followed_by(&self, uid: &str, writer: &str) -> bool {
         let status = self.statuses.get(uid);
         status.is_some_and(|status| status.follows && status.epoch == self.epoch && status.writer == writer)
     }
 
-    /// True if the member has this version, or a later one.
+    /// Whether the member has this version, or a later one.
     pub(super) fn has(&self, member: &Member, version: Version) -> bool {
         let status = self.statuses.get(&member.pod_uid);
         status.is_some_and(|status| convert::version(status.version.as_ref()) >= version)
@@ -88,8 +87,7 @@ mod tests {
 
     use super::*;
 
-    /// Catches: a writer that counts promises of an earlier epoch, although another process may write in this
-    /// one.
+    /// Catches: a leader that counts promises of an earlier epoch, although another process may write in this one.
     #[test]
     fn only_promises_of_this_epoch_to_this_writer_count() {
         let status = |epoch, writer: &str| FollowResponse {

@@ -36,7 +36,7 @@ async fn fifty_processes_join_from_one_address_and_five_crash() {
     assert!(datagrams <= 20, "{datagrams}");
 }
 
-/// Catches: a process that founds a ring because it is the only one at an address to join from.
+/// Catches: a process that bootstraps a ring because it is the only seed.
 #[tokio::test(start_paused = true)]
 async fn a_restarted_process_at_the_address_to_join_from_rejoins_its_ring() {
     let mut network = Network::new(2, &[0]);
@@ -53,7 +53,7 @@ async fn a_restarted_process_at_the_address_to_join_from_rejoins_its_ring() {
     }
 }
 
-/// Catches: a second ring, which accepts changes that are lost when the two meet.
+/// Catches: a second ring, which accepts writes that are lost when the two meet.
 #[tokio::test(start_paused = true)]
 async fn a_process_that_restarts_while_the_others_hang_waits_for_them() {
     let mut network = Network::new(12, &[0]);
@@ -68,7 +68,7 @@ async fn a_process_that_restarts_while_the_others_hang_waits_for_them() {
     network.cut_off(&[]);
     network.becomes_one_ring(0..3).await;
     assert_eq!(network.ring(0).unwrap().cluster_uid(), uid);
-    // If all have restarted, none of the former ones can go on.
+    // If all have restarted, none of their predecessors can still be running.
     (0..3).for_each(|port| network.kill(port));
     (0..3).for_each(|port| network.start(port));
     network.becomes_one_ring(0..3).await;
@@ -105,7 +105,7 @@ async fn a_minority_writes_nothing_and_rejoins_when_the_network_heals() {
     network.becomes_one_ring(0..5).await;
 }
 
-/// Catches: a member that waits forever for the only grantor, whose process has ended.
+/// Catches: a member that waits forever for the only voter, whose process has ended.
 #[tokio::test(start_paused = true)]
 async fn a_ring_without_its_majority_is_replaced_by_a_new_one() {
     let mut network = Network::new(4, &[0, 1]);
@@ -120,7 +120,7 @@ async fn a_ring_without_its_majority_is_replaced_by_a_new_one() {
     assert!(network.ring(1).unwrap().version() > before.version());
 }
 
-/// Catches: a process that ignores the names it cannot resolve, and founds its own ring.
+/// Catches: a process that ignores the names it cannot resolve, and bootstraps its own ring.
 #[tokio::test(start_paused = true)]
 async fn a_process_that_cannot_resolve_the_others_founds_no_ring() {
     let mut network = Network::new(8, &[0]);
@@ -130,7 +130,7 @@ async fn a_process_that_cannot_resolve_the_others_founds_no_ring() {
     assert!(network.ring(0).is_none());
 }
 
-/// Catches: a writer without pauses after the end of the gossip. This test would then never end.
+/// Catches: a leader without pauses after the end of the gossip. This test would then never end.
 #[tokio::test(start_paused = true)]
 async fn a_writer_pauses_between_rounds_after_the_end_of_the_gossip() {
     let mut network = Network::new(9, &[0]);
@@ -145,11 +145,11 @@ async fn a_writer_pauses_between_rounds_after_the_end_of_the_gossip() {
 async fn two_rings_that_meet_become_one() {
     let mut network = Network::new(5, &[0, 1]);
     network.cut_off(&[1, 3]);
-    // Each side reaches only half of the addresses to join from, so none founds a ring.
+    // Each side reaches only half of the seeds, so neither bootstraps a ring.
     (0..5).for_each(|port| network.start(port));
     sleep(SECOND * 20).await;
     assert!((0..5).all(|port| network.ring(port).is_none()));
-    // Two rings, founded while the network was split.
+    // Two rings, bootstrapped while the network was split.
     let mut network = Network::new(6, &[0]);
     network.start(0);
     network.becomes_one_ring([0]).await;
@@ -162,7 +162,7 @@ async fn two_rings_that_meet_become_one() {
     network.becomes_one_ring(0..4).await;
 }
 
-/// Catches: a member that waits forever for others that have left in order.
+/// Catches: a member that waits forever for others that have left gracefully.
 #[tokio::test(start_paused = true)]
 async fn the_last_member_goes_on_after_all_others_have_left() {
     let mut network = Network::new(10, &[0, 1, 2]);
@@ -174,7 +174,7 @@ async fn the_last_member_goes_on_after_all_others_have_left() {
     assert!(took <= SECOND * 10, "{took:?}");
 }
 
-/// Catches: processes that all wait for another one to found the ring, because no list names its own process.
+/// Catches: processes that all wait for another to bootstrap the ring, because none lists itself as a seed.
 #[tokio::test(start_paused = true)]
 async fn processes_that_list_only_each_other_become_one_ring() {
     for count in 2..5 {
@@ -203,7 +203,7 @@ async fn a_second_process_with_the_same_name_does_not_join() {
     network.becomes_one_ring([0, 2, 9]).await;
 }
 
-/// Catches: a Remove that reaches only the new process of a name, while the former one still serves copies elsewhere.
+/// Catches: a Remove that reaches only the new process of a name while its predecessor still serves from its cache.
 #[tokio::test(start_paused = true)]
 async fn a_silent_process_is_replaced_only_when_its_grants_have_run_out() {
     let mut network = Network::new(14, &[0]);
@@ -220,11 +220,11 @@ async fn a_silent_process_is_replaced_only_when_its_grants_have_run_out() {
     network.becomes_one_ring([0, 2, 9]).await;
 }
 
-/// Random crashes, restarts and network splits: no version ever has two contents, and in the end there is one ring. For
-/// more seeds: `SEEDS=1000 cargo test -p groupcache-member --lib rings_survive`.
+/// Random crashes, restarts and partitions: no version ever has two contents, and one ring remains at the end. For more
+/// seeds: `SEEDS=1000 cargo test -p groupcache-member --lib rings_survive`.
 #[tokio::test(start_paused = true)]
 async fn rings_survive_whatever_happens_to_a_minority() {
-    // With the three last seeds, processes once waited for each other forever.
+    // The last three seeds are regression cases for a deadlock between processes.
     let seeds = std::env::var("SEEDS").map_or(20, |seeds| seeds.parse().expect("a number of seeds"));
     for seed in (0..seeds).chain([79, 344, 466]) {
         let mut random = StdRng::seed_from_u64(seed);

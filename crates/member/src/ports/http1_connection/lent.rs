@@ -1,4 +1,4 @@
-//! Lends a connection to hyper for one plain request.
+//! Falls back to hyper for one plain request, and then returns the connection to the fast path.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
@@ -44,14 +44,14 @@ pub(super) async fn answer(
     if let Some(result) = ended.await {
         result?;
     } else {
-        // The head of the response is made, so this adds no `Connection: close`. hyper sends the rest, and ends.
+        // The response head is already built, so this adds no `Connection: close`. hyper sends the rest and returns.
         http.as_mut().graceful_shutdown();
         http.await?;
     }
     Ok(stays_open.get() == Some(&true))
 }
 
-/// A stream of which hyper reads one request, and which it does not close.
+/// A borrowed stream from which hyper reads exactly one request, and which it cannot close.
 struct Lent<'a> {
     stream: &'a mut PeekedStream,
     /// The bytes of the request that hyper has not read.
@@ -71,7 +71,7 @@ impl AsyncRead for Lent<'_> {
             self.unread -= count;
             return Poll::Ready(Ok(()));
         }
-        // hyper learns that the client has left, and ends the call. A further request is kept from it.
+        // Pass on EOF, so that hyper cancels the call when the client leaves. Hide any pipelined request from it.
         if self.stream.peeked().is_empty() && ready!(self.stream.poll_peek(cx))? == 0 {
             return Poll::Ready(Ok(()));
         }

@@ -17,7 +17,7 @@ pub(super) struct TrackedBody {
     pub(super) inner: Body,
     pub(super) unsent: UnsentResponses,
     pub(super) progress: Option<Arc<SendProgress>>,
-    /// Permits of the answers in the next frames.
+    /// Permits of the responses in the next frames.
     pub(super) attached: Option<AttachedPermits>,
     pub(super) call: Option<RunningCall>,
     /// The rest of the frame that is being sent.
@@ -71,7 +71,7 @@ impl http_body::Body for TrackedBody {
         };
         let permits = self.attached.as_ref().map(AttachedPermits::take).unwrap_or_default();
         if !permits.is_empty() {
-            // This frame contains all answers that were added since the last one.
+            // This frame contains all responses that were added since the last one.
             self.progress = Some(self.unsent.start_sending(permits));
         }
         Poll::Ready(Some(Ok(match frame.into_data() {

@@ -1,4 +1,4 @@
-//! The memory of values that wait for the other values of their call, or for the permit to send them.
+//! Memory accounting for values that wait for the rest of their call, or for a permit to be sent.
 
 use futures::FutureExt;
 use groupcache_group::group::{Answer, ValueBudget};
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::memory::{ByteBudget, Reserved};
 use crate::ports::outgoing::{PermitTimeout, SMALL_BYTES, SendPermit, UnsentResponses};
 
-/// Memory for the values that one call buffers; released when dropped.
+/// A reservation for the values that one call buffers, released when dropped.
 #[derive(Debug)]
 pub struct BufferReservation {
     budget: ByteBudget,
@@ -26,7 +26,7 @@ impl BufferReservation {
         fits
     }
 
-    /// True if values were dropped for lack of memory.
+    /// Whether values were dropped for lack of memory.
     pub fn is_full(&self) -> bool {
         self.is_full
     }
@@ -38,7 +38,7 @@ impl ValueBudget for &mut BufferReservation {
     }
 }
 
-/// An answer that waits for the permit to send it.
+/// A response that waits for the permit to send it.
 pub trait Sendable {
     /// Bytes of the values in it.
     fn value_bytes(&self) -> usize;
@@ -62,14 +62,14 @@ impl Sendable for Reply {
 }
 
 impl UnsentResponses {
-    /// Memory for the values of one call, up to `max_bytes`.
+    /// Creates a reservation for the values of one call, which can grow to `max_bytes`.
     pub fn buffer_reservation(&self, max_bytes: usize) -> BufferReservation {
         let budget = self.shared.outgoing.buffered.clone();
         BufferReservation { budget, reserved: Reserved::default(), max_bytes, is_full: false }
     }
 
-    /// Waits for the permit to send an answer. If there is no memory to keep the answer meanwhile, it is dropped and
-    /// requested `again` once there is a permit: most values are cached by then.
+    /// Waits for a permit to send a response. If there is no memory to hold the response meanwhile, drops it and calls
+    /// `again` once the permit is granted; most values are cached by then.
     pub async fn reserve_for<T, A, E>(
         &self,
         mut answer: T,

@@ -1,8 +1,8 @@
-//! The memory of calls in progress, and of small answers that their client does not read.
+//! Memory accounting for calls in progress, and for small responses that the client has not read.
 //!
-//! One of them takes little, but each of some hundred clients may have more than a hundred. So a connection may always
-//! have a few calls in progress, and more only while a budget that all connections share has room. Any other call is
-//! refused before anything is done for it, so that the client can safely repeat it.
+//! Each takes little memory, but hundreds of clients can each have more than a hundred. A connection may therefore
+//! always have a few calls in progress, and more only within a shared budget. Other calls are rejected before any work
+//! is done, so the client can safely retry them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,11 +12,10 @@ use bytes::Bytes;
 use crate::memory::Reserved;
 use crate::ports::outgoing::{Outgoing, SendProgress, UnsentResponses};
 
-/// What a call counts as: its stream, its task, its request and a small answer.
+/// The memory charged per call: its stream, task, request and a small response.
 const CALL_BYTES: u64 = 16 << 10;
 
-/// Calls that a connection may have in progress without room in the budget: a few busy clients must not keep out all
-/// others.
+/// Calls that a connection may run even if the budget is exhausted, so that a few busy clients cannot starve the rest.
 const FREE_CALLS: usize = 2;
 
 /// A call in progress. Its memory counts until this is dropped.
@@ -27,7 +26,7 @@ pub(in crate::ports) struct RunningCall {
 }
 
 impl RunningCall {
-    /// The progress of the small answers, if this call takes room that others may need.
+    /// The progress of the small responses, if this call holds a reservation that others may need.
     pub(super) fn answer(&self) -> Option<Arc<SendProgress>> {
         (!self.room.is_empty()).then(|| self.unsent.small_progress())
     }
@@ -39,7 +38,7 @@ impl Drop for RunningCall {
     }
 }
 
-/// A small answer that waits until the client reads earlier ones. While there is one, the client is behind.
+/// A small response that waits for the client to read earlier ones. While one exists, the client is behind.
 #[derive(Debug)]
 pub(in crate::ports) struct HeldAnswer {
     unsent: UnsentResponses,
@@ -54,7 +53,7 @@ impl Drop for HeldAnswer {
     }
 }
 
-/// The data of a held answer; dropped when it is sent.
+/// The data of a held response; dropped when it is sent.
 struct HeldData {
     data: Bytes,
     _answer: HeldAnswer,
@@ -67,20 +66,20 @@ impl AsRef<[u8]> for HeldData {
 }
 
 impl Outgoing {
-    /// Bytes of the calls in progress for which their connections needed room.
+    /// Bytes reserved for calls in progress.
     #[must_use]
     pub fn running(&self) -> u64 {
         self.running.taken()
     }
 
-    /// True if the next call may have to be refused.
+    /// Whether the next call may have to be rejected.
     pub(super) fn lacks_call_room(&self) -> bool {
         self.running.free() < CALL_BYTES
     }
 }
 
 impl UnsentResponses {
-    /// Begins a call; `None` if there is no room for it.
+    /// Starts a call; `None` if the memory budget is exhausted.
     pub(in crate::ports) fn begin_call(&self) -> Option<RunningCall> {
         let before = self.shared.running.fetch_add(1, Ordering::Relaxed);
         let mut call = RunningCall { unsent: self.clone(), room: Reserved::default() };
@@ -88,7 +87,7 @@ impl UnsentResponses {
         fits.then_some(call)
     }
 
-    /// True while most of the room for calls is taken.
+    /// Whether more than half of the budget for calls is in use.
     pub(in crate::ports) fn is_crowded(&self) -> bool {
         let running = &self.shared.outgoing.running;
         running.taken() > running.free()
@@ -99,13 +98,13 @@ impl UnsentResponses {
         self.shared.held.load(Ordering::Relaxed) > 0
     }
 
-    /// Notes that an answer has to wait until the client reads. If it reads nothing for long, it loses its connection.
+    /// Records that a response must wait for the client to read. A client that stalls for too long is disconnected.
     pub(in crate::ports) fn hold(&self, call: Option<RunningCall>) -> HeldAnswer {
         self.shared.held.fetch_add(1, Ordering::Relaxed);
         HeldAnswer { unsent: self.clone(), progress: self.small_progress(), _call: call }
     }
 
-    /// The progress of all small answers that wait: those at the end of the line wait for the others.
+    /// The progress shared by all waiting small responses, because later ones queue behind earlier ones.
     fn small_progress(&self) -> Arc<SendProgress> {
         let mut shared = self.shared.small_progress.lock();
         shared.upgrade().unwrap_or_else(|| {
@@ -115,7 +114,7 @@ impl UnsentResponses {
         })
     }
 
-    /// The data of a small answer to a client that is behind. Its call counts until the data is sent.
+    /// The data of a small response to a client that is behind. Its call counts until the data is sent.
     pub(in crate::ports) fn hold_data(&self, data: Bytes, call: RunningCall) -> Bytes {
         Bytes::from_owner(HeldData { data, _answer: self.hold(Some(call)) })
     }

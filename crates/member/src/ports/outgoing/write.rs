@@ -1,4 +1,4 @@
-//! Writes responses to a connection without HTTP, piece by piece, so that a client that does not read is noticed.
+//! Writes responses to a connection without hyper, in chunks, so that a client that does not read is detected.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::ports::outgoing::{PIECE_BYTES, SMALL_BYTES, SendPermit, UnsentResponses};
 
 impl UnsentResponses {
-    /// Writes answers. Their permits are released once the operating system has taken all bytes.
+    /// Writes responses. Their permits are released once the operating system has taken all bytes.
     pub async fn write(
         &self,
         io: &mut (impl AsyncWrite + Unpin),

@@ -40,12 +40,12 @@ type Datagram = (Vec<u8>, SocketAddr);
 struct SharedNetwork {
     inboxes: HashMap<SocketAddr, mpsc::UnboundedSender<Datagram>>,
     writers: HashMap<SocketAddr, (String, Arc<Writer>)>,
-    /// These processes and all others do not reach each other.
+    /// These processes are partitioned from all others.
     cut_off: HashSet<SocketAddr>,
     /// This process answers no calls.
     stalled: Option<SocketAddr>,
     datagrams: u64,
-    /// All memberships that were in force at any process, by ring and version. No version may have two contents.
+    /// Every membership that any process has adopted, by ring and version. No version may have two contents.
     written: BTreeMap<(String, Version), Snapshot>,
 }
 
@@ -152,7 +152,7 @@ impl Network {
         self.nodes.remove(&port);
     }
 
-    /// Ends a process in order.
+    /// Stops a process gracefully.
     pub(super) async fn leave(&mut self, port: u16) {
         self.nodes[&port].draining.store(true, Ordering::Relaxed);
         let writer = Arc::clone(&self.shared.lock().writers[&at(port)].1);
@@ -168,7 +168,7 @@ impl Network {
         assert!(all.is_ok(), "{}", self.describe());
     }
 
-    /// Keeps a process from answering calls, or ends that. Its gossip goes on.
+    /// Stops a process from responding to calls, or resumes it. Its gossip continues.
     pub(super) fn stall(&mut self, port: Option<u16>) {
         self.shared.lock().stalled = port.map(at);
     }
@@ -185,7 +185,7 @@ impl Network {
         gossip.expect("it takes part").leave().await;
     }
 
-    /// Separates these processes from all others. Without ports, the network is whole again.
+    /// Partitions these processes from all others. An empty list heals the network.
     pub(super) fn cut_off(&mut self, ports: &[u16]) {
         self.shared.lock().cut_off = ports.iter().map(|port| at(*port)).collect();
     }
@@ -194,7 +194,7 @@ impl Network {
         self.shared.lock().datagrams
     }
 
-    /// The membership in force at a process. Also checks that no process had another one with the same version.
+    /// The current membership at a process. Also checks that no process had another one with the same version.
     pub(super) fn ring(&self, port: u16) -> Option<Snapshot> {
         let snapshot = self.nodes[&port].membership.in_force()?.view.snapshot().clone();
         let key = (snapshot.cluster_uid().to_owned(), snapshot.version());
@@ -204,7 +204,7 @@ impl Network {
         Some(snapshot)
     }
 
-    /// True if exactly these processes are the owners in one membership, which all of them have in force.
+    /// Whether exactly these processes are the owners in one membership that all of them have adopted.
     pub(super) fn is_one_ring(&self, ports: impl IntoIterator<Item = u16>) -> bool {
         let ports: Vec<u16> = ports.into_iter().collect();
         let Some(first) = self.ring(ports[0]) else { return false };
@@ -242,7 +242,7 @@ impl Network {
         self.nodes.iter().map(describe).collect::<Vec<_>>().join("\n")
     }
 
-    /// Waits until no earlier membership binds any more, so that the next process may end.
+    /// Waits until no previous membership is in effect, so that the next process may stop.
     pub(super) async fn settles(&self, port: u16) {
         while self.ring(port).is_none_or(|ring| !ring.previous_memberships().is_empty()) {
             sleep(Duration::from_millis(50)).await;
@@ -272,7 +272,7 @@ impl SharedNetwork {
         self.cut_off.contains(&from) == self.cut_off.contains(&to)
     }
 
-    /// True if a majority of the grantors of this process's ring still belong to it, and reach the process.
+    /// Whether a majority of the voters of this process's ring still belong to it, and reach the process.
     fn serves(&self, address: SocketAddr) -> bool {
         let ring = |writer: &Writer| Some(writer.membership.ring()?.view.snapshot().clone());
         let Some(mine) = self.writers.get(&address).and_then(|(_, writer)| ring(writer)) else {

@@ -45,8 +45,8 @@ async fn a_ring_that_is_ready_can_lose_any_member_after_any_restart() {
     }
 }
 
-/// Catches: a ring that depends on its only grantor until a membership has settled; a new writer that does not know
-/// which membership the former one had.
+/// Catches: a ring that depends on its only voter until a membership has settled; a new leader that does not know which
+/// membership the previous one had.
 #[tokio::test(start_paused = true)]
 async fn a_ring_goes_on_if_another_member_dies_three_seconds_after_a_restart() {
     for away in [1, 9, 20] {
@@ -64,7 +64,8 @@ async fn a_ring_goes_on_if_another_member_dies_three_seconds_after_a_restart() {
     }
 }
 
-/// Catches: a process that stays ready after the ring has gone on without it, so that the next one is stopped too soon.
+/// Catches: a process that stays ready after the ring has moved on without it, so that the next one is stopped too
+/// soon.
 #[tokio::test(start_paused = true)]
 async fn a_member_that_was_cut_off_is_ready_when_the_ring_can_lose_another_one() {
     for (returned, lost) in pairs() {
@@ -99,7 +100,7 @@ async fn keeps_entries(network: &mut Network, survivor: u16, meanwhile: impl Asy
     first.member(&network.nodes[&survivor].process.name).is_some_and(|member| member.state == State::Active)
 }
 
-/// Catches: a founder that begins without the process that has the only entries that are left.
+/// Catches: a ring that is bootstrapped without the process that holds the last remaining entries.
 #[tokio::test(start_paused = true)]
 async fn a_survivor_keeps_its_entries_in_a_new_ring_also_if_it_answers_late() {
     assert!(keeps_entries(&mut ring_of_three(16).await, 0, async |_| ()).await);
@@ -111,7 +112,7 @@ async fn a_survivor_keeps_its_entries_in_a_new_ring_also_if_it_answers_late() {
     assert!(keeps_entries(&mut ring_of_three(16).await, 2, stall).await);
 }
 
-/// Catches: a survivor that brings back the values that were removed while it was cut off.
+/// Catches: a survivor that brings back the values that were removed while it was partitioned.
 #[tokio::test(start_paused = true)]
 async fn a_survivor_that_the_former_ring_had_left_behind_drops_its_entries() {
     for survivor in [0, 2] {
