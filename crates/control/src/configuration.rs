@@ -111,7 +111,7 @@ pub fn settings(wire: &cluster::Configuration) -> Result<Settings, Vec<String>> 
         earlier::settings(wire)?
     } else {
         serde_json::from_str(&wire.settings).map_err(|error| {
-            vec![format!("this release does not know all of the settings: {error}; upgrade the node")]
+            vec![format!("this release does not support all of the settings: {error}; upgrade the node")]
         })?
     };
     settings.loaders.iter_mut().for_each(earlier::restore_kind);
@@ -145,7 +145,7 @@ pub fn certificate(loader: &Loader) -> Result<Option<ServerRequirements>, Vec<St
         (None, Some(template)) => match template.secured() {
             None => {
                 return Err(vec![format!(
-                    "loaders[{}].tls must stand beside grpc, or beside an http.url that begins with https://",
+                    "loaders[{}].tls requires grpc, or an http.url that starts with https://",
                     loader.name
                 )]);
             }
@@ -176,11 +176,11 @@ fn too_little_memory(settings: &Settings) -> Option<String> {
         return None;
     }
     let Some(limit) = settings.resources.as_ref().and_then(|resources| resources.limits.get("memory")) else {
-        return Some("resources.limits.memory must be set where there are groups".to_owned());
+        return Some("resources.limits.memory must be set when there are groups".to_owned());
     };
     let Some(limit) = limit.whole() else {
         return Some(format!(
-            "resources.limits.memory is {limit}; it must be an amount of bytes that a machine can have"
+            "resources.limits.memory is {limit}; it must be a valid number of bytes"
         ));
     };
     let percent = u128::from(settings.memory.cache_percent.unsigned_abs());
@@ -188,7 +188,7 @@ fn too_little_memory(settings: &Settings) -> Option<String> {
     let budgets = u128::from(settings.budgets());
     (budgets > share).then(|| {
         format!(
-            "groups[].maxBytes are {budgets} bytes together; memory.cachePercent ({percent}) of resources.limits.memory is {share}"
+            "groups[].maxBytes are {budgets} bytes in total; memory.cachePercent ({percent}) of resources.limits.memory is {share}"
         )
     })
 }

@@ -51,7 +51,7 @@ mod tests {
         assert!(rests(&settled, &done, Some(&done)));
         assert!(!rests(&settled, &done, None), "a node has not reported");
         assert!(!rests(&settled, &done, Some(&report(before, false))), "a node has the version before");
-        assert!(!rests(&settled, &done, Some(&report(V, true))), "a node is taking over");
+        assert!(!rests(&settled, &done, Some(&report(V, true))), "a node is receiving a handoff");
         assert!(!rests(&ledger(active, before), &done, Some(&done)), "the membership has not settled");
         assert!(!rests(&ledger([State::Active, State::Draining], V), &done, Some(&done)), "a node leaves");
         assert!(!rests(&ledger([State::Active, State::Joining], V), &done, Some(&done)), "a node joins");

@@ -41,7 +41,7 @@ pub fn size(values: &Values) -> usize {
     values.values().map(Vec::len).sum()
 }
 
-const TOO_LARGE: &str = "is too large: the values for all databases and loaders may have 1 MiB together, which is the most of a Secret";
+const TOO_LARGE: &str = "is too large: the values for all databases and loaders are limited to 1 MiB in total, the maximum size of a Secret";
 
 /// The desired values of a Secret, or why nodes cannot use them.
 fn read(wanted: &SecretUse<'_>, secret: Option<&Values>) -> Result<Values, String> {

@@ -79,10 +79,10 @@ impl Agreement {
     fn note_refusal(&self, node: &str, reason: &'static str) {
         if self.refusals.lock().insert(node.to_owned(), (reason, Instant::now())).is_none() {
             let advice = match reason {
-                SAME_NAME => "unless one of them is stopping, give each its own",
-                _ => "start all nodes with the same",
+                SAME_NAME => "unless one of them is stopping, give each a unique name",
+                _ => "start all nodes with the same members and configuration",
             };
-            tracing::warn!(node, "this node and another refuse each other's calls: {reason}; {advice}");
+            tracing::warn!(node, "this node and another reject each other's calls: {reason}; {advice}");
         }
     }
 
@@ -104,7 +104,7 @@ impl Agreement {
                 refused.map(|(name, (reason, _))| (name.as_str(), *reason)).unzip();
             match reasons.first() {
                 Some(reason) if names.len() * 2 >= members.len() => condition
-                    .unmet(format!("{} and this node refuse each other's calls: {reason}", names.join(", "))),
+                    .unmet(format!("{} and this node reject each other's calls: {reason}", names.join(", "))),
                 _ => condition.met(),
             }
             sleep(UPDATE_INTERVAL).await;

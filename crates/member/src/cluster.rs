@@ -145,7 +145,7 @@ impl ClusterServer {
     /// Encodes a reply as a response message.
     fn message_of<M: RequestMessage>(&self, reply: Reply) -> Result<M::Answer, Status> {
         let answer =
-            M::Request::answer(reply.answer).ok_or_else(|| Status::internal("an answer to another call"))?;
+            M::Request::answer(reply.answer).ok_or_else(|| Status::internal("unexpected response type"))?;
         Ok(M::new_answer(Reply { version: reply.version, answer }, self.now()))
     }
 

@@ -153,7 +153,7 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
     let budgets = settings.budgets();
     if budgets > group_bytes {
         faults.push(format!(
-            "groups[].maxBytes are {budgets} bytes together, but this node has only {group_bytes} bytes for groups: lower maxBytes or raise the memory limit"
+            "groups[].maxBytes are {budgets} bytes in total, but this node has only {group_bytes} bytes for groups: lower maxBytes or raise the memory limit"
         ));
     }
     let mut databases = HashMap::new();

@@ -28,7 +28,7 @@ pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
     while !leases.serves(leases.clock().now()) {
         if start.elapsed() >= leases.bound() * MAX_BOUNDS {
             tracing::warn!(
-                "ready, but still without grants to serve copies: every Get causes a load, and nothing is cached"
+                "ready, but still without a read lease: every Get causes a load, and nothing is cached"
             );
             break;
         }
@@ -61,7 +61,7 @@ mod tests {
         let longest = groups.leases().bound() * MAX_BOUNDS;
         sleep(2 * longest).await;
         groups.adopt(Arc::new(View::alone("a").unwrap()));
-        timeout(longest - CHECK_INTERVAL, readiness.ready()).await.expect_err("no grant has come");
+        timeout(longest - CHECK_INTERVAL, readiness.ready()).await.expect_err("no lease was granted");
         timeout(2 * CHECK_INTERVAL, readiness.ready()).await.expect("it has waited long enough");
         waiting.abort();
     }

@@ -26,7 +26,7 @@ const RING_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_cache_budget_bytes",
             &[("group", &[])],
-            "Bytes the group may hold at this node",
+            "Memory budget of the group on this node",
         ),
         |groups| {
             let groups = groups.all();
@@ -40,7 +40,7 @@ const RING_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_serving_copies",
             &[],
-            "1 while this node has grants to serve copies, else 0",
+            "1 while this node holds a read lease, otherwise 0",
         ),
         |groups| one(groups.leases().serves_now().into()),
     ),
@@ -48,21 +48,21 @@ const RING_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_barred_nodes",
             &[],
-            "Nodes that this one, as a grantor, bars from serving copies",
+            "Nodes that this voter has fenced (their read leases are not renewed)",
         ),
         |groups| one(groups.leases().fenced() as u64),
     ),
-    (Metric::read("groupcache_view_epoch", &[], "Epoch of the membership in force; 0: none"), |groups| {
+    (Metric::read("groupcache_view_epoch", &[], "Epoch of the current membership; 0 if there is none"), |groups| {
         one(groups.view().map_or(0, |view| view.version().epoch))
     }),
-    (Metric::read("groupcache_view_sequence", &[], "Sequence of the membership in force"), |groups| {
+    (Metric::read("groupcache_view_sequence", &[], "Sequence number of the current membership"), |groups| {
         one(groups.view().map_or(0, |view| view.version().sequence))
     }),
     (
         Metric::read(
             "groupcache_members",
             &[("state", &["joining", "active", "draining"])],
-            "Members in the membership in force",
+            "Members in the current membership",
         ),
         |groups| {
             let view = groups.view();
@@ -78,7 +78,7 @@ const RING_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_ring_hash",
             &[],
-            "Hash of the owners of keys, cut to 52 bits: nodes with different values disagree on owners",
+            "Hash of the ring, truncated to 52 bits: nodes with different values disagree on key ownership",
         ),
         |groups| one(groups.view().map_or(0, |view| view.ring_hash() >> (64 - EXACT_BITS))),
     ),

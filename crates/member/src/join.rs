@@ -86,16 +86,16 @@ impl Join {
         );
         for address in &addresses {
             let is_ipv6 = address.parse::<SocketAddr>().is_ok_and(|address| address.is_ipv6());
-            ensure!(!is_ipv6, "the address to join from, {address}, is not an IPv4 address: {ONLY_IPV4}");
+            ensure!(!is_ipv6, "the seed address {address} is not an IPv4 address: {ONLY_IPV4}");
             let port = address
                 .rsplit_once(':')
                 .and_then(|(host, port)| port.parse::<u16>().ok().filter(|_| !host.is_empty()));
             ensure!(
                 port.is_some_and(|port| port > 0),
-                "the address to join from, {address:?}, is not HOST:PORT"
+                "the seed address {address:?} is not HOST:PORT"
             );
         }
-        ensure!(!addresses.is_empty(), "there is no address to join from");
+        ensure!(!addresses.is_empty(), "no seed address was given");
         Ok(Join { addresses, key: key.as_bytes().into(), configuration, ring_file: None })
     }
 }
@@ -133,7 +133,7 @@ impl PendingJoin {
             |other: &String| other.parse::<SocketAddr>().is_err() && !other.starts_with("localhost:");
         let is_guessed = advertise.is_none() && bound.ip().is_unspecified();
         if is_guessed && own.ip().is_loopback() && join.addresses.iter().any(is_name) {
-            tracing::warn!(address = %own, "the names to join from resolve to this machine only, so that no other machine can call this process: set the advertised address");
+            tracing::warn!(address = %own, "the seed names resolve only to this host, so other hosts cannot reach this process: set the advertised address");
         }
         Ok(PendingJoin {
             process: Process::new(name, own),
@@ -202,7 +202,7 @@ async fn own_address(
     resolve: Resolver,
 ) -> anyhow::Result<SocketAddr> {
     if advertise.is_none() && !bound.ip().is_unspecified() {
-        ensure!(bound.is_ipv4(), "the address to listen on, {bound}, is no IPv4 address: {ONLY_IPV4}");
+        ensure!(bound.is_ipv4(), "the address to listen on, {bound}, is not an IPv4 address: {ONLY_IPV4}");
         return Ok(bound);
     }
     let names = advertise.map_or_else(|| others.to_vec(), |advertised| vec![advertised.to_owned()]);
@@ -227,7 +227,7 @@ async fn own_address(
                 Some(own) if is_complete => format!("the advertised address, {own}, is not an IPv4 address: {ONLY_IPV4}"),
                 Some(own) => format!("the advertised address, {own}, cannot be looked up"),
                 None => format!(
-                    "cannot determine from {} which address of this machine others can call: set the advertised address",
+                    "cannot determine from {} which address of this host others can reach: set the advertised address",
                     others.join(", ")
                 ),
             });
@@ -331,7 +331,7 @@ mod tests {
             Join::new(vec![address.to_owned()], key, None).unwrap_err().to_string()
         };
         assert!(refused("a:8081", " short\r\n").contains("has 5 bytes, but needs at least 16"));
-        assert!(refused("a", "0123456789abcdef").contains("\"a\", is not HOST:PORT"));
+        assert!(refused("a", "0123456789abcdef").contains("\"a\" is not HOST:PORT"));
         assert!(refused("[fd00::2]:8081", "0123456789abcdef").contains("over IPv4 only"));
         let join = Join::new(vec!["a:8081".into()], "0123456789abcdef\r\n", None).unwrap();
         assert_eq!(&*join.key, b"0123456789abcdef");

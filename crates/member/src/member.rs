@@ -119,7 +119,7 @@ impl Member {
     ) -> anyhow::Result<Member> {
         let has_membership = readiness.condition("membership", "no snapshot has been applied yet");
         let has_lease = readiness
-            .condition("grants", "no grants to serve copies yet: they come soon after the membership");
+            .condition("grants", "no read lease yet: it follows shortly after the membership");
         let agrees = readiness.condition("agreement", "starting");
         agrees.met();
 

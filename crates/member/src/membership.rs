@@ -268,7 +268,7 @@ impl Membership {
             if content.cluster_uid != ours && !limits.has_left {
                 let theirs = &content.cluster_uid;
                 return Err(refused(format!(
-                    "the snapshot is of the cluster {theirs:?}, but this node belongs to {ours:?}; to move it, restart it with an empty snapshot folder"
+                    "the snapshot belongs to the cluster {theirs:?}, but this node belongs to {ours:?}; to move it, restart it with an empty snapshot folder"
                 )));
             }
             let in_force = before.view.version();
@@ -280,7 +280,7 @@ impl Membership {
             }
             if version == in_force {
                 return Err(refused(format!(
-                    "version {version} is already in force with another content: a change needs a higher version"
+                    "version {version} is already in effect with different content: a change needs a higher version"
                 )));
             }
         }
@@ -309,7 +309,7 @@ impl Membership {
                 tracing::info!(version = %self.version(), members, state, "adopted a snapshot");
             }
             Outcome::Refused(faults) if self.warnings.is_due((self.version(), faults)) => {
-                tracing::warn!(in_force = %self.version(), faults = faults.join("; "), "refused a snapshot");
+                tracing::warn!(in_force = %self.version(), faults = faults.join("; "), "rejected a snapshot");
             }
             Outcome::Refused(_) | Outcome::Unchanged | Outcome::Older => {}
         }
@@ -338,7 +338,7 @@ fn shorten(mut faults: Vec<String>) -> Vec<String> {
         }
     }
     if more > 0 {
-        faults.push(format!("and {more} more faults"));
+        faults.push(format!("and {more} more errors"));
     }
     faults
 }

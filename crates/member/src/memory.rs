@@ -99,7 +99,7 @@ impl fmt::Display for Memory {
             Origin::Configured => "as configured",
             Origin::ControlGroup => "the container's limit",
             Origin::BelowConfigured => "the container's limit, which is lower than the configured one",
-            Origin::Machine => "the machine's memory; no container limit is set",
+            Origin::Machine => "the host's memory; no container limit is set",
             Origin::Guess => "a guess; no limit could be read",
         };
         write!(

@@ -20,17 +20,17 @@ groupcache_process::metrics! {
                 ),
                 ("code", &["ok", "unreachable", "refused", "deadline"]),
             ],
-            "Calls to other nodes by how they ended: ok, unreachable, refused or deadline",
+            "Calls to other nodes by result: ok, unreachable, refused or deadline",
         ),
         breakers_opened: Counter(
             "groupcache_peer_breakers_opened_total",
             &[],
-            "Times that fetches from a node were suspended, because it did not respond",
+            "Times that the circuit breaker for an unresponsive peer opened",
         ),
         breakers_open: Gauge(
             "groupcache_peer_breakers_open",
             &[],
-            "Nodes that get no fetches now, because they did not respond",
+            "Peers whose circuit breaker is open because they did not respond",
         ),
     }
 
@@ -49,7 +49,7 @@ groupcache_process::metrics! {
         refused: Counter(
             "groupcache_connections_refused_total",
             &[PORT],
-            "Connections closed at once: over the limit, silent, or without the required TLS or certificate",
+            "Connections rejected: over the limit, idle before the first request, or without the required TLS or certificate",
         ),
     }
 }

@@ -219,7 +219,7 @@ async fn set_log(
     // keys.
     if !caller.is_some_and(|Extension(caller)| caller.is_local()) {
         let text =
-            "the log filter can only be changed from this machine; in Kubernetes use kubectl port-forward\n";
+            "the log filter can only be changed from localhost; in Kubernetes use kubectl port-forward\n";
         return (StatusCode::FORBIDDEN, text).into_response();
     }
     // The body is read last, so that a client without permission is rejected without waiting for it.

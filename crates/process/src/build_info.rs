@@ -11,7 +11,7 @@ pub const METRIC: Metric = Metric {
     name: "groupcache_build_info",
     kind: MetricType::Info,
     labels: &[("component", &[]), ("version", &[])],
-    help: "1: the component and the release that runs here",
+    help: "Always 1; the labels give the component and its version",
 };
 
 /// Registers `groupcache_build_info{component,version} 1`.

@@ -85,7 +85,7 @@ groupcache_gets_total 3
 # HELP groupcache_memory_bytes Bytes.
 # TYPE groupcache_memory_bytes gauge
 groupcache_memory_bytes 0
-# HELP groupcache_build_info 1: the component and the release that runs here.
+# HELP groupcache_build_info Always 1; the labels give the component and its version.
 # TYPE groupcache_build_info gauge
 groupcache_build_info{component=\"node\",version=\"1.2.3\"} 1
 ";

@@ -31,7 +31,7 @@ fn with_ipv4_fallback<T>(address: SocketAddr, open: impl Fn(SocketAddr) -> io::R
     // IPv4 is tried after any error, because systems without IPv6 return different ones.
     let fallback = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), address.port());
     let listener = open(fallback).map_err(|_| error)?;
-    tracing::info!(%address, %fallback, "this machine has no IPv6: the port listens on IPv4 only");
+    tracing::info!(%address, %fallback, "this host has no IPv6: the port listens on IPv4 only");
     Ok(listener)
 }
 

@@ -32,21 +32,21 @@ struct Reading {
 type Field<N> = fn(&Reading) -> N;
 
 const SECONDS: [(Metric, Field<f64>); 2] = [
-    (Metric::read("process_cpu_seconds_total", &[], "Processor time spent, user and system"), |now| {
+    (Metric::read("process_cpu_seconds_total", &[], "User and system CPU time"), |now| {
         now.cpu_seconds
     }),
     (
-        Metric::read("process_start_time_seconds", &[], "When the process started, in seconds since 1970"),
+        Metric::read("process_start_time_seconds", &[], "Start time of the process, in seconds since the Unix epoch"),
         |now| now.started_seconds,
     ),
 ];
 
 const SIZES: [(Metric, Field<u64>); 5] = [
-    (Metric::read("process_resident_memory_bytes", &[], "Memory in use"), |now| now.resident_bytes),
-    (Metric::read("process_virtual_memory_bytes", &[], "Memory reserved"), |now| now.virtual_bytes),
+    (Metric::read("process_resident_memory_bytes", &[], "Resident memory size"), |now| now.resident_bytes),
+    (Metric::read("process_virtual_memory_bytes", &[], "Virtual memory size"), |now| now.virtual_bytes),
     (Metric::read("process_threads", &[], "Threads of the process"), |now| now.threads),
     (Metric::read("process_open_fds", &[], "Open file descriptors"), |now| now.open_files),
-    (Metric::read("process_max_fds", &[], "File descriptors the process may open"), |now| now.max_files),
+    (Metric::read("process_max_fds", &[], "Limit on open file descriptors"), |now| now.max_files),
 ];
 
 impl Collector for ProcessMetrics {

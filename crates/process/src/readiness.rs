@@ -129,7 +129,7 @@ impl Condition {
 
 impl Drop for Condition {
     fn drop(&mut self) {
-        self.unmet("the part of the program behind this condition has stopped");
+        self.unmet("the component that reports this condition has stopped");
     }
 }
 

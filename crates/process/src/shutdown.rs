@@ -41,11 +41,11 @@ impl Shutdown {
                     _ = interrupt.recv() => "SIGINT",
                 };
                 if shutdown.is_draining() {
-                    tracing::warn!(signal = name, "second signal: stopping at once");
+                    tracing::warn!(signal = name, "second signal: stopping immediately");
                     shutdown.abort();
                     return;
                 }
-                tracing::info!(signal = name, "draining; a second signal stops at once");
+                tracing::info!(signal = name, "draining; a second signal stops immediately");
                 shutdown.drain();
             }
         });

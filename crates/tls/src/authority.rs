@@ -49,7 +49,7 @@ pub enum AuthorityError {
     #[error("it holds no PEM certificate and key: {0}")]
     Unreadable(String),
     /// The certificate is not a CA certificate.
-    #[error("its certificate is not that of an authority: it must have basicConstraints CA:TRUE")]
+    #[error("its certificate is not a CA certificate: it must have basicConstraints CA:TRUE")]
     NoAuthority,
     /// The key belongs to another certificate.
     #[error("its key does not belong to its certificate")]

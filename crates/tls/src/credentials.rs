@@ -76,7 +76,7 @@ pub enum CredentialsError {
     #[error("the certificate in {CHAIN_FILE} has expired")]
     Expired,
     /// No CA can be used.
-    #[error("{ROOTS_FILE} holds no usable authority: {0}")]
+    #[error("{ROOTS_FILE} holds no usable CA certificate: {0}")]
     Roots(#[from] rustls::server::VerifierBuilderError),
 }
 

@@ -19,10 +19,10 @@ pub enum HandshakeError {
     #[error("the TLS handshake failed: {0}")]
     Tls(#[from] io::Error),
     /// Its certificate has no identity.
-    #[error("the other side's certificate has no valid identity: {0}")]
+    #[error("the peer's certificate has no valid identity: {0}")]
     Identity(#[from] IdentityError),
     /// It belongs to another cluster with the same CA.
-    #[error("the other side is of the cluster {theirs}, not of {ours}")]
+    #[error("the peer belongs to the cluster {theirs}, not {ours}")]
     OtherCluster {
         /// The uid of our cluster.
         ours: String,

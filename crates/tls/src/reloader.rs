@@ -60,7 +60,7 @@ impl<T> Clone for Reloader<T> {
 
 impl<T: fmt::Debug> fmt::Debug for Reloader<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Keeper").field("current", &*self.current.load()).finish()
+        f.debug_struct("Reloader").field("current", &*self.current.load()).finish()
     }
 }
 

@@ -18,7 +18,7 @@ pub enum SignatureError {
     #[error("it is not signed")]
     Missing,
     /// The signer is not trusted.
-    #[error("it is signed by {0}, which is not an authority that this node trusts")]
+    #[error("it is signed by {0}, which is not a CA that this node trusts")]
     UnknownSigner(String),
     /// The signature belongs to another message.
     #[error("its signature is invalid")]

@@ -122,7 +122,7 @@ fn unsupported_features_are_refused_by_name() {
 fn groups_need_a_memory_limit_with_room_for_their_budgets() {
     let limits =
         |limits: &str| configuration(&parse(&VALID.replace("{ memory: 256Mi }", limits))).unwrap_err();
-    assert_eq!(limits("{}"), ["resources.limits.memory must be set where there are groups"]);
+    assert_eq!(limits("{}"), ["resources.limits.memory must be set when there are groups"]);
     assert!(limits("{ memory: 1Ei }")[0].starts_with("resources.limits.memory is 1Ei; it must be"));
     let faults = limits("{ memory: 64Mi }");
     assert!(
@@ -165,7 +165,7 @@ fn a_certificate_must_have_the_name_of_the_called_host_unless_another_is_set() {
     let invalid = "grpc: { target: 'people:1', authority: 'people-:443' }";
     assert!(with(invalid, "{ serverName: people }").is_ok());
     for (address, tls, expected) in [
-        ("http: { url: 'http://people/{key}' }", "{}", "loaders[people].tls must stand beside grpc"),
+        ("http: { url: 'http://people/{key}' }", "{}", "loaders[people].tls requires grpc"),
         (https, "{ caBundle: people }", "loaders[people].tls.caBundle holds no certificate"),
         (https, "{ caBundle: '' }", "loaders[people].tls.caBundle holds no certificate"),
         (grpc, "{ serverName: 'people:1' }", "loaders[people].tls.serverName is \"people:1\""),

@@ -196,7 +196,7 @@ fn a_snapshot_has_all_earlier_memberships_since_the_settled_one() {
     assert_eq!(writer.previous_memberships(), ["3.7 a"]);
     assert!(writer.write_members(&["a", "b", "c"]));
     assert_eq!(writer.previous_memberships(), ["3.7 a", "3.8 ab"]);
-    assert_eq!(writer.0.snapshot.previous_memberships()[1].grantors, ["a"], "with its grantors");
+    assert_eq!(writer.0.snapshot.previous_memberships()[1].grantors, ["a"], "with its voters");
 
     assert!(
         writer.write(WantedLedger { settled: v(3, 8), ..wanted(&["a", "b", "c"]) }),
@@ -222,7 +222,7 @@ fn versions_that_bind_alike_are_one_membership() {
     assert_eq!((writer.0.version(), writer.0.membership_since), (v(3, 10), v(3, 8)));
     assert_eq!(writer.previous_memberships(), ["3.7 a"]);
     writer.write_members(&["b"]);
-    assert_eq!(writer.previous_memberships(), ["3.7 a", "3.8 ab"], "with the first version that bound alike");
+    assert_eq!(writer.previous_memberships(), ["3.7 a", "3.8 ab"], "with the first version that had the same quorums");
     assert_eq!(
         writer.0.snapshot.previous_memberships()[1].members[0].address,
         "elsewhere:1",
@@ -249,7 +249,7 @@ fn memberships_without_keepers_are_left_out() {
     writer.write(joining(wanted(&["b"])));
     assert_eq!(writer.previous_memberships(), ["3.7 a"]);
     writer.write_members(&["b"]);
-    assert_eq!(writer.previous_memberships(), ["3.7 a"], "no member could keep copies in 3.8");
+    assert_eq!(writer.previous_memberships(), ["3.7 a"], "no member could cache in 3.8");
     let mut leaving = wanted(&["b"]);
     leaving.members[0].state = State::Draining;
     writer.write(leaving);

@@ -238,7 +238,7 @@ async fn the_loss_of_most_members_is_accepted_only_after_a_while() {
     assert_eq!(
         world.step(&[endpoint("a"), endpoint("b")]),
         "a=Active b=Active",
-        "the loss of half of them is accepted at once"
+        "the loss of half of them is accepted immediately"
     );
 
     let mut world = World::active(&["a", "b", "c", "d"]);

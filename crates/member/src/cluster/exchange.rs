@@ -103,7 +103,7 @@ impl Exchange {
             }
             Some(Call::Ping(_)) => Ok(Reply::Ping(wire::Ping {})),
             None => {
-                Err(Status::unimplemented("the call is missing, or of a kind this release does not know"))
+                Err(Status::unimplemented("the call is missing, or its type is not supported by this release"))
             }
         };
         Some(response(id, reply.unwrap_or_else(failure)))

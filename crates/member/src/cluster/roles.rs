@@ -15,7 +15,7 @@ pub(crate) async fn authorize(request: Request<Body>, next: Next) -> Response<Bo
         Some(caller) if !is_allowed(caller.role, request.uri().path()) => {
             let call = request.uri().path();
             let role = caller.role;
-            Status::permission_denied(format!("{call} is not for callers whose certificate says {role}"))
+            Status::permission_denied(format!("{call} is not allowed for callers with the role {role}"))
                 .into_http()
         }
         _ => next.run(request).await,

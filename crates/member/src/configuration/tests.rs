@@ -99,8 +99,8 @@ fn faults_of_settings_budgets_and_certificates_are_reported_together() {
     let faults = check(&Configuration { groups, loaders, ..Default::default() }, 8 << 20).unwrap_err();
     let expected = [
         "groups[huge].hotCachePercent is 51",
-        "groups[].maxBytes are 67108864 bytes together, but this node has only 8388608 bytes for groups",
-        "loaders[users].tls must stand beside grpc",
+        "groups[].maxBytes are 67108864 bytes in total, but this node has only 8388608 bytes for groups",
+        "loaders[users].tls requires grpc",
     ];
     assert!(
         faults.len() == 3 && faults.iter().zip(expected).all(|(fault, part)| fault.starts_with(part)),

@@ -145,7 +145,7 @@ impl NodeControl {
             // stopped.
             Some(_) => known.address.parse::<SocketAddr>().is_ok() || !member.pod_uid.is_empty(),
             None if self.writer.is_some() => {
-                return Err(format!("the ring still names an earlier process of {node}"));
+                return Err(format!("the ring still lists a previous process of {node}"));
             }
             None => false,
         };
@@ -153,7 +153,7 @@ impl NodeControl {
             // The previous process stops serving from its cache once its lease has expired.
             let since = *self.unheard_since.lock().entry(node.clone()).or_insert_with(Instant::now);
             if since.elapsed() < self.groups.leases().bound() {
-                return Err(format!("the former process of {node} may still run"));
+                return Err(format!("the previous process of {node} may still be running"));
             }
         }
         self.unheard_since.lock().remove(node);

@@ -218,7 +218,7 @@ impl<W: Datagrams> GossipTask<W> {
                 if self.strangers.len() < MAX_STRANGERS && !self.strangers.contains(&from.ip()) =>
             {
                 self.strangers.push(from.ip());
-                tracing::warn!(%from, "dropped a datagram that is sealed with another key: all members of a cluster need the same key");
+                tracing::warn!(%from, "dropped a datagram that is encrypted with a different key: all members of a cluster need the same key");
             }
             Err(error) => tracing::debug!(%from, %error, "dropped a datagram"),
         }
@@ -229,7 +229,7 @@ impl<W: Datagrams> GossipTask<W> {
             && first.key().0 <= now
         {
             if let Err(error) = self.foca.handle_timer(first.remove(), &mut self.runtime) {
-                tracing::debug!(%error, "a timer of the gossip failed");
+                tracing::debug!(%error, "a gossip timer failed");
             }
         }
     }

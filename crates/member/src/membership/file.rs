@@ -50,9 +50,9 @@ impl SnapshotFile {
         match self.read() {
             Ok(Some(signed)) => {
                 let outcome = membership.offer(signed);
-                tracing::info!(%file, outcome = outcome.as_str(), "read a snapshot to start with");
+                tracing::info!(%file, outcome = outcome.as_str(), "read the initial snapshot");
             }
-            Ok(None) => tracing::debug!(%file, "there is no snapshot to start with"),
+            Ok(None) => tracing::debug!(%file, "there is no initial snapshot"),
             Err(error) => tracing::warn!(%file, %error, "the snapshot in this file cannot be used"),
         }
     }

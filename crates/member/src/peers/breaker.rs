@@ -85,7 +85,7 @@ impl Breaker {
         let probe = match &mut state.open {
             None => false,
             Some(open) if open.is_probing || began < open.until => {
-                let why = "it is not responding, and skipped for now";
+                let why = "circuit breaker open: the peer is not responding";
                 return Err(PeerError::Unreachable(why.into()));
             }
             Some(open) => {
@@ -183,7 +183,7 @@ mod tests {
     const TIMED_OUT: Result<(), PeerError> = Err(PeerError::DeadlineExceeded);
 
     fn unreachable() -> Result<(), PeerError> {
-        Err(PeerError::Unreachable("no sign of life".into()))
+        Err(PeerError::Unreachable("peer timed out".into()))
     }
 
     fn breaker() -> Arc<Breaker> {

@@ -102,7 +102,7 @@ impl CallWriter {
         slot.writer = None;
     }
 
-    /// Wakes the task that reads, which checks whether the stream is over.
+    /// Wakes the task that reads, which checks whether the stream is closed.
     pub(super) fn wake_reader(&self) {
         self.reader.wake_by_ref();
     }

@@ -42,7 +42,7 @@ impl TonicPeers {
         let message: wire::FetchRequest = self.message(to, MARGIN, request);
         match to.link.exchange.ask(message.into_call(), Some(self.idle_timeout), to.deadline).await? {
             StreamAnswer::Fetch(answer) => fetched(answer, self.clock.now())
-                .ok_or_else(|| PeerError::Refused("its answer to a fetch is empty".into())),
+                .ok_or_else(|| PeerError::Refused("empty response to a fetch".into())),
             StreamAnswer::Large(wire::Large { ticket }) => {
                 // The connection may have to be opened first, so allow the longer timeout.
                 let idle_timeout = Instant::now() + self.idle_timeout.next;
@@ -64,7 +64,7 @@ impl TonicPeers {
         let mut answers = with_idle_timeout(client.fetch(call), idle_timeout, deadline).await?.into_inner();
         loop {
             let Some(answer) = with_idle_timeout(answers.message(), idle_timeout, deadline).await? else {
-                return Err(PeerError::Unreachable("it ended the call without an answer".into()));
+                return Err(PeerError::Unreachable("the peer ended the call without a response".into()));
             };
             if let Some(fetched) = fetched(answer, self.clock.now()) {
                 return Ok(fetched);

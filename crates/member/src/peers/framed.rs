@@ -68,7 +68,7 @@ async fn read(
     let (mut has_received, mut has_pinged) = (true, false);
     loop {
         let written = poll_fn(|_| match writer.write() {
-            Ok(()) if calls.is_over() => Poll::Ready("the stream is over".to_owned()),
+            Ok(()) if calls.is_over() => Poll::Ready("the stream is closed".to_owned()),
             Ok(()) => Poll::Pending,
             Err(error) => Poll::Ready(error.to_string()),
         });
@@ -82,12 +82,12 @@ async fn read(
                     calls.deliver(answer);
                 }
                 Some(Err(error)) => return error.to_string(),
-                None => return "it ended the stream without an answer".to_owned(),
+                None => return "the peer ended the stream without a response".to_owned(),
             },
             why = written => return why,
             _ = ping_timer.tick() => {
                 if has_pinged && !has_received {
-                    return "it does not answer pings".to_owned();
+                    return "the peer does not respond to pings".to_owned();
                 }
                 has_pinged = !has_received;
                 if has_pinged {

@@ -72,7 +72,7 @@ impl Lane {
                 // The response first: it may have arrived at the same moment.
                 biased;
                 answer = &mut answer => {
-                    let stream_ended = || PeerError::Unreachable("the stream is gone".into());
+                    let stream_ended = || PeerError::Unreachable("the stream was dropped".into());
                     return answer.unwrap_or_else(|_| Err(stream_ended()));
                 }
                 () = silence::wait(until, deadline) => {}
@@ -151,7 +151,7 @@ async fn read_answers(
                 breaker.note_alive();
                 calls.deliver(answer);
             }
-            Ok(None) => return PeerError::Unreachable("it ended the stream without an answer".into()),
+            Ok(None) => return PeerError::Unreachable("the peer ended the stream without a response".into()),
             Err(status) => return stream_error(&status),
         }
     }
@@ -169,6 +169,6 @@ fn silence_error(deadline: bool) -> PeerError {
     if deadline {
         PeerError::DeadlineExceeded
     } else {
-        PeerError::Unreachable("no answer and no sign of life".into())
+        PeerError::Unreachable("peer timed out".into())
     }
 }

@@ -51,12 +51,12 @@ impl TonicPeers {
                 // The responses so far are useful; the group asks for the rest.
                 Ok(None) | Err(_) if !many.answer.is_empty() => break,
                 Ok(None) => {
-                    return Err(PeerError::Unreachable("it ended the call without an answer".into()));
+                    return Err(PeerError::Unreachable("the peer ended the call without a response".into()));
                 }
                 Err(error) => return Err(error),
             };
             link.has_answered_many.store(true, Ordering::Relaxed);
-            let invalid = || PeerError::Refused("it sent an invalid answer for several keys".into());
+            let invalid = || PeerError::Refused("invalid response to a batch fetch".into());
             let part = wire::FetchManyRequest::read_answer(message, self.clock.now()).ok_or_else(invalid)?;
             many.version = part.version;
             self.note_answer(to, part.version);
@@ -64,7 +64,7 @@ impl TonicPeers {
             idle_timeout = Instant::now() + self.idle_timeout.next;
         }
         if many.answer.len() > count {
-            return Err(PeerError::Refused(format!("it sent too many answers for {count} keys").into()));
+            return Err(PeerError::Refused(format!("too many responses for {count} keys").into()));
         }
         Ok(many)
     }

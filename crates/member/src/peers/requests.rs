@@ -97,7 +97,7 @@ impl TonicPeers {
         if let Some(breaker_permit) = breaker_permit {
             // A live node responds before the deadline, whether or not the fill lock was released.
             if matches!(reply, Err(PeerError::DeadlineExceeded)) {
-                reply = Err(PeerError::Unreachable("no answer and no sign of life".into()));
+                reply = Err(PeerError::Unreachable("peer timed out".into()));
             }
             breaker_permit.ended(&reply);
         }
@@ -154,7 +154,7 @@ impl TonicPeers {
 
     fn read_answer<M: RequestMessage>(&self, to: &Target, answer: M::Answer) -> Result<Reply, PeerError> {
         let reply: Option<Reply<AnswerTo<M>>> = M::read_answer(answer, self.clock.now());
-        let unknown = || PeerError::Refused("its answer is of a kind this release does not know".into());
+        let unknown = || PeerError::Refused("the response type is not supported by this release".into());
         let Reply { version, answer } = reply.ok_or_else(unknown)?;
         self.note_answer(to, version);
         Ok(Reply { version, answer: M::Request::into_answer(answer) })

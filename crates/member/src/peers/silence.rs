@@ -38,7 +38,7 @@ pub(super) async fn with_idle_timeout<T>(
         () = wait(idle_timeout, deadline) => Err(if deadline <= idle_timeout {
             PeerError::DeadlineExceeded
         } else {
-            PeerError::Unreachable("no answer and no sign of life".into())
+            PeerError::Unreachable("peer timed out".into())
         }),
     }
 }

@@ -237,7 +237,7 @@ pub async fn run_unless_stalled(
         () = connection => {}
         // Its calls and their responses are dropped.
         () = poll_on_wake(stalled) => {
-            tracing::debug!(port = limits.port, "a connection was cut because its client does not read");
+            tracing::debug!(port = limits.port, "closed a connection because its client is not reading");
         }
     }
 }

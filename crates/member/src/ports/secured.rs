@@ -34,7 +34,7 @@ impl<A: Acceptor> Acceptor for Secured<A> {
                 match accept(&reloader, io).await {
                     Ok((io, caller)) => Ok(Accepted { io: Box::new(io), caller: Some(caller) }),
                     Err(refused) => {
-                        tracing::debug!(%refused, "a connection to the cluster port was refused");
+                        tracing::debug!(%refused, "rejected a connection to the cluster port");
                         Err(io::Error::other(refused))
                     }
                 }

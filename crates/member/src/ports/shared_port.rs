@@ -198,8 +198,8 @@ mod tests {
         sleep(HELLO_INTERVAL).await;
         member.write_all(&hello[20..]).await.unwrap();
         let connection = timeout(FIRST_BYTE / 2, of_members.recv()).await;
-        assert!(connection.expect("the member waits behind silent connections").is_some());
-        assert_eq!(silent.read(&mut [0]).await.unwrap(), 0, "the first silent one has made room");
+        assert!(connection.expect("the member waits behind idle connections").is_some());
+        assert_eq!(silent.read(&mut [0]).await.unwrap(), 0, "the oldest idle connection was evicted");
 
         let _first = connect(address, b"G").await;
         while of_application.is_empty() {

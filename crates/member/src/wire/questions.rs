@@ -48,7 +48,7 @@ impl RequestMessage for wire::AskRequest {
 
     fn into_request(self, _: Instant) -> Result<(Head, Request), Status> {
         require_caller(&self.caller)?;
-        let unknown = || invalid("this release does not know this kind of question");
+        let unknown = || invalid("the request type is not supported by this release");
         let request = request_from_wire(self.question.ok_or_else(unknown)?)?;
         Ok((Head { caller: self.caller, group: self.group, deadline_ms: Some(self.deadline_ms) }, request))
     }

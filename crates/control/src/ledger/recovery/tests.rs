@@ -91,7 +91,7 @@ fn a_recovered_membership_is_written_even_if_nothing_else_changes() {
     assert_eq!(
         (next.version(), next.snapshot.previous_memberships().len()),
         (v(4, 1), 0),
-        "it binds like the recovered one"
+        "it has the same quorums as the recovered one"
     );
 }
 

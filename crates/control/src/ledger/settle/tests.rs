@@ -123,7 +123,7 @@ async fn a_majority_of_the_former_voters_is_enough() {
     assert_eq!(
         world.after(BOUND).state(),
         (1, "waiting for a, b to adopt 1.2".into()),
-        "only one of the three grantors has adopted it"
+        "only one of the three voters has adopted it"
     );
     world.adopt("b", 2);
     assert_eq!(world.settled(), 1);
@@ -135,7 +135,7 @@ async fn a_majority_of_the_former_voters_is_enough() {
     assert_eq!(
         world.after(BOUND).settled(),
         1,
-        "two new grantors have adopted it, but the only former one has not"
+        "two new voters have adopted it, but the only previous one has not"
     );
 }
 
@@ -182,7 +182,7 @@ async fn a_deleted_pod_counts_as_if_it_had_adopted_everything() {
     world.adopt("b", 2);
     world.settled();
     assert_eq!(world.after(BOUND).state(), (1, "waiting for a to adopt 1.2".into()));
-    assert_eq!(world.remove("a").settled(), 1, "its grants have not expired yet");
+    assert_eq!(world.remove("a").settled(), 1, "its leases have not expired yet");
     assert_eq!(world.after(BOUND).settled(), 2);
 }
 
@@ -221,7 +221,7 @@ async fn after_a_membership_without_keepers_no_grants_must_expire() {
 
     let mut world = World::new(1, &[(2, "|ab", "")]);
     assert_eq!(world.adopt("b", 2).settled(), 1);
-    assert_eq!(world.after(BOUND).settled(), 2, "the same without any grantors");
+    assert_eq!(world.after(BOUND).settled(), 2, "the same without any voters");
 }
 
 #[tokio::test(start_paused = true)]

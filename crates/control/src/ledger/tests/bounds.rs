@@ -13,7 +13,7 @@ fn a_shorter_bound_counts_only_after_every_node_has_adopted_it() {
     assert_eq!(
         (seconds(&writer), writer.previous_memberships().len()),
         (60, 1),
-        "a node may still have a grant of 60 s"
+        "a node may still hold a lease of 60 s"
     );
     let since = writer.0.membership_since;
     writer.write(WantedLedger { settled: since, ..with(2) });

@@ -29,10 +29,10 @@ pub enum DatagramError {
     #[error("it is not a datagram of groupcache")]
     Foreign,
     /// It comes from another cluster.
-    #[error("it is sealed with another key")]
+    #[error("it is encrypted with a different key")]
     OtherKey,
     /// It was corrupted in transit, or forged.
-    #[error("it was changed on its way, or forged")]
+    #[error("it was corrupted in transit, or forged")]
     Damaged,
 }
 

@@ -36,7 +36,7 @@ impl WriterClient for TonicPeers {
             let result =
                 TonicPeers::follow(self, &member(process), request, Instant::now() + CALL_TIMEOUT).await;
             result
-                .inspect_err(|error| tracing::debug!(node = process.name, %error, "a process has not responded to the writer"))
+                .inspect_err(|error| tracing::debug!(node = process.name, %error, "a process has not responded to the leader"))
                 .ok()
         })
     }

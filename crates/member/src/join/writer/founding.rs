@@ -125,7 +125,7 @@ impl Writer {
         let known = ObservedVersions { status: before, ..ObservedVersions::default() };
         tracing::info!(
             ring = founding.cluster_uid,
-            "founding a ring, because no living process belongs to one with a writer"
+            "bootstrapping a ring, because no live process belongs to one with a leader"
         );
         self.write_next(founding.cluster_uid, None, known, alive, state)
     }

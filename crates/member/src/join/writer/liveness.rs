@@ -13,7 +13,7 @@ impl Writer {
         let is_over = writer::has_lost_majority(ring, |member| has_ended(member, alive));
         if is_over {
             tracing::warn!(
-                "this ring has ended, because most of the processes that could agree on a membership no longer exist; a new ring is founded"
+                "this ring has ended, because a majority of its voters have terminated; bootstrapping a new ring"
             );
             self.membership.leave();
         }

@@ -54,7 +54,7 @@ pub(super) fn endpoints(
         // joins.
         if let Some(same) = endpoints.iter_mut().find(|endpoint| endpoint.name == process.name) {
             if log_limiter.is_due((&uid, &same.pod_uid)) {
-                tracing::warn!(name = process.name, address = %process.address, other = same.address, "two processes have the same name, and only one of them can be a member: give each its own name");
+                tracing::warn!(name = process.name, address = %process.address, other = same.address, "two processes have the same name, and only one of them can be a member: give each a unique name");
             }
             if is_member(&same.pod_uid) || !is_member(&uid) {
                 continue;

@@ -56,7 +56,7 @@ impl Writer {
         let missing = missing_electors(ring.view.snapshot(), |member| is_alive(member, &alive));
         let missing = missing.into_iter().collect::<Vec<_>>().join(", ");
         (!missing.is_empty())
-            .then(|| format!("the ring cannot change before more of these members respond: {missing}"))
+            .then(|| format!("the ring cannot change until more of these members respond: {missing}"))
     }
 
     /// What this process waits for; `None` if it is ready.
@@ -71,7 +71,7 @@ impl Writer {
             return Some("the ring does not count this node as an owner of keys yet".to_owned());
         }
         let is_ready = tolerates_losses(snapshot, is_alive);
-        (!is_ready).then(|| "the ring is changing, and could not lose another member yet".to_owned())
+        (!is_ready).then(|| "the ring is changing, and cannot tolerate the loss of another member yet".to_owned())
     }
 
     /// The number of unresponsive processes, while the ring lacks a quorum to bootstrap or change; otherwise 0.
@@ -93,18 +93,18 @@ impl Writer {
         if let Some(EarlierRing { snapshot, file }) = self.silent_ring(alive) {
             let silent = silent_members(snapshot, alive).collect::<Vec<_>>().join(", ");
             return format!(
-                "this node has restarted, and its ring may go on without it at {silent}, which do not respond: start them again, or restore the network to them; if they are gone for good, delete {} and restart this node",
+                "this node has restarted, and its ring may still be running on {silent}, which do not respond: start them again, or restore the network to them; if they are gone for good, delete {} and restart this node",
                 file.display()
             );
         }
         let seeds = self.founding_seeds(alive);
         let (present, count) = (at_seeds(alive, &seeds).count(), seeds.count());
         if present * 2 > count {
-            return "there is no ring yet: the processes at the addresses to join from are beginning one; if this stays, give all of them the same addresses"
+            return "there is no ring yet: the seeds are bootstrapping one; if this persists, give all of them the same addresses"
                 .to_owned();
         }
         format!(
-            "there is no ring yet: processes answer at {present} of the {count} addresses to join from, and more than half are needed"
+            "there is no ring yet: processes answer at {present} of the {count} seed addresses, and more than half are needed"
         )
     }
 }

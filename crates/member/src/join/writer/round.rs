@@ -125,7 +125,7 @@ impl Writer {
             let node = alive.iter().find(|process| process.uid() == *uid).map(|process| &*process.name);
             let faults = status.faults.join("; ");
             if self.log_limiter.is_due((uid, &faults)) {
-                tracing::warn!(node, faults, "a member refuses the membership");
+                tracing::warn!(node, faults, "a member rejected the membership");
             }
         }
         state.statuses.insert(uid, self.status(true, Vec::new()));

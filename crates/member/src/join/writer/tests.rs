@@ -114,7 +114,7 @@ async fn a_ring_without_its_majority_is_replaced_by_a_new_one() {
     let before = network.ring(1).unwrap();
     network.kill(0);
     sleep(SECOND * 20).await;
-    assert_eq!(network.ring(1).as_ref(), Some(&before), "the other process may only be cut off");
+    assert_eq!(network.ring(1).as_ref(), Some(&before), "the other process may only be partitioned");
     network.start(0);
     network.becomes_one_ring(0..2).await;
     assert!(network.ring(1).unwrap().version() > before.version());
