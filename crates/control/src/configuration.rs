@@ -19,7 +19,7 @@ use groupcache_tls::expected::ServerRequirements;
 use serde_json::{Value, json};
 
 mod access;
-mod earlier;
+mod legacy;
 
 /// The default staleness bound: a node's read lease expires this long after its last heartbeat.
 pub const STALENESS_BOUND_MS: u64 = DEFAULT_STALENESS_BOUND_SECONDS as u64 * 1000;
@@ -45,8 +45,8 @@ pub fn configuration(settings: &Settings) -> Result<cluster::Configuration, Vec<
 #[must_use]
 pub fn to_wire(settings: &Settings) -> cluster::Configuration {
     cluster::Configuration {
-        groups: settings.groups.iter().filter_map(|group| earlier::group(group, settings)).collect(),
-        loaders: settings.loaders.iter().map(earlier::loader).collect(),
+        groups: settings.groups.iter().filter_map(|group| legacy::group(group, settings)).collect(),
+        loaders: settings.loaders.iter().map(legacy::loader).collect(),
         staleness_bound_ms: settings.invalidation.staleness_bound_seconds.millis(),
         purge_timeout_ms: u64::from(settings.invalidation.purge_timeout_milliseconds.unsigned_abs()),
         // Set by the ledger, which knows which previous bounds are still in effect.
@@ -59,7 +59,7 @@ pub fn to_wire(settings: &Settings) -> cluster::Configuration {
 /// The settings as JSON. Optional settings are left out if they are not set, so that a release that does not know them
 /// writes the same text.
 fn settings_json(settings: &Settings) -> Value {
-    let loaders: Vec<Loader> = settings.loaders.iter().map(earlier::with_known_kind).collect();
+    let loaders: Vec<Loader> = settings.loaders.iter().map(legacy::with_known_kind).collect();
     let mut written = json!({"groups": normalized(settings), "loaders": loaders});
     if !settings.databases.is_empty() {
         written["databases"] = json!(settings.databases);
@@ -108,14 +108,14 @@ pub fn is_equivalent(one: &cluster::Configuration, other: &cluster::Configuratio
 /// The parts that this release does not know.
 pub fn settings(wire: &cluster::Configuration) -> Result<Settings, Vec<String>> {
     let mut settings = if wire.settings.is_empty() {
-        earlier::settings(wire)?
+        legacy::settings(wire)?
     } else {
         serde_json::from_str(&wire.settings).map_err(|error| {
             vec![format!("this release does not support all of the settings: {error}; upgrade the node")]
         })?
     };
-    settings.loaders.iter_mut().for_each(earlier::restore_kind);
-    settings.invalidation = earlier::invalidation(wire);
+    settings.loaders.iter_mut().for_each(legacy::restore_kind);
+    settings.invalidation = legacy::invalidation(wire);
     settings.access = wire.access.as_ref().map(access::settings).transpose()?.flatten();
     Ok(settings)
 }
@@ -168,7 +168,7 @@ pub fn database_certificate(database: &Database) -> Result<Option<ServerRequirem
 
 fn requirements(tls: &LoaderTls, address: &str, path: &str) -> Result<ServerRequirements, Vec<String>> {
     let expected = ServerRequirements::parse(tls.ca_bundle.as_deref(), tls.server_name.as_deref(), address);
-    expected.map_err(|faults| faults.iter().map(|fault| format!("{path}.{fault}")).collect())
+    expected.map_err(|faults| faults.iter().map(|error| format!("{path}.{error}")).collect())
 }
 
 fn too_little_memory(settings: &Settings) -> Option<String> {
@@ -179,9 +179,7 @@ fn too_little_memory(settings: &Settings) -> Option<String> {
         return Some("resources.limits.memory must be set when there are groups".to_owned());
     };
     let Some(limit) = limit.whole() else {
-        return Some(format!(
-            "resources.limits.memory is {limit}; it must be a valid number of bytes"
-        ));
+        return Some(format!("resources.limits.memory is {limit}; it must be a valid number of bytes"));
     };
     let percent = u128::from(settings.memory.cache_percent.unsigned_abs());
     let share = u128::from(limit) * percent / 100;

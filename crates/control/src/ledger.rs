@@ -157,8 +157,8 @@ pub fn next(
         .map_err(|faults| {
             LedgerError::Invalid(faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
         })?;
-    let configured_alike = ledger.filter(|ledger| ledger.is_configured_as(&draft.configuration));
-    let configuration_since = configured_alike.map_or(version, |ledger| ledger.configuration_since);
+    let same_configuration = ledger.filter(|ledger| ledger.is_configured_as(&draft.configuration));
+    let configuration_since = same_configuration.map_or(version, |ledger| ledger.configuration_since);
     Ok(Some(Ledger {
         snapshot,
         configuration: draft.configuration,

@@ -39,21 +39,24 @@ mod tests {
     }
 
     #[test]
-    fn a_ring_is_at_rest_when_all_nodes_have_it_and_no_entries_move() {
+    fn a_ring_is_quiescent_when_all_nodes_have_it_and_no_entries_move() {
         let (active, done) = ([State::Active; 2], report(V, false));
         let before = Version::new(1, 6);
-        let rests = |ledger: &Ledger, a: &Report, b: Option<&Report>| {
+        let quiescent = |ledger: &Ledger, a: &Report, b: Option<&Report>| {
             let reports = [("a", Some(a)), ("b", b)].into_iter();
             let reports = reports.filter_map(|(uid, report)| Some((uid.to_owned(), report?.clone())));
             is_quiescent(ledger, &reports.collect())
         };
         let settled = ledger(active, V);
-        assert!(rests(&settled, &done, Some(&done)));
-        assert!(!rests(&settled, &done, None), "a node has not reported");
-        assert!(!rests(&settled, &done, Some(&report(before, false))), "a node has the version before");
-        assert!(!rests(&settled, &done, Some(&report(V, true))), "a node is receiving a handoff");
-        assert!(!rests(&ledger(active, before), &done, Some(&done)), "the membership has not settled");
-        assert!(!rests(&ledger([State::Active, State::Draining], V), &done, Some(&done)), "a node leaves");
-        assert!(!rests(&ledger([State::Active, State::Joining], V), &done, Some(&done)), "a node joins");
+        assert!(quiescent(&settled, &done, Some(&done)));
+        assert!(!quiescent(&settled, &done, None), "a node has not reported");
+        assert!(!quiescent(&settled, &done, Some(&report(before, false))), "a node has the version before");
+        assert!(!quiescent(&settled, &done, Some(&report(V, true))), "a node is receiving a handoff");
+        assert!(!quiescent(&ledger(active, before), &done, Some(&done)), "the membership has not settled");
+        assert!(
+            !quiescent(&ledger([State::Active, State::Draining], V), &done, Some(&done)),
+            "a node leaves"
+        );
+        assert!(!quiescent(&ledger([State::Active, State::Joining], V), &done, Some(&done)), "a node joins");
     }
 }

@@ -74,21 +74,21 @@ pub struct Roster {
 
 /// Computes the members, and updates the timers.
 #[must_use]
-pub fn roster(input: &RosterInput<'_>, holds: &mut RosterTimers) -> Roster {
+pub fn roster(input: &RosterInput<'_>, timers: &mut RosterTimers) -> Roster {
     let present = one_per_name(input.endpoints, input.before);
     let uids: HashSet<&str> = present.values().map(|e| e.pod_uid.as_str()).collect();
-    holds.retain(&uids);
-    let mut timers = Timers::new(input.now);
-    let may_start = may_start(input, &present, holds, &mut timers);
+    timers.retain(&uids);
+    let mut expiry = NextExpiry::new(input.now);
+    let may_start = may_start(input, &present, timers, &mut expiry);
 
     let mut members: BTreeMap<String, Member> = BTreeMap::new();
     for (name, endpoint) in &present {
         let before = input.before.iter().find(|m| m.name == *name && m.pod_uid == endpoint.pod_uid);
-        let state = next_state(endpoint, before, input, may_start, holds, &mut timers);
+        let state = next_state(endpoint, before, input, may_start, timers, &mut expiry);
         members.insert((*name).to_owned(), member(endpoint, state, before, input.reports));
     }
-    let guarded = guard(input, &mut members, holds, &mut timers);
-    Roster { members: members.into_values().collect(), recheck_after: timers.nearest(), guarded }
+    let guarded = guard(input, &mut members, timers, &mut expiry);
+    Roster { members: members.into_values().collect(), recheck_after: expiry.nearest(), guarded }
 }
 
 /// The best guess at the members if the ledger was lost while nodes are running: every ready node, as an owner.
@@ -121,42 +121,42 @@ fn next_state(
     before: Option<&Member>,
     input: &RosterInput<'_>,
     may_start: bool,
-    holds: &mut RosterTimers,
-    timers: &mut Timers,
+    timers: &mut RosterTimers,
+    expiry: &mut NextExpiry,
 ) -> State {
     if endpoint.terminating || is_excess(&endpoint.name, input.staying) {
         return State::Draining;
     }
     match before.map(|member| member.state) {
-        Some(State::Active) => active_or_demoted(endpoint, holds, timers),
+        Some(State::Active) => active_or_demoted(endpoint, timers, expiry),
         // The node has started to hand off its keys, so it rejoins like a new one.
         Some(State::Draining) => State::Joining,
-        Some(State::Joining) if may_start && may_own(endpoint, input, holds) => State::Active,
+        Some(State::Joining) if may_start && may_own(endpoint, input, timers) => State::Active,
         Some(State::Joining) | None => State::Joining,
     }
 }
 
-fn active_or_demoted(endpoint: &Endpoint, holds: &mut RosterTimers, timers: &mut Timers) -> State {
+fn active_or_demoted(endpoint: &Endpoint, timers: &mut RosterTimers, expiry: &mut NextExpiry) -> State {
     let uid = &endpoint.pod_uid;
     if endpoint.serving {
-        holds.not_serving_since.remove(uid);
+        timers.not_serving_since.remove(uid);
         return State::Active;
     }
-    if timers.is_running_for(&mut holds.not_serving_since, uid, HOLD_DOWN) {
+    if expiry.is_running_for(&mut timers.not_serving_since, uid, HOLD_DOWN) {
         return State::Active;
     }
-    holds.demoted.insert(uid.clone());
+    timers.demoted.insert(uid.clone());
     State::Joining
 }
 
-fn may_own(endpoint: &Endpoint, input: &RosterInput<'_>, holds: &mut RosterTimers) -> bool {
+fn may_own(endpoint: &Endpoint, input: &RosterInput<'_>, timers: &mut RosterTimers) -> bool {
     let uid = &endpoint.pod_uid;
-    let must_serve = holds.demoted.contains(uid);
+    let must_serve = timers.demoted.contains(uid);
     if !input.known_joining.contains(uid) || !input.is_up_to_date(uid) || (must_serve && !endpoint.serving) {
         return false;
     }
-    holds.demoted.remove(uid);
-    holds.not_serving_since.remove(uid);
+    timers.demoted.remove(uid);
+    timers.not_serving_since.remove(uid);
     true
 }
 
@@ -171,8 +171,8 @@ pub fn is_excess(name: &str, replicas: usize) -> bool {
 fn may_start(
     input: &RosterInput<'_>,
     present: &BTreeMap<&str, &Endpoint>,
-    holds: &mut RosterTimers,
-    timers: &mut Timers,
+    timers: &mut RosterTimers,
+    expiry: &mut NextExpiry,
 ) -> bool {
     let staying = || present.values().copied().filter(|endpoint| !endpoint.terminating);
     let may_own = |endpoint: &Endpoint| {
@@ -180,11 +180,11 @@ fn may_start(
     };
     let no_owners = input.before.iter().all(|member| member.state == State::Joining);
     if !no_owners || !staying().any(may_own) {
-        holds.first_since = None;
+        timers.first_since = None;
         return true;
     }
     let all_may_own = staying().all(may_own);
-    all_may_own || !timers.is_running(*holds.first_since.get_or_insert(input.now) + FIRST_MEMBERS_WAIT)
+    all_may_own || !expiry.is_running(*timers.first_since.get_or_insert(input.now) + FIRST_MEMBERS_WAIT)
 }
 
 impl RosterInput<'_> {
@@ -201,10 +201,10 @@ impl RosterInput<'_> {
 fn guard(
     input: &RosterInput<'_>,
     members: &mut BTreeMap<String, Member>,
-    holds: &mut RosterTimers,
-    timers: &mut Timers,
+    timers: &mut RosterTimers,
+    expiry: &mut NextExpiry,
 ) -> Vec<String> {
-    let guarded_before = std::mem::take(&mut holds.guarded);
+    let guarded_before = std::mem::take(&mut timers.guarded);
     let is_active = |m: &&Member| m.state == State::Active;
     let active_before = input.before.iter().filter(is_active).count();
     let active_now = members.values().filter(is_active).count();
@@ -227,26 +227,26 @@ fn guard(
     let is_wanted = active_now >= input.replicas;
     let most_lost = lost.len() * 2 > active_before;
     // Probes do not all fail at the same moment, so unready members count here even during their hold-down.
-    let most_silent = (active_before - serving.min(active_before)) * 2 > active_before;
-    if is_wanted || !(most_lost || (most_silent && !demoted.is_empty())) {
-        (holds.guard_since, holds.none_serves_since) = (None, None);
+    let most_unready = (active_before - serving.min(active_before)) * 2 > active_before;
+    if is_wanted || !(most_lost || (most_unready && !demoted.is_empty())) {
+        (timers.guard_since, timers.none_serves_since) = (None, None);
         // Probes do not recover at the same moment either: members that the guard kept get a full hold-down.
         let late = |m: &&Member| demoted.contains(m.name.as_str()) && guarded_before.contains(&m.pod_uid);
         for member in lost.into_iter().filter(late).filter(|_| !is_wanted) {
-            holds.not_serving_since.insert(member.pod_uid.clone(), input.now);
-            timers.is_running(input.now + HOLD_DOWN);
+            timers.not_serving_since.insert(member.pod_uid.clone(), input.now);
+            expiry.is_running(input.now + HOLD_DOWN);
             members.insert(member.name.clone(), member.clone());
         }
         return Vec::new();
     }
     let none_serves = serving == 0 && !demoted.is_empty();
     let (since, other) = if none_serves {
-        (&mut holds.none_serves_since, &mut holds.guard_since)
+        (&mut timers.none_serves_since, &mut timers.guard_since)
     } else {
-        (&mut holds.guard_since, &mut holds.none_serves_since)
+        (&mut timers.guard_since, &mut timers.none_serves_since)
     };
     *other = None;
-    let is_over = !timers.is_running(*since.get_or_insert(input.now) + GUARD_TIMEOUT);
+    let is_over = !expiry.is_running(*since.get_or_insert(input.now) + GUARD_TIMEOUT);
     if is_over && !none_serves {
         return Vec::new();
     }
@@ -259,7 +259,7 @@ fn guard(
         let moved = !members.contains_key(&member.name) && addresses.contains(&member.address);
         let keeps = if only_demoted { demoted.contains(member.name.as_str()) } else { !moved };
         if keeps {
-            holds.guarded.insert(member.pod_uid.clone());
+            timers.guarded.insert(member.pod_uid.clone());
             // The Available condition reports the loss of a single-node cluster, so it is not listed as guarded.
             if active_before > 1 {
                 guarded.push(member.name.clone());
@@ -297,14 +297,14 @@ impl RosterTimers {
 }
 
 /// Checks timers against the current time, and tracks the one that expires next.
-struct Timers {
+struct NextExpiry {
     now: Instant,
     nearest: Option<Instant>,
 }
 
-impl Timers {
+impl NextExpiry {
     fn new(now: Instant) -> Self {
-        Timers { now, nearest: None }
+        NextExpiry { now, nearest: None }
     }
 
     /// Whether this pod's timer is still running. The first call starts it.

@@ -13,15 +13,15 @@ use crate::roster::is_excess;
 
 /// Timeout for the handoff: a membership must settle, and the transfer takes at most a minute. It only expires if a
 /// node is unreachable.
-const PATIENCE: Duration = Duration::from_secs(90);
+const HANDOFF_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The running scale-down, if any, kept between two steps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ScaleDown(Option<Handover>);
+pub struct ScaleDown(Option<Handoff>);
 
 /// The handoff of the excess pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Handover {
+struct Handoff {
     /// The replicas in the spec.
     wanted: i32,
     since: Instant,
@@ -37,10 +37,10 @@ impl ScaleDown {
             self.0 = None;
             return wanted;
         }
-        let handover = self.0.filter(|handover| handover.wanted == wanted);
-        let handover = handover.unwrap_or(Handover { wanted, since: now, is_done: false });
-        self.0 = Some(handover);
-        if handover.is_done || now >= handover.since + PATIENCE { wanted } else { present }
+        let handoff = self.0.filter(|handoff| handoff.wanted == wanted);
+        let handoff = handoff.unwrap_or(Handoff { wanted, since: now, is_done: false });
+        self.0 = Some(handoff);
+        if handoff.is_done || now >= handoff.since + HANDOFF_TIMEOUT { wanted } else { present }
     }
 
     /// Checks whether the excess pods have finished their handoff. Returns the time until the StatefulSet may be scaled
@@ -52,13 +52,13 @@ impl ScaleDown {
         reports: &HashMap<String, Report>,
         now: Instant,
     ) -> Option<Duration> {
-        let handover = self.0.as_mut().filter(|handover| !handover.is_done)?;
-        let staying = usize::try_from(handover.wanted).unwrap_or(0);
-        let mut surplus = ledger.snapshot.members().iter().filter(|member| is_excess(&member.name, staying));
-        handover.is_done = surplus.all(|member| member.state == State::Draining)
+        let handoff = self.0.as_mut().filter(|handoff| !handoff.is_done)?;
+        let staying = usize::try_from(handoff.wanted).unwrap_or(0);
+        let mut excess = ledger.snapshot.members().iter().filter(|member| is_excess(&member.name, staying));
+        handoff.is_done = excess.all(|member| member.state == State::Draining)
             && quiescence::has_taken_over(ledger, reports);
-        let left = (handover.since + PATIENCE).duration_since(now);
-        if handover.is_done { Some(Duration::ZERO) } else { Some(left).filter(|left| !left.is_zero()) }
+        let left = (handoff.since + HANDOFF_TIMEOUT).duration_since(now);
+        if handoff.is_done { Some(Duration::ZERO) } else { Some(left).filter(|left| !left.is_zero()) }
     }
 }
 
@@ -81,17 +81,21 @@ mod tests {
 
     /// Catches: a StatefulSet that is scaled down while a remaining node is still receiving its handoff.
     #[tokio::test]
-    async fn the_statefulset_is_scaled_down_after_the_handover() {
+    async fn the_statefulset_is_scaled_down_after_the_handoff() {
         let now = Instant::now();
         let mut scale_down = ScaleDown::default();
-        assert_eq!(scale_down.update(&ledger(State::Active, V), &reports(false), now), None, "no surplus");
+        assert_eq!(
+            scale_down.update(&ledger(State::Active, V), &reports(false), now),
+            None,
+            "no excess pods"
+        );
         assert_eq!(scale_down.replicas(1, 2, now), 2);
         for (ledger, reports) in [
             (ledger(State::Active, V), reports(false)),
             (ledger(State::Draining, Version::new(1, 6)), reports(false)),
             (ledger(State::Draining, V), reports(true)),
         ] {
-            assert_eq!(scale_down.update(&ledger, &reports, now), Some(PATIENCE));
+            assert_eq!(scale_down.update(&ledger, &reports, now), Some(HANDOFF_TIMEOUT));
             assert_eq!(scale_down.replicas(1, 2, now), 2);
         }
         let drained = ledger(State::Draining, V);
@@ -110,9 +114,12 @@ mod tests {
         let now = Instant::now();
         let mut scale_down = ScaleDown::default();
         assert_eq!((scale_down.replicas(0, 3, now), scale_down.replicas(5, 3, now)), (0, 5));
-        assert_eq!((scale_down.replicas(2, 3, now), scale_down.replicas(1, 3, now + PATIENCE)), (3, 3));
-        assert_eq!(scale_down.replicas(1, 3, now + PATIENCE * 2), 1);
+        assert_eq!(
+            (scale_down.replicas(2, 3, now), scale_down.replicas(1, 3, now + HANDOFF_TIMEOUT)),
+            (3, 3)
+        );
+        assert_eq!(scale_down.replicas(1, 3, now + HANDOFF_TIMEOUT * 2), 1);
         let active = ledger(State::Active, V);
-        assert_eq!(scale_down.update(&active, &reports(true), now + PATIENCE * 2), None);
+        assert_eq!(scale_down.update(&active, &reports(true), now + HANDOFF_TIMEOUT * 2), None);
     }
 }

@@ -61,12 +61,12 @@ fn check(wanted: &SecretUse<'_>, found: &Values) -> Result<(), String> {
             // Nodes also ignore a trailing newline.
             let end =
                 value.iter().rposition(|byte| !matches!(byte, b'\n' | b'\r')).map_or(0, |last| last + 1);
-            let fault = value_fault(&value[..end]);
-            fault.map_or(Ok(()), |why| Err(format!("has an invalid {}: it {why}", wanted.keys[0])))
+            let error = value_fault(&value[..end]);
+            error.map_or(Ok(()), |why| Err(format!("has an invalid {}: it {why}", wanted.keys[0])))
         }
         (SecretKind::Certificate, [chain, key]) => {
             let certificate = ServerCertificate::from_pem(chain, key);
-            certificate.map(drop).map_err(|fault| format!("has no usable certificate: {fault}"))
+            certificate.map(drop).map_err(|error| format!("has no usable certificate: {error}"))
         }
         _ => Ok(()),
     }
@@ -100,7 +100,7 @@ databases:
     }
 
     #[test]
-    fn only_the_named_values_are_taken_and_a_fault_of_one_secret_does_not_affect_others() {
+    fn only_the_named_values_are_taken_and_an_error_of_one_secret_does_not_affect_others() {
         let login = values(&[("username", "a"), ("password", "b"), ("other", "c")]);
         let (files, faults) = collected(TWO, &[("first", login.clone())]);
         assert_eq!(files, ["first_password", "first_username"]);

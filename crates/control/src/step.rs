@@ -57,7 +57,7 @@ pub struct Step {
 pub fn step(
     seen: StepInput<'_>,
     settling: &mut SettlementTracker,
-    holds: &mut RosterTimers,
+    timers: &mut RosterTimers,
 ) -> Result<Step, LedgerError> {
     let StepInput { now, ledger, known, endpoints, reports, alive, .. } = seen;
     let settled = ledger.map(|ledger| settling.update(&SettleInput { now, ledger, reports, alive }).settled);
@@ -84,7 +84,7 @@ pub fn step(
         replicas: seen.replicas,
         staying: seen.staying,
     };
-    let roster = roster(&input, holds);
+    let roster = roster(&input, timers);
     let wanted = WantedLedger {
         cluster_uid: seen.cluster_uid,
         members: roster.members.clone(),

@@ -22,7 +22,7 @@ pub fn writer(snapshot: &Snapshot, is_alive: impl Fn(&Member) -> bool) -> Option
 /// Whether a majority of the electors of every membership in effect follow a member. At most one member can have that.
 #[must_use]
 pub fn has_majority(snapshot: &Snapshot, follows: impl Fn(&Member) -> bool) -> bool {
-    has_majority_of(binding(snapshot), follows)
+    has_majority_of(in_effect(snapshot), follows)
 }
 
 /// Like [`has_majority`], for the given memberships: a leader may know that older ones are no longer in effect.
@@ -37,7 +37,7 @@ pub fn has_majority_of(
 /// The names of the electors that do not follow a member, in those memberships in effect where it lacks a majority.
 #[must_use]
 pub fn missing_electors(snapshot: &Snapshot, follows: impl Fn(&Member) -> bool) -> BTreeSet<String> {
-    let without_majority = binding(snapshot).filter(|membership| margin(membership, &follows).is_none());
+    let without_majority = in_effect(snapshot).filter(|membership| margin(membership, &follows).is_none());
     let missing = |membership: PreviousMembership| {
         let missing = electors(&membership).into_iter().filter(|elector| !follows(elector));
         missing.map(|elector| elector.name.clone()).collect::<Vec<_>>()
@@ -52,7 +52,7 @@ pub fn missing_electors(snapshot: &Snapshot, follows: impl Fn(&Member) -> bool) 
 #[must_use]
 pub fn tolerates_losses(snapshot: &Snapshot, is_alive: impl Fn(&Member) -> bool) -> bool {
     let later = margin(&snapshot.as_previous(), &|_| true);
-    binding(snapshot).all(|membership| margin(&membership, &is_alive) >= later)
+    in_effect(snapshot).all(|membership| margin(&membership, &is_alive) >= later)
 }
 
 /// Whether so many electors have terminated that no member can ever get a majority again.
@@ -70,7 +70,7 @@ pub fn outranks(snapshot: &Snapshot, other: &Snapshot) -> bool {
     (owners(snapshot), other.cluster_uid()) > (owners(other), snapshot.cluster_uid())
 }
 
-fn binding(snapshot: &Snapshot) -> impl Iterator<Item = PreviousMembership> {
+fn in_effect(snapshot: &Snapshot) -> impl Iterator<Item = PreviousMembership> {
     snapshot.previous_memberships().iter().cloned().chain([snapshot.as_previous()])
 }
 
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_living_owner_writes() {
+    fn the_first_live_owner_writes() {
         let ring = ring("r", &[State::Joining, State::Active, State::Active, State::Draining], &["b"]);
         let writer = |alive: &str| {
             writer(&ring, |member| alive.contains(&member.name)).map(|member| member.name.clone())
@@ -142,7 +142,7 @@ mod tests {
 
     /// Catches: a node that counts as ready while the ring depends on one other member.
     #[test]
-    fn a_ring_tolerates_losses_once_no_smaller_membership_binds() {
+    fn a_ring_tolerates_losses_once_no_smaller_membership_is_in_effect() {
         let (active, after) = ([State::Active; 5], |size: usize, voters: &[&str], before: &[&str]| {
             let previous = PreviousMembership {
                 version: Version::new(1, 1),

@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_agrees_with_the_runtimes_clock_while_the_machine_is_awake() {
+    fn it_agrees_with_the_runtimes_clock_while_the_host_is_awake() {
         let clock = boot_time();
         let apart = |one: Instant, other: Instant| one.max(other) - one.min(other);
         assert!(apart(clock.now(), Instant::now()) < Duration::from_secs(1));

@@ -114,7 +114,7 @@ impl ClusterServer {
         &self,
         caller: &wire::Caller,
         call: Call,
-        room: impl ValueBudget,
+        budget: impl ValueBudget,
     ) -> Result<Reply, PeerError> {
         if self.groups.should_catch_up(&call) {
             let until = call.deadline.min(Instant::now() + CATCH_UP);
@@ -126,7 +126,7 @@ impl ClusterServer {
         }
         let headers = Headers { parent: &*caller.traceparent, state: &*caller.tracestate };
         let span = Span::serve(&headers, None, || span_name(&call.request));
-        let reply = span.around(self.groups.answer(&caller.node, call, room)).await;
+        let reply = span.around(self.groups.answer(&caller.node, call, budget)).await;
         span.note_result(&reply);
         reply
     }
@@ -191,7 +191,7 @@ impl ClusterService for ClusterServer {
         };
         let fetching = Some(PendingAnswer::begin(Box::pin(answer)));
         let (server, stream_permits) = (self.clone(), permits.clone());
-        let signs = stream::unfold(fetching, move |fetching| {
+        let responses = stream::unfold(fetching, move |fetching| {
             let (server, stream_permits) = (server.clone(), stream_permits.clone());
             async move {
                 Some(match fetching?.next().await {
@@ -199,15 +199,15 @@ impl ClusterService for ClusterServer {
                         stream_permits.add(permit);
                         (response, None)
                     }
-                    Progress::SignOfLife(fetching) => {
+                    Progress::Keepalive(fetching) => {
                         let outcome = Some(fetch_response::Outcome::Pending(wire::Pending {}));
-                        let sign = wire::FetchResponse { version: server.wire_version(), outcome };
-                        (Ok(sign), Some(fetching))
+                        let keepalive = wire::FetchResponse { version: server.wire_version(), outcome };
+                        (Ok(keepalive), Some(fetching))
                     }
                 })
             }
         });
-        Ok(streaming_response(Box::pin(signs), permits))
+        Ok(streaming_response(Box::pin(responses), permits))
     }
 
     async fn peek(

@@ -25,7 +25,7 @@ pub const MAX_PURGE_TIMEOUT: Duration =
     Duration::from_millis(MAX_PURGE_TIMEOUT_MILLISECONDS.unsigned_abs() as u64);
 
 /// Cap on the staleness bounds of previous versions.
-const MAX_EARLIER_BOUND: Duration = Duration::from_secs(600);
+const MAX_PREVIOUS_BOUND: Duration = Duration::from_secs(600);
 
 /// A validated configuration.
 #[derive(Clone, Debug, PartialEq)]
@@ -176,7 +176,7 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
     let purge_timeout = milliseconds(settings.invalidation.purge_timeout_milliseconds);
     let staleness_bound = settings.invalidation.staleness_bound_seconds.duration();
     // An excessive value is no reason to reject the snapshot: at worst, Removes wait longer than necessary.
-    let longest_bound = Duration::from_millis(wire.longest_staleness_bound_ms).min(MAX_EARLIER_BOUND);
+    let longest_bound = Duration::from_millis(wire.longest_staleness_bound_ms).min(MAX_PREVIOUS_BOUND);
     let groups = settings.groups.iter().filter_map(|group| {
         if group.is_key_value() {
             return Some((Settings { purge_timeout, ..Settings::of(group) }, None));

@@ -24,7 +24,7 @@ use crate::cluster::control::Control;
 use crate::join::writer::Writer;
 use crate::long_poll;
 use crate::membership::{Membership, Outcome, ThisProcess};
-use crate::peers::{ShownVersion, TonicPeers};
+use crate::peers::{PeerVersion, TonicPeers};
 use crate::program::Program;
 
 mod processes;
@@ -39,7 +39,7 @@ const OTHER_SOURCES: usize = 3;
 pub struct NodeControl {
     membership: Arc<Membership>,
     peers: Arc<TonicPeers>,
-    versions: mpsc::Sender<ShownVersion>,
+    versions: mpsc::Sender<PeerVersion>,
     draining: Arc<AtomicBool>,
     /// Members that still know an earlier process of this node. They get an announcement with the new boot id.
     outdated_peers: Mutex<BTreeSet<String>>,
@@ -67,7 +67,7 @@ impl NodeControl {
     pub fn new(
         membership: Arc<Membership>,
         peers: Arc<TonicPeers>,
-        versions: mpsc::Sender<ShownVersion>,
+        versions: mpsc::Sender<PeerVersion>,
         address: String,
         certificates: Option<Reloader>,
         program: Arc<dyn Program>,
@@ -99,7 +99,7 @@ impl NodeControl {
     }
 
     /// Fetches newer snapshots from the peers that report them. Runs until the queue is closed.
-    pub async fn catch_up_with(&self, mut versions: mpsc::Receiver<ShownVersion>) {
+    pub async fn catch_up_with(&self, mut versions: mpsc::Receiver<PeerVersion>) {
         while let Some(mentioned) = versions.recv().await {
             self.pull(&mentioned.node, mentioned.version, Instant::now() + PULL_TIMEOUT).await;
         }
@@ -126,9 +126,9 @@ impl NodeControl {
     }
 
     /// With `--join`, waits until the ring has a quorum without this node, which is leaving.
-    pub async fn wait_until_dispensable(&self) {
+    pub async fn wait_for_quorum_without_me(&self) {
         if let Some(writer) = &self.writer {
-            writer.wait_until_dispensable().await;
+            writer.wait_for_quorum_without_me().await;
         }
     }
 
@@ -170,7 +170,7 @@ impl NodeControl {
     /// Offers a pushed snapshot to the membership, and builds the response.
     fn handle_push(&self, request: ApplyRequest) -> ApplyResponse {
         let outcome = match (self.target_mismatch(&request), request.snapshot) {
-            (Some(fault), _) => Outcome::Refused(vec![fault]),
+            (Some(error), _) => Outcome::Refused(vec![error]),
             (None, None) => Outcome::Refused(vec!["the snapshot is missing".to_owned()]),
             (None, Some(signed)) => self.membership.offer(signed),
         };
@@ -286,7 +286,7 @@ impl Control for NodeControl {
     fn note_version(&self, node: &str, version: Version) {
         if version > self.membership.version() {
             // If the queue is full, the peer's next call reports the version again.
-            let _ = self.versions.try_send(ShownVersion { node: Arc::from(node), version });
+            let _ = self.versions.try_send(PeerVersion { node: Arc::from(node), version });
         }
     }
 

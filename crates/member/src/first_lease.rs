@@ -54,7 +54,7 @@ mod tests {
     /// Catches: a node that starts the timeout before it has a membership, and is ready before its first lease can
     /// arrive.
     #[tokio::test(start_paused = true)]
-    async fn the_time_for_first_grants_starts_with_the_membership() {
+    async fn the_time_for_the_first_lease_starts_with_the_membership() {
         let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime())));
         let readiness = Readiness::new();
         let waiting = tokio::spawn(wait(readiness.condition("grants", "none yet"), Arc::clone(&groups)));

@@ -37,11 +37,7 @@ const RING_METRICS: &[(Metric, Reader)] = &[
         },
     ),
     (
-        Metric::read(
-            "groupcache_serving_copies",
-            &[],
-            "1 while this node holds a read lease, otherwise 0",
-        ),
+        Metric::read("groupcache_serving_copies", &[], "1 while this node holds a read lease, otherwise 0"),
         |groups| one(groups.leases().serves_now().into()),
     ),
     (
@@ -52,9 +48,10 @@ const RING_METRICS: &[(Metric, Reader)] = &[
         ),
         |groups| one(groups.leases().fenced() as u64),
     ),
-    (Metric::read("groupcache_view_epoch", &[], "Epoch of the current membership; 0 if there is none"), |groups| {
-        one(groups.view().map_or(0, |view| view.version().epoch))
-    }),
+    (
+        Metric::read("groupcache_view_epoch", &[], "Epoch of the current membership; 0 if there is none"),
+        |groups| one(groups.view().map_or(0, |view| view.version().epoch)),
+    ),
     (Metric::read("groupcache_view_sequence", &[], "Sequence number of the current membership"), |groups| {
         one(groups.view().map_or(0, |view| view.version().sequence))
     }),

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::join::gossip::Gossip;
+use crate::join::gossip::cipher::{Cipher, MIN_KEY_BYTES};
 use crate::join::gossip::process::Process;
-use crate::join::gossip::seal::{MIN_KEY_BYTES, Seal};
 use crate::join::gossip::seeds::{self, Seeds};
 use anyhow::{Context, ensure};
 use futures::future::{BoxFuture, join_all};
@@ -25,8 +25,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use crate::join::writer::bootstrap::EarlierRing;
 use crate::join::writer::client::WriterClient;
-use crate::join::writer::founding::EarlierRing;
 use crate::join::writer::{LocalStatus, Writer};
 use crate::membership::Membership;
 use crate::membership::file::SnapshotFile;
@@ -90,10 +90,7 @@ impl Join {
             let port = address
                 .rsplit_once(':')
                 .and_then(|(host, port)| port.parse::<u16>().ok().filter(|_| !host.is_empty()));
-            ensure!(
-                port.is_some_and(|port| port > 0),
-                "the seed address {address:?} is not HOST:PORT"
-            );
+            ensure!(port.is_some_and(|port| port > 0), "the seed address {address:?} is not HOST:PORT");
         }
         ensure!(!addresses.is_empty(), "no seed address was given");
         Ok(Join { addresses, key: key.as_bytes().into(), configuration, ring_file: None })
@@ -157,7 +154,7 @@ impl PendingJoin {
         let random = StdRng::from_rng(&mut rand::rng());
         let gossip = Gossip::start(
             self.process.clone(),
-            Seal::new(&self.join.key),
+            Cipher::new(&self.join.key),
             self.socket,
             seeds.clone(),
             random,
@@ -291,7 +288,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_own_address_is_one_that_others_can_call() {
+    async fn its_own_address_is_one_that_others_can_call() {
         let others = ["nowhere:1", "127.0.0.1:8081"];
         assert_eq!(own("0.0.0.0:7000", None, &others).await.unwrap(), "127.0.0.1:7000");
         assert_eq!(own("0.0.0.0:7000", Some("127.0.0.1:9"), &others).await.unwrap(), "127.0.0.1:9");
@@ -326,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn short_keys_and_invalid_addresses_are_refused() {
+    fn short_keys_and_invalid_addresses_are_rejected() {
         let refused = |address: &str, key: &str| {
             Join::new(vec![address.to_owned()], key, None).unwrap_err().to_string()
         };

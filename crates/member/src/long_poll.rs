@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_changed_or_unknown_state_is_reported_at_once() {
+    async fn a_changed_or_unknown_state_is_reported_immediately() {
         let (_keep, changes) = watch::channel(());
         let start = Instant::now();
         assert_eq!(wait_for_change(0, WAIT, changes.clone(), || false, || response(1)).await.boot, 1);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_change_with_an_event_is_reported_at_once_and_others_at_the_next_poll() {
+    async fn a_change_with_an_event_is_reported_immediately_and_others_at_the_next_poll() {
         for (has_event, latest) in [(true, Duration::ZERO), (false, POLL_INTERVAL)] {
             let (events, changes) = watch::channel(());
             let boot = AtomicU64::new(1);

@@ -20,8 +20,9 @@ use crate::config::Config;
 use crate::first_lease;
 use crate::join;
 use crate::join::gossip::Gossip;
+use crate::key_value_readiness;
 use crate::membership::file::SnapshotFile;
-use crate::membership::{Membership, Outcome, SnapshotInForce};
+use crate::membership::{AdoptedSnapshot, Membership, Outcome};
 use crate::metrics::MemberMetrics;
 use crate::parts::{self, Parts, ProcessIdentity};
 use crate::ports::accepting::Acceptor;
@@ -30,7 +31,6 @@ use crate::ports::port::{Port, bind};
 use crate::ports::secured;
 use crate::ports::shared_port::{self, ApplicationPort};
 use crate::program::Program;
-use crate::whole_groups;
 
 /// Concurrent calls on one connection of a peer. Nodes limit themselves to fewer.
 const PEER_STREAMS: u32 = 1024;
@@ -46,13 +46,13 @@ const CLUSTER_LIMITS: Limits = Limits {
 };
 
 /// How long a stopping member waits for its handoff to finish.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
+const HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
 /// The part of that time allowed for copying entries, once the others own the keys.
-const TAKE_OVER_TIME: Duration = Duration::from_secs(1);
+const TRANSFER_TIME: Duration = Duration::from_secs(1);
 /// How long it then waits for a ring that still needs it for a quorum. A change settles in one staleness bound.
 const SETTLING_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long it waits, concurrently, for the others to copy partitions whose entries exist nowhere else.
-const SHARES_TIMEOUT: Duration = Duration::from_secs(30);
+const PARTITIONS_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the remaining calls may take afterwards.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -118,8 +118,8 @@ impl Member {
         readiness: &Readiness,
     ) -> anyhow::Result<Member> {
         let has_membership = readiness.condition("membership", "no snapshot has been applied yet");
-        let has_lease = readiness
-            .condition("grants", "no read lease yet: it follows shortly after the membership");
+        let has_lease =
+            readiness.condition("grants", "no read lease yet: it follows shortly after the membership");
         let agrees = readiness.condition("agreement", "starting");
         agrees.met();
 
@@ -132,7 +132,7 @@ impl Member {
         let control = Arc::clone(&parts.control) as Arc<dyn Control>;
         let port =
             parts.serve(acceptor, cluster::endpoints::of(Arc::clone(&parts.groups), control), CLUSTER_LIMITS);
-        background.spawn(tend(has_membership, Arc::clone(&parts.membership)));
+        background.spawn(update_membership_readiness(has_membership, Arc::clone(&parts.membership)));
         let control = Arc::clone(&parts.control);
         background.spawn(async move { control.catch_up_with(versions).await });
         let control = Arc::clone(&parts.control);
@@ -146,7 +146,7 @@ impl Member {
         }
         background.spawn(heartbeats::renew_forever(Arc::clone(&parts.groups)));
         background.spawn(first_lease::wait(has_lease, Arc::clone(&parts.groups)));
-        background.spawn(whole_groups::update_readiness(readiness, Arc::clone(&parts.groups)));
+        background.spawn(key_value_readiness::update_readiness(readiness, Arc::clone(&parts.groups)));
         if let (Some(folder), Some(reloader)) = (&config.tls_dir, parts.certificates.clone()) {
             background.spawn(reloader.follow(folder.clone()));
         }
@@ -164,7 +164,7 @@ impl Member {
     pub async fn settled(&self) {
         let bound = self.parts.groups.leases().bound();
         let mut in_force = self.parts.membership.subscribe();
-        let is_settled = |snapshot: &Option<Arc<SnapshotInForce>>| {
+        let is_settled = |snapshot: &Option<Arc<AdoptedSnapshot>>| {
             snapshot
                 .as_ref()
                 .is_some_and(|snapshot| snapshot.view.snapshot().previous_memberships().is_empty())
@@ -190,15 +190,15 @@ impl Member {
     /// without `--join`, where members do not manage the ring.
     pub fn hand_over(&self) -> impl Future<Output = ()> + use<> {
         let (has_joined, control) = (self.gossip.is_some(), Arc::clone(&self.parts.control));
-        let handover = wait_for_handover(Arc::clone(&self.parts.membership));
+        let handoff = wait_for_handoff(Arc::clone(&self.parts.membership));
         let groups = self.groups().all();
         async move {
             // If all members leave at the same time, they remain owners, and none has to wait for the others.
-            if has_joined && timeout(HANDOVER_TIMEOUT, handover).await.is_ok() {
-                let shares = join_all(groups.iter().map(|group| group.wait_until_handed_over()));
+            if has_joined && timeout(HANDOFF_TIMEOUT, handoff).await.is_ok() {
+                let partitions = join_all(groups.iter().map(|group| group.wait_until_handed_over()));
                 let _ = tokio::join!(
-                    timeout(SETTLING_TIMEOUT, control.wait_until_dispensable()),
-                    timeout(SHARES_TIMEOUT, shares)
+                    timeout(SETTLING_TIMEOUT, control.wait_for_quorum_without_me()),
+                    timeout(PARTITIONS_TIMEOUT, partitions)
                 );
             }
         }
@@ -213,14 +213,14 @@ impl Member {
 }
 
 /// Waits until this member is no longer an owner, and the others have had [`TRANSFER_TIME`] to copy its entries.
-async fn wait_for_handover(membership: Arc<Membership>) {
+async fn wait_for_handoff(membership: Arc<Membership>) {
     let mut in_force = membership.subscribe();
-    let owns = |in_force: &Option<Arc<SnapshotInForce>>| {
+    let owns = |in_force: &Option<Arc<AdoptedSnapshot>>| {
         let view = in_force.as_ref().map(|snapshot| &snapshot.view);
         view.is_some_and(|view| view.my_state() == Some(State::Active) && view.others().next().is_some())
     };
     let _ = in_force.wait_for(|snapshot| !owns(snapshot)).await;
-    tokio::time::sleep(TAKE_OVER_TIME).await;
+    tokio::time::sleep(TRANSFER_TIME).await;
 }
 
 /// Offers the membership that a node starts with: the fixed one, or those stored on disk.
@@ -244,7 +244,7 @@ fn offer_initial_snapshot(
     if let Some(path) = &config.ledger {
         let ledger = SnapshotFile::at(path);
         ledger.offer_to(membership);
-        background.spawn(ledger.offer_until_in_force(Arc::clone(membership)));
+        background.spawn(ledger.offer_until_adopted(Arc::clone(membership)));
     }
     if membership.in_force().is_none() && config.join.is_none() {
         tracing::info!("there is no membership yet: waiting for one to be pushed");
@@ -253,7 +253,7 @@ fn offer_initial_snapshot(
 }
 
 /// Maintains a readiness condition that is met while the membership lists this node as Joining or Active.
-pub async fn tend(condition: Condition, membership: Arc<Membership>) {
+pub async fn update_membership_readiness(condition: Condition, membership: Arc<Membership>) {
     let mut in_force = membership.subscribe();
     loop {
         if let Some(snapshot) = in_force.borrow_and_update().clone() {
@@ -271,3 +271,6 @@ pub async fn tend(condition: Condition, membership: Arc<Membership>) {
         }
     }
 }
+
+// The name that `tests/scale` uses.
+pub use update_membership_readiness as tend;

@@ -56,7 +56,7 @@ pub fn check_name(name: &str) -> anyhow::Result<()> {
 
 /// The current snapshot at a node.
 #[derive(Clone, Debug)]
-pub struct SnapshotInForce {
+pub struct AdoptedSnapshot {
     /// The snapshot as received, with its signature, to pass on to other nodes.
     pub signed: SignedSnapshot,
     /// The membership from this node's point of view.
@@ -64,7 +64,7 @@ pub struct SnapshotInForce {
     content: Arc<cluster::Snapshot>,
 }
 
-impl SnapshotInForce {
+impl AdoptedSnapshot {
     /// The groups and loaders in it.
     #[must_use]
     pub fn configuration(&self) -> &cluster::Configuration {
@@ -103,10 +103,10 @@ impl Outcome {
 pub(crate) const REPEAT_WARNING_AFTER: Duration = Duration::from_secs(3600);
 
 /// Maximum number of errors that are reported for one snapshot.
-const MAX_FAULTS: usize = 64;
+const MAX_ERRORS: usize = 64;
 
 /// Maximum length of a reported error: errors quote names, which may be arbitrarily long.
-const MAX_FAULT_CHARS: usize = 512;
+const MAX_ERROR_CHARS: usize = 512;
 
 /// Applies an adopted snapshot to groups, loaders and connections.
 pub type Install = Box<dyn Fn(ValidConfiguration, Arc<View>) + Send + Sync>;
@@ -121,7 +121,7 @@ pub struct Membership {
     certificates: Option<Reloader>,
     /// Locked during a whole adoption, so that snapshots are adopted one at a time, in the order of their versions.
     limits: Mutex<AdoptionLimits>,
-    in_force: watch::Sender<Option<Arc<SnapshotInForce>>>,
+    in_force: watch::Sender<Option<Arc<AdoptedSnapshot>>>,
     /// Rate-limits warnings, because the same invalid snapshot is offered repeatedly.
     warnings: LogLimiter,
 }
@@ -174,7 +174,7 @@ impl Membership {
 
     /// The current snapshot.
     #[must_use]
-    pub fn in_force(&self) -> Option<Arc<SnapshotInForce>> {
+    pub fn in_force(&self) -> Option<Arc<AdoptedSnapshot>> {
         self.in_force.borrow().clone()
     }
 
@@ -186,7 +186,7 @@ impl Membership {
 
     /// The current snapshot, unless this node has [left](Membership::leave) that ring.
     #[must_use]
-    pub fn ring(&self) -> Option<Arc<SnapshotInForce>> {
+    pub fn ring(&self) -> Option<Arc<AdoptedSnapshot>> {
         let limits = self.limits.lock();
         self.in_force().filter(|_| !limits.has_left)
     }
@@ -204,7 +204,7 @@ impl Membership {
 
     /// A receiver for changes of the current snapshot.
     #[must_use]
-    pub fn subscribe(&self) -> watch::Receiver<Option<Arc<SnapshotInForce>>> {
+    pub fn subscribe(&self) -> watch::Receiver<Option<Arc<AdoptedSnapshot>>> {
         self.in_force.subscribe()
     }
 
@@ -229,7 +229,7 @@ impl Membership {
                         View::of_pod(Arc::clone(&self.me.name), &self.me.pod_uid, Arc::new(membership));
                     let view = Arc::new(view.shared_with(configuration.fleet.clone()));
                     (self.install)(configuration, Arc::clone(&view));
-                    let in_force = SnapshotInForce { signed, view, content: Arc::new(content) };
+                    let in_force = AdoptedSnapshot { signed, view, content: Arc::new(content) };
                     self.in_force.send_replace(Some(Arc::new(in_force)));
                     limits.has_left = false;
                     Outcome::Adopted
@@ -245,7 +245,7 @@ impl Membership {
     /// Returns the decoded parts of an acceptable snapshot, or the reason for not adopting it.
     fn check(
         &self,
-        before: Option<&SnapshotInForce>,
+        before: Option<&AdoptedSnapshot>,
         signed: &SignedSnapshot,
         limits: &AdoptionLimits,
     ) -> Result<(cluster::Snapshot, Snapshot, ValidConfiguration), Outcome> {
@@ -329,10 +329,10 @@ fn has_same_content(content: &cluster::Snapshot, current: &cluster::Snapshot) ->
 
 /// Truncates the list of errors, so that a badly broken snapshot does not flood the response and the log.
 fn shorten(mut faults: Vec<String>) -> Vec<String> {
-    let more = faults.len().saturating_sub(MAX_FAULTS);
-    faults.truncate(MAX_FAULTS);
+    let more = faults.len().saturating_sub(MAX_ERRORS);
+    faults.truncate(MAX_ERRORS);
     for fault in &mut faults {
-        if let Some((end, _)) = fault.char_indices().nth(MAX_FAULT_CHARS) {
+        if let Some((end, _)) = fault.char_indices().nth(MAX_ERROR_CHARS) {
             fault.truncate(end);
             fault.push('…');
         }

@@ -59,7 +59,7 @@ impl Memory {
     /// Determines the limit: `configured` or the container's, whichever is smaller; without either the host's memory.
     #[must_use]
     pub fn detect(configured: Option<u64>, groups_percent: u32) -> Self {
-        Self::of(configured, control_group(), machine(), groups_percent)
+        Self::of(configured, cgroup_limit(), host_memory(), groups_percent)
     }
 
     /// The budget for each of the four kinds of data in flight: loader responses, client requests, buffered client
@@ -73,7 +73,7 @@ impl Memory {
     fn of(
         configured: Option<u64>,
         container: Option<u64>,
-        machine: Option<u64>,
+        host_memory: Option<u64>,
         groups_percent: u32,
     ) -> Self {
         let (limit, origin) = match (configured, container) {
@@ -82,7 +82,9 @@ impl Memory {
             }
             (Some(configured), _) => (configured, Origin::Configured),
             (None, Some(limit)) => (limit, Origin::ControlGroup),
-            (None, None) => machine.map_or((FALLBACK_BYTES, Origin::Guess), |limit| (limit, Origin::Machine)),
+            (None, None) => {
+                host_memory.map_or((FALLBACK_BYTES, Origin::Guess), |limit| (limit, Origin::Machine))
+            }
         };
         Memory {
             limit,
@@ -211,7 +213,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, InvalidBytes> {
 }
 
 /// The memory limit of this process's cgroup, or of a parent group if that is lower.
-fn control_group() -> Option<u64> {
+fn cgroup_limit() -> Option<u64> {
     let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let texts = limit_files(&own).into_iter().filter_map(|path| fs::read_to_string(path).ok());
     texts.filter_map(|text| limit(&text)).min()
@@ -245,7 +247,7 @@ fn limit(text: &str) -> Option<u64> {
     text.trim().parse().ok().filter(|bytes| *bytes < UNLIMITED_BYTES)
 }
 
-fn machine() -> Option<u64> {
+fn host_memory() -> Option<u64> {
     let text = fs::read_to_string("/proc/meminfo").ok()?;
     let kib: u64 =
         text.lines().find_map(|l| l.strip_prefix("MemTotal:"))?.split_whitespace().next()?.parse().ok()?;
@@ -271,8 +273,8 @@ mod tests {
     /// Catches: a configured limit that hides a lower one, at which the process is killed.
     #[test]
     fn the_lower_of_the_configured_and_the_containers_limit_applies() {
-        let detect = |configured, container, machine| {
-            let memory = Memory::of(configured, container, machine, 50);
+        let detect = |configured, container, host_memory| {
+            let memory = Memory::of(configured, container, host_memory, 50);
             (memory.limit, memory.groups, memory.origin)
         };
         let (small, large) = (256 << 20, 1 << 30);
@@ -301,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn both_versions_of_control_groups_are_supported() {
+    fn both_versions_of_cgroups_are_supported() {
         let v1 = limit_files("5:cpu,memory:/kubepods/pod1\n");
         assert_eq!(
             v1[..2],

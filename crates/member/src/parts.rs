@@ -19,7 +19,7 @@ use crate::join::gossip::{Gossip, GossipStats};
 use crate::join::writer::LocalStatus;
 use crate::membership::{Install, Membership, ThisProcess};
 use crate::metrics::MemberMetrics;
-use crate::peers::{ShownVersion, TonicPeers};
+use crate::peers::{PeerVersion, TonicPeers};
 use crate::ports::accepting::Acceptor;
 use crate::ports::listener::{self, Limits};
 use crate::ports::outgoing::Outgoing;
@@ -109,7 +109,7 @@ pub(crate) fn build(
     program: Arc<dyn Program>,
     metrics: MemberMetrics,
     background: &mut JoinSet<()>,
-) -> (Parts, Option<Gossip>, mpsc::Receiver<ShownVersion>) {
+) -> (Parts, Option<Gossip>, mpsc::Receiver<PeerVersion>) {
     let clock = clock::boot_time();
     let (version_sender, versions) = mpsc::channel(VERSION_QUEUE);
     let peers = Arc::new(TonicPeers::new(

@@ -36,13 +36,13 @@ use crate::wire::{peer_error, span_name};
 pub mod breaker;
 mod call_writer;
 mod exchange;
+mod failure_detector;
 mod fetch;
 mod framed;
 mod lane;
 mod many;
 mod memberships;
 mod requests;
-mod silence;
 mod stream_calls;
 
 /// Ping interval, and the timeout after which an unanswered ping closes the connection. Without pings, a connection to
@@ -54,11 +54,11 @@ const MARGIN: Duration = Duration::from_millis(5);
 
 /// Maximum concurrent calls to one node. The cluster port's limit is higher, so no call queues unnoticed inside a
 /// connection.
-const CALLS_AT_ONCE: usize = 1000;
+const MAX_CONCURRENT_CALLS: usize = 1000;
 
 /// Maximum concurrent purges and stores to one node. They have a separate limit, because slow fetches can exhaust the
 /// other.
-const PURGES_AT_ONCE: usize = 256;
+const MAX_CONCURRENT_PURGES: usize = 256;
 
 /// Processes per address that connections are kept for: the current one, and its predecessor, whose calls are
 /// finishing.
@@ -84,7 +84,7 @@ impl Default for IdleTimeout {
 
 /// A membership version seen from a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ShownVersion {
+pub struct PeerVersion {
     /// The node's name.
     pub node: Arc<str>,
     /// The version it has adopted.
@@ -129,7 +129,7 @@ pub struct TonicPeers {
     boot: u64,
     dialer: Dialer,
     idle_timeout: IdleTimeout,
-    versions: mpsc::Sender<ShownVersion>,
+    versions: mpsc::Sender<PeerVersion>,
     metrics: PeerMetrics,
     /// Cached counters for successful fetches and purges, which are most of the calls.
     fetched: Counter,
@@ -151,7 +151,7 @@ impl TonicPeers {
         boot: u64,
         dialer: Dialer,
         idle_timeout: IdleTimeout,
-        versions: mpsc::Sender<ShownVersion>,
+        versions: mpsc::Sender<PeerVersion>,
         metrics: PeerMetrics,
         clock: Clock,
     ) -> Self {
@@ -250,7 +250,7 @@ impl TonicPeers {
         if version > to.version {
             // A full queue is fine: every later response reports the version again.
             let _ =
-                self.versions.try_send(ShownVersion { node: Arc::from(&*to.caller.expected_node), version });
+                self.versions.try_send(PeerVersion { node: Arc::from(&*to.caller.expected_node), version });
         }
     }
 
@@ -327,8 +327,8 @@ impl Link {
             has_answered_many: AtomicBool::new(false),
             bulk: connect(address, dialer),
             breaker,
-            call_permits: Arc::new(Semaphore::new(CALLS_AT_ONCE)),
-            purge_permits: Arc::new(Semaphore::new(PURGES_AT_ONCE)),
+            call_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS)),
+            purge_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_PURGES)),
         }
     }
 }

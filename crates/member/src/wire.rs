@@ -18,10 +18,10 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-mod changes;
-mod copies;
+mod ask;
 pub mod fetches;
-mod questions;
+mod handoff;
+mod invalidation;
 
 /// Larger values use a separate call on another connection, so that they do not delay small responses.
 pub(crate) const LARGE_BYTES: usize = 64 << 10;

@@ -113,7 +113,7 @@ impl Admin {
             };
             match accepted {
                 Ok((stream, caller)) => {
-                    make_room(&mut open);
+                    evict_oldest(&mut open);
                     let router = router.clone().layer(Extension(Caller(caller)));
                     let connection = serve_connection(stream, router, &graceful);
                     open.push_back(tokio::spawn(connection).abort_handle());
@@ -131,7 +131,7 @@ impl Admin {
 }
 
 /// Removes finished connections, and closes the oldest one if there are too many.
-fn make_room(open: &mut VecDeque<AbortHandle>) {
+fn evict_oldest(open: &mut VecDeque<AbortHandle>) {
     open.retain(|connection| !connection.is_finished());
     if open.len() >= MAX_CONNECTIONS
         && let Some(oldest) = open.pop_front()

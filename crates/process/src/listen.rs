@@ -57,21 +57,21 @@ mod tests {
     use super::*;
 
     /// Simulates a host whose kernel was started without IPv6; returns the addresses that were tried, and the result.
-    fn without_ipv6(address: &str, fault: io::ErrorKind) -> (Vec<String>, Result<(), io::ErrorKind>) {
+    fn without_ipv6(address: &str, error: io::ErrorKind) -> (Vec<String>, Result<(), io::ErrorKind>) {
         let tried = RefCell::new(Vec::new());
         let result = with_ipv4_fallback(address.parse().expect("an address"), |address| {
             tried.borrow_mut().push(address.to_string());
-            if address.is_ipv6() { Err(fault.into()) } else { Ok(()) }
+            if address.is_ipv6() { Err(error.into()) } else { Ok(()) }
         });
         (tried.into_inner(), result.map_err(|error| error.kind()))
     }
 
     #[test]
     fn without_ipv6_the_port_listens_on_all_ipv4_addresses() {
-        let fault = io::ErrorKind::Unsupported;
+        let error = io::ErrorKind::Unsupported;
         let both = vec!["[::]:9090".to_owned(), "0.0.0.0:9090".to_owned()];
-        assert_eq!(without_ipv6("[::]:9090", fault), (both, Ok(())));
-        assert_eq!(without_ipv6("[::1]:9090", fault), (vec!["[::1]:9090".to_owned()], Err(fault)));
+        assert_eq!(without_ipv6("[::]:9090", error), (both, Ok(())));
+        assert_eq!(without_ipv6("[::1]:9090", error), (vec!["[::1]:9090".to_owned()], Err(error)));
         // If the port is in use, there is no fallback: another program could have the port for IPv6 unnoticed.
         let taken = io::ErrorKind::AddrInUse;
         assert_eq!(without_ipv6("[::]:9090", taken), (vec!["[::]:9090".to_owned()], Err(taken)));

@@ -32,11 +32,13 @@ struct Reading {
 type Field<N> = fn(&Reading) -> N;
 
 const SECONDS: [(Metric, Field<f64>); 2] = [
-    (Metric::read("process_cpu_seconds_total", &[], "User and system CPU time"), |now| {
-        now.cpu_seconds
-    }),
+    (Metric::read("process_cpu_seconds_total", &[], "User and system CPU time"), |now| now.cpu_seconds),
     (
-        Metric::read("process_start_time_seconds", &[], "Start time of the process, in seconds since the Unix epoch"),
+        Metric::read(
+            "process_start_time_seconds",
+            &[],
+            "Start time of the process, in seconds since the Unix epoch",
+        ),
         |now| now.started_seconds,
     ),
 ];

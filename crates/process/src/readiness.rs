@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use tokio::sync::watch;
 
-type Conditions = BTreeMap<&'static str, State>;
+type Conditions = BTreeMap<&'static str, ConditionState>;
 
 /// The state of one condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum State {
+enum ConditionState {
     /// It holds, possibly with a remark about a problem.
     Met(Option<String>),
     /// It does not hold, for this reason.
@@ -68,9 +68,9 @@ impl Readiness {
     /// Problems reported by conditions that still hold, by condition name.
     #[must_use]
     pub fn remarks(&self) -> Vec<(&'static str, String)> {
-        let remark = |(name, state): (&&'static str, &State)| match state {
-            State::Met(remark) => Some((*name, remark.clone()?)),
-            State::Unmet(_) => None,
+        let remark = |(name, state): (&&'static str, &ConditionState)| match state {
+            ConditionState::Met(remark) => Some((*name, remark.clone()?)),
+            ConditionState::Unmet(_) => None,
         };
         self.conditions.borrow().iter().filter_map(remark).collect()
     }
@@ -111,16 +111,16 @@ impl Condition {
     }
 
     /// Marks the condition as met, optionally with a problem that users should know about.
-    pub fn met_despite(&self, trouble: Option<String>) {
-        self.set(&State::Met(trouble));
+    pub fn met_despite(&self, problem: Option<String>) {
+        self.set(&ConditionState::Met(problem));
     }
 
     /// The condition does not hold, because of `reason`.
     pub fn unmet(&self, reason: impl Into<String>) {
-        self.set(&State::Unmet(reason.into()));
+        self.set(&ConditionState::Unmet(reason.into()));
     }
 
-    fn set(&self, state: &State) {
+    fn set(&self, state: &ConditionState) {
         self.conditions.send_if_modified(|conditions| {
             conditions.insert(self.name, state.clone()).is_none_or(|previous| previous != *state)
         });
@@ -137,8 +137,8 @@ fn missing(conditions: &Conditions) -> Vec<Missing> {
     conditions
         .iter()
         .filter_map(|(name, state)| match state {
-            State::Met(_) => None,
-            State::Unmet(reason) => Some(Missing { name, reason: reason.clone() }),
+            ConditionState::Met(_) => None,
+            ConditionState::Unmet(reason) => Some(Missing { name, reason: reason.clone() }),
         })
         .collect()
 }

@@ -130,7 +130,7 @@ mod tests {
 
     /// Catches: a filter from before the split of a crate that hides half of what it showed.
     #[test]
-    fn a_filter_for_a_crate_applies_to_its_former_modules() {
+    fn a_filter_for_a_crate_applies_to_its_previous_modules() {
         let filter = parse("info, groupcache_node=debug").unwrap().to_string();
         assert!(
             filter.contains("groupcache_member=debug") && filter.contains("groupcache_node=debug"),
@@ -140,7 +140,7 @@ mod tests {
 
     /// Catches: a process without a log because of a misspelt level.
     #[test]
-    fn a_misspelt_level_is_refused() {
+    fn a_misspelt_level_is_rejected() {
         for wrong in ["inf", "warning", " Infoo ", "verbose,groupcache_node=debug"] {
             let error = parse(wrong).unwrap_err().to_string();
             assert!(error.contains("is not a level; the levels are error, warn, info"), "{error}");

@@ -147,9 +147,9 @@ mod tests {
         authority.expect("an authority").certificate_pem().to_owned()
     }
 
-    fn faults(bundle: Option<&str>, name: Option<&str>, address: &str) -> Vec<String> {
+    fn errors(bundle: Option<&str>, name: Option<&str>, address: &str) -> Vec<String> {
         let result = ServerRequirements::parse(bundle, name, address);
-        result.err().into_iter().flatten().map(|fault| fault.to_string()).collect()
+        result.err().into_iter().flatten().map(|error| error.to_string()).collect()
     }
 
     #[test]
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_has_a_message() {
+    fn every_error_has_a_message() {
         let valid = pem("a");
         let cut = &valid[..valid.len() - 30];
         let letters = valid.replace("MII", "M!!");
@@ -198,14 +198,14 @@ mod tests {
             (&key, "tls.caBundle holds a private key"),
             (&long, "it must have at most 16384"),
         ] {
-            let faults = faults(Some(bundle), None, "people:9000");
-            assert!(faults.len() == 1 && faults[0].contains(message), "{message}: {faults:?}");
+            let errors = errors(Some(bundle), None, "people:9000");
+            assert!(errors.len() == 1 && errors[0].contains(message), "{message}: {errors:?}");
         }
         for name in ["", "*.example", "users:443", "users.example/x", "-a", "10.0.0.256", "a b"] {
-            assert_eq!(faults(None, Some(name), "people:9000").len(), 1, "{name}");
+            assert_eq!(errors(None, Some(name), "people:9000").len(), 1, "{name}");
         }
-        let host = faults(None, None, "-people:9000");
+        let host = errors(None, None, "-people:9000");
         assert!(host[0].starts_with("tls.serverName must be set: its default \"-people\""), "{host:?}");
-        assert_eq!(faults(Some(""), Some(""), "people:9000").len(), 2);
+        assert_eq!(errors(Some(""), Some(""), "people:9000").len(), 2);
     }
 }

@@ -20,15 +20,15 @@ pub const LOOK: Duration = Duration::from_secs(5);
 
 /// Calls `read` for the directory repeatedly, and logs each new error that it returns. Runs as long as it is polled.
 pub async fn follow(folder: PathBuf, read: impl Fn(&Path) -> Result<(), String>) {
-    let mut last_fault = String::new();
+    let mut last_error = String::new();
     loop {
         tokio::time::sleep(LOOK).await;
         // The files are few and small, so reading them does not need a thread.
-        let fault = read(&folder).err().unwrap_or_default();
-        if fault != last_fault && !fault.is_empty() {
-            tracing::warn!(folder = %folder.display(), "{fault}");
+        let error = read(&folder).err().unwrap_or_default();
+        if error != last_error && !error.is_empty() {
+            tracing::warn!(folder = %folder.display(), "{error}");
         }
-        last_fault = fault;
+        last_error = error;
     }
 }
 

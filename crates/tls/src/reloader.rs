@@ -86,8 +86,8 @@ impl<T: Renewable> Reloader<T> {
     pub async fn follow(self, folder: PathBuf) {
         let reload = |folder: &Path| {
             let result = self.reload(folder);
-            result.map_err(|fault| {
-                format!("the new certificates cannot be used, the old ones stay in use: {fault}")
+            result.map_err(|error| {
+                format!("the new certificates cannot be used, the old ones stay in use: {error}")
             })?;
             self.current().expiry_warning().map_or(Ok(()), Err)
         };

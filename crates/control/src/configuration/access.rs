@@ -19,7 +19,7 @@ pub(super) fn settings(wire: &cluster::Access) -> Result<Option<Access>, Vec<Str
             Err(vec!["access: it must not be open and have tokens at the same time".to_owned()])
         };
     }
-    let tokens = wire.tokens.iter().map(token).collect::<Result<_, String>>().map_err(|fault| vec![fault])?;
+    let tokens = wire.tokens.iter().map(token).collect::<Result<_, String>>().map_err(|error| vec![error])?;
     Ok(Some(Access { secret_name: String::new(), tokens }))
 }
 

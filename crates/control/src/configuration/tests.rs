@@ -59,7 +59,7 @@ fn both_forms_convert_back_to_the_same_settings() {
 }
 
 #[test]
-fn a_configuration_of_the_first_release_is_equal_to_a_present_one() {
+fn a_configuration_of_the_first_release_is_equal_to_a_current_one() {
     let wire = configuration(&parse(VALID)).unwrap();
     let of_the_first_release = cluster::Configuration { settings: String::new(), ..wire.clone() };
     assert!(is_equivalent(&of_the_first_release, &wire));
@@ -93,7 +93,7 @@ fn zeros_of_the_first_release_mean_defaults() {
 }
 
 #[test]
-fn unsupported_features_are_refused_by_name() {
+fn unsupported_features_are_rejected_by_name() {
     let group = cluster::Group {
         name: "all".into(),
         mode: cluster::GroupMode::Replicated.into(),
@@ -119,7 +119,7 @@ fn unsupported_features_are_refused_by_name() {
 }
 
 #[test]
-fn groups_need_a_memory_limit_with_room_for_their_budgets() {
+fn groups_need_a_memory_limit_that_fits_their_budgets() {
     let limits =
         |limits: &str| configuration(&parse(&VALID.replace("{ memory: 256Mi }", limits))).unwrap_err();
     assert_eq!(limits("{}"), ["resources.limits.memory must be set when there are groups"]);
@@ -133,14 +133,14 @@ fn groups_need_a_memory_limit_with_room_for_their_budgets() {
 }
 
 #[test]
-fn faults_of_settings_and_of_certificates_are_reported_together() {
+fn errors_of_settings_and_of_certificates_are_reported_together() {
     let invalid = VALID
         .replace("http://people", "https://people")
         .replace("{key}' }", "{key}' }, tls: { caBundle: people }")
         .replace("maxBytes: 64Mi", "maxBytes: 0");
     let faults = configuration(&parse(&invalid)).unwrap_err();
     for part in ["groups[users].maxBytes is 0", "loaders[people].tls.caBundle holds no certificate"] {
-        assert!(faults.iter().any(|fault| fault.starts_with(part)), "{part}: {faults:#?}");
+        assert!(faults.iter().any(|error| error.starts_with(part)), "{part}: {faults:#?}");
     }
 }
 

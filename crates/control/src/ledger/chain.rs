@@ -43,7 +43,7 @@ pub fn previous_memberships(
     if has_same_quorums {
         chain.pop();
     }
-    chain.retain(has_keepers);
+    chain.retain(has_caching_members);
     chain
 }
 
@@ -78,9 +78,9 @@ pub fn third_owner(
     let ([third], [_, _]) = (&in_state(State::Joining)[..], &in_state(State::Active)[..]) else {
         return None;
     };
-    let binding = since(ledger, settled);
-    let version = binding.last()?.version;
-    let mut members = binding.iter().flat_map(|membership| &membership.members);
+    let in_effect = since(ledger, settled);
+    let version = in_effect.last()?.version;
+    let mut members = in_effect.iter().flat_map(|membership| &membership.members);
     members.all(|member| has_adopted(&member.pod_uid, version)).then(|| third.pod_uid.clone())
 }
 
@@ -102,7 +102,7 @@ pub fn has_same_quorums(ledger: &Ledger, members: &[Member], voters: &[String], 
 
 /// Whether any member may cache entries in this membership, that is, is Active or Draining.
 #[must_use]
-pub fn has_keepers(membership: &PreviousMembership) -> bool {
+pub fn has_caching_members(membership: &PreviousMembership) -> bool {
     membership.members.iter().any(|member| member.state != State::Joining)
 }
 

@@ -81,7 +81,7 @@ pub enum Wait {
 enum Predecessor<'a> {
     Known(&'a PreviousMembership),
     /// No member could cache in it, so there are no leases to wait for.
-    WithoutKeepers,
+    WithoutCachingMembers,
     /// It was lost with the ledger. The current members are used instead.
     Lost,
 }
@@ -99,7 +99,7 @@ impl SettlementTracker {
             }
             let predecessor = match position.checked_sub(1) {
                 Some(position) => Predecessor::Known(&chain[position]),
-                None if recorded > Version::PROVISIONAL => Predecessor::WithoutKeepers,
+                None if recorded > Version::PROVISIONAL => Predecessor::WithoutCachingMembers,
                 None => Predecessor::Lost,
             };
             // The waits of several memberships run concurrently, but a membership never settles before its predecessor.
@@ -148,7 +148,7 @@ impl SettlementTracker {
         let behind: Vec<&str> =
             former.members.iter().filter(|m| !has_adopted(&m.pod_uid)).map(|m| m.name.as_str()).collect();
         let all_adopted = behind.is_empty();
-        if all_adopted && matches!(predecessor, Predecessor::WithoutKeepers) {
+        if all_adopted && matches!(predecessor, Predecessor::WithoutCachingMembers) {
             return None;
         }
         let enough = match predecessor {
@@ -157,7 +157,7 @@ impl SettlementTracker {
                 former.grantors.len() - late >= former.majority()
             }
             // Neither membership has voters. After the bound, each node has the newer one or is partitioned.
-            Predecessor::WithoutKeepers => true,
+            Predecessor::WithoutCachingMembers => true,
             Predecessor::Lost => behind.len() * 2 < former.members.len(),
             Predecessor::Known(_) => false,
         };

@@ -190,7 +190,7 @@ impl Writer {
 }
 
 #[test]
-fn a_snapshot_has_all_earlier_memberships_since_the_settled_one() {
+fn a_snapshot_has_all_previous_memberships_since_the_settled_one() {
     let mut writer = Writer::settled(&["a"]);
     assert!(writer.write_members(&["a", "b"]));
     assert_eq!(writer.previous_memberships(), ["3.7 a"]);
@@ -212,7 +212,7 @@ fn a_snapshot_has_all_earlier_memberships_since_the_settled_one() {
 }
 
 #[test]
-fn versions_that_bind_alike_are_one_membership() {
+fn versions_with_the_same_quorums_are_one_membership() {
     let mut writer = Writer::settled(&["a"]);
     writer.write_members(&["a", "b"]);
     let mut moved = wanted(&["a", "b"]);
@@ -222,7 +222,11 @@ fn versions_that_bind_alike_are_one_membership() {
     assert_eq!((writer.0.version(), writer.0.membership_since), (v(3, 10), v(3, 8)));
     assert_eq!(writer.previous_memberships(), ["3.7 a"]);
     writer.write_members(&["b"]);
-    assert_eq!(writer.previous_memberships(), ["3.7 a", "3.8 ab"], "with the first version that had the same quorums");
+    assert_eq!(
+        writer.previous_memberships(),
+        ["3.7 a", "3.8 ab"],
+        "with the first version that had the same quorums"
+    );
     assert_eq!(
         writer.0.snapshot.previous_memberships()[1].members[0].address,
         "elsewhere:1",
@@ -240,7 +244,7 @@ fn a_new_pod_with_an_old_name_starts_a_new_membership() {
 }
 
 #[test]
-fn memberships_without_keepers_are_left_out() {
+fn memberships_without_caching_members_are_left_out() {
     let joining = |mut wanted: WantedLedger| {
         wanted.members.iter_mut().for_each(|member| member.state = State::Joining);
         wanted
@@ -280,7 +284,7 @@ fn a_settled_version_is_published_once() {
 }
 
 #[test]
-fn with_the_most_earlier_memberships_the_members_do_not_change() {
+fn with_the_most_previous_memberships_the_members_do_not_change() {
     let mut writer = Writer::settled(&["a"]);
     for n in 0..MAX_PREVIOUS_MEMBERSHIPS {
         assert!(!writer.0.has_max_previous(), "{n}");
@@ -339,7 +343,7 @@ fn a_pod_that_is_joining_since_the_settled_membership_may_own_keys() {
 }
 
 #[test]
-fn the_first_version_of_a_new_cluster_is_settled_at_once() {
+fn the_first_version_of_a_new_cluster_is_settled_immediately() {
     let first = next(None, wanted(&["a"]), ObservedVersions::default()).unwrap().unwrap();
     assert_eq!((first.version(), first.snapshot.settled()), (v(1, 1), v(1, 1)));
     let known = ObservedVersions { reported: v(7, 1), ..ObservedVersions::default() };

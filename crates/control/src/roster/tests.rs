@@ -162,7 +162,7 @@ async fn the_first_members_wait_for_each_other_for_a_limited_time() {
 }
 
 #[tokio::test]
-async fn a_terminating_member_drains_at_once_and_is_removed_with_its_pod() {
+async fn a_terminating_member_drains_immediately_and_is_removed_with_its_pod() {
     let mut world = World::active(&["a", "b", "c"]).scaled_to(2);
     let leaving = [endpoint("a"), endpoint("b"), endpoint("c").terminating()];
     assert_eq!(world.step(&leaving), "a=Active b=Active c=Draining");
@@ -171,7 +171,7 @@ async fn a_terminating_member_drains_at_once_and_is_removed_with_its_pod() {
 
 /// Catches: a guard that keeps terminating members as owners, so that they do not hand off.
 #[tokio::test]
-async fn most_members_may_drain_at_once_but_not_all() {
+async fn most_members_may_drain_together_but_not_all() {
     let mut world = World::active(&["a", "b", "c"]);
     let leaving = ["a", "b", "c"].map(|name| endpoint(name).terminating());
     let two = [endpoint("a"), leaving[1].clone(), leaving[2].clone()];
@@ -247,7 +247,7 @@ async fn the_loss_of_most_members_is_accepted_only_after_a_while() {
 }
 
 #[tokio::test]
-async fn a_scale_down_is_accepted_at_once() {
+async fn a_scale_down_is_accepted_immediately() {
     let mut world = World::active(&["a", "b", "c", "d"]).scaled_to(1);
     let leaving = [
         endpoint("a"),
@@ -355,7 +355,7 @@ fn without_a_ledger_all_ready_pods_are_members() {
 
 /// Catches: excess pods that end before they have handed off, or that the guard keeps as owners.
 #[tokio::test]
-async fn surplus_pods_drain_while_they_run_and_join_again_if_they_stay() {
+async fn excess_pods_drain_while_they_run_and_join_again_if_they_stay() {
     let mut world = World::active(&["c-0", "c-1", "c-10"]).scaled_to(1);
     let all = [endpoint("c-0"), endpoint("c-1"), endpoint("c-10")];
     world.staying = 1;

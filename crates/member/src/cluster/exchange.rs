@@ -29,11 +29,11 @@ use crate::wire::{LARGE_BYTES, RequestMessage, StreamMessage, error_status, requ
 
 /// Maximum concurrent calls per stream, slightly above a node's own limit per peer. At the limit, reading pauses until
 /// a call completes.
-const CALLS_AT_ONCE: usize = 1024;
+const MAX_CONCURRENT_CALLS: usize = 1024;
 
 /// The next event of a call in progress: a response, a fetch that continues, both or neither.
 #[derive(Default)]
-struct Step {
+struct CallEvent {
     answer: Option<(Reply, Option<SendPermit>)>,
     pending: Option<PendingAnswer<FinalReply>>,
     ticket: Option<Ticket>,
@@ -46,9 +46,9 @@ struct FinalReply {
     ticket: Option<Ticket>,
 }
 
-impl From<FinalReply> for Step {
+impl From<FinalReply> for CallEvent {
     fn from(FinalReply { reply, permit, ticket }: FinalReply) -> Self {
-        Step { answer: Some((reply, permit)), ticket, pending: None }
+        CallEvent { answer: Some((reply, permit)), ticket, pending: None }
     }
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Exchange {
     permits: AttachedPermits,
     /// `None` once the caller sends no more.
     requests: Option<BoxStream<'static, wire::ExchangeRequest>>,
-    in_progress: FuturesUnordered<BoxFuture<'static, (u64, Step)>>,
+    in_progress: FuturesUnordered<BoxFuture<'static, (u64, CallEvent)>>,
     /// Handles for aborting fetches that the caller cancels, by call id.
     abort_handles: HashMap<u64, AbortHandle>,
     /// `None` once the caller was told that the connection is being closed.
@@ -102,9 +102,9 @@ impl Exchange {
                 return None;
             }
             Some(Call::Ping(_)) => Ok(Reply::Ping(wire::Ping {})),
-            None => {
-                Err(Status::unimplemented("the call is missing, or its type is not supported by this release"))
-            }
+            None => Err(Status::unimplemented(
+                "the call is missing, or its type is not supported by this release",
+            )),
         };
         Some(response(id, reply.unwrap_or_else(failure)))
     }
@@ -130,10 +130,10 @@ impl Exchange {
 
     /// Handles a call immediately, or as soon as its response is ready.
     fn answer<M: StreamMessage>(&mut self, id: u64, message: M) -> Option<wire::ExchangeResponse> {
-        let mut answer: BoxFuture<'static, (u64, Step)> =
+        let mut answer: BoxFuture<'static, (u64, CallEvent)> =
             Box::pin(self.final_reply(message).map(move |reply| (id, reply.into())));
-        if let Some((id, step)) = (&mut answer).now_or_never() {
-            return self.finish_step(id, step);
+        if let Some((id, event)) = (&mut answer).now_or_never() {
+            return self.handle_event(id, event);
         }
         self.in_progress.push(answer);
         None
@@ -173,38 +173,42 @@ impl Exchange {
     /// Starts a fetch, or continues it after a keepalive.
     fn continue_fetch(&mut self, id: u64, fetching: PendingAnswer<FinalReply>) {
         let server = self.server.clone();
-        let (step, handle) = abortable(async move {
+        let (event, handle) = abortable(async move {
             match fetching.next().await {
                 Progress::Answer(reply) => reply.into(),
-                Progress::SignOfLife(fetching) => {
+                Progress::Keepalive(fetching) => {
                     let outcome = Some(fetch_response::Outcome::Pending(wire::Pending {}));
-                    let sign = wire::FetchResponse { version: server.wire_version(), outcome };
-                    Step { answer: Some((Reply::Fetch(sign), None)), pending: Some(fetching), ticket: None }
+                    let keepalive = wire::FetchResponse { version: server.wire_version(), outcome };
+                    CallEvent {
+                        answer: Some((Reply::Fetch(keepalive), None)),
+                        pending: Some(fetching),
+                        ticket: None,
+                    }
                 }
             }
         });
         self.abort_handles.insert(id, handle);
         // A cancelled fetch has no response.
-        self.in_progress.push(Box::pin(step.map(move |step| (id, step.unwrap_or_default()))));
+        self.in_progress.push(Box::pin(event.map(move |event| (id, event.unwrap_or_default()))));
     }
 
     /// Handles the next step of a call, and returns the response if there is one.
-    fn finish_step(&mut self, id: u64, step: Step) -> Option<wire::ExchangeResponse> {
-        match step.pending {
+    fn handle_event(&mut self, id: u64, event: CallEvent) -> Option<wire::ExchangeResponse> {
+        match event.pending {
             Some(fetching) => self.continue_fetch(id, fetching),
             None => drop(self.abort_handles.remove(&id)),
         }
-        if let Some(ticket) = step.ticket {
-            self.in_progress.push(Box::pin(ticket.expire().map(move |()| (id, Step::default()))));
+        if let Some(ticket) = event.ticket {
+            self.in_progress.push(Box::pin(ticket.expire().map(move |()| (id, CallEvent::default()))));
         }
-        let (reply, permit) = step.answer?;
+        let (reply, permit) = event.answer?;
         self.permits.add(permit);
         Some(response(id, reply))
     }
 
     fn next_request(&mut self, cx: &mut Context<'_>) -> Poll<Option<wire::ExchangeRequest>> {
         let Some(requests) = &mut self.requests else { return Poll::Ready(None) };
-        if self.in_progress.len() >= CALLS_AT_ONCE {
+        if self.in_progress.len() >= MAX_CONCURRENT_CALLS {
             // The next response wakes this task.
             return Poll::Pending;
         }
@@ -228,8 +232,8 @@ impl Stream for Exchange {
             return Poll::Ready(Some(response(0, Reply::Closing(wire::Closing {}))));
         }
         loop {
-            if let Poll::Ready(Some((id, step))) = this.in_progress.poll_next_unpin(cx) {
-                match this.finish_step(id, step) {
+            if let Poll::Ready(Some((id, event))) = this.in_progress.poll_next_unpin(cx) {
+                match this.handle_event(id, event) {
                     Some(answer) => return Poll::Ready(Some(answer)),
                     None => continue,
                 }

@@ -18,7 +18,7 @@ use crate::ports::outgoing::AttachedPermits;
 use crate::ports::serving::FramedCalls;
 
 /// Maximum number of responses per write.
-const MAX_TOGETHER: usize = 64;
+const MAX_BATCH: usize = 64;
 
 /// Maximum capacity of the write buffer that is kept for reuse.
 const MAX_KEPT_BYTES: usize = 64 << 10;
@@ -40,8 +40,7 @@ impl ClusterServer {
         to.flush().await?;
         let requests = FramedRead::new(from, Frames::new());
         let (unsent, permits) = (connection.unsent.clone(), AttachedPermits::default());
-        let mut answers =
-            Exchange::new(self, connection, permits.clone(), requests).ready_chunks(MAX_TOGETHER);
+        let mut answers = Exchange::new(self, connection, permits.clone(), requests).ready_chunks(MAX_BATCH);
         let mut bytes = BytesMut::new();
         while let Some(ready) = answers.next().await {
             ready.iter().for_each(|answer| frames::put(answer, &mut bytes));

@@ -20,13 +20,13 @@ const MAX_BYTES: usize = 4 << 20;
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// The outcomes, and the reservation that covers their values until the last one is sent.
-type Gathered = Result<(Vec<FetchOutcome>, BufferReservation), PeerError>;
+type BatchResult = Result<(Vec<FetchOutcome>, BufferReservation), PeerError>;
 
 /// A FetchMany in progress. Dropped when the caller is gone.
 struct FetchingMany {
     server: ClusterServer,
     /// `None` once the outcomes are known.
-    call: Option<PendingAnswer<Gathered>>,
+    call: Option<PendingAnswer<BatchResult>>,
     /// The outcomes that are not sent yet.
     outcomes: VecDeque<FetchOutcome>,
     buffer: Option<BufferReservation>,
@@ -41,12 +41,12 @@ impl ClusterServer {
         unsent: UnsentResponses,
     ) -> Answers<wire::FetchManyResponse> {
         let server = self.clone();
-        let gathered = async move {
+        let batch = async move {
             let mut buffer = unsent.buffer_reservation(MAX_BYTES);
             let reply = server.answer(&caller, call, &mut buffer).await?;
             Ok((FetchManyRequest::answer(reply.answer).unwrap_or_default(), buffer))
         };
-        let call = Some(PendingAnswer::begin(Box::pin(gathered)));
+        let call = Some(PendingAnswer::begin(Box::pin(batch)));
         let fetching = FetchingMany { server: self, call, outcomes: VecDeque::new(), buffer: None };
         Box::pin(stream::unfold(Some(fetching), async |fetching| fetching?.next().await))
     }
@@ -61,7 +61,7 @@ impl FetchingMany {
                     (self.outcomes, self.buffer) = (outcomes.into(), Some(buffer));
                 }
                 Progress::Answer(Err(error)) => return Some((Err(error_status(&error)), None)),
-                Progress::SignOfLife(call) => {
+                Progress::Keepalive(call) => {
                     self.call = Some(call);
                     return Some((Ok(self.message(Vec::new())), Some(self)));
                 }

@@ -91,7 +91,7 @@ fn a_certificate_must_be_for_the_host_or_the_configured_name() {
 }
 
 #[test]
-fn faults_of_settings_budgets_and_certificates_are_reported_together() {
+fn errors_of_settings_budgets_and_certificates_are_reported_together() {
     let http = Kind::Http(HttpLoader { url: "http://users/{key}".into() });
     let loaders =
         vec![Loader { kind: Some(http), tls: Some(cluster::LoaderTls::default()), ..loader("users") }];
@@ -109,7 +109,7 @@ fn faults_of_settings_budgets_and_certificates_are_reported_together() {
 }
 
 #[test]
-fn the_longest_bound_is_at_least_the_present_one() {
+fn the_longest_bound_is_at_least_the_current_one() {
     let longest = |staleness_bound_ms, longest_staleness_bound_ms| {
         let wire = Configuration { staleness_bound_ms, longest_staleness_bound_ms, ..Default::default() };
         check(&wire, 0).map(|checked| checked.longest_bound.as_secs())

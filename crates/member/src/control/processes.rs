@@ -20,13 +20,13 @@ use tokio::time::{Instant, sleep};
 use crate::agreement::SAME_NAME;
 use crate::cluster::control::Control;
 use crate::control::NodeControl;
-use crate::membership::SnapshotInForce;
+use crate::membership::AdoptedSnapshot;
 
 /// Timeout for announcements to peers.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout for asking which process is at an address. It is shorter, because the announcement waits for it.
-const QUESTION_TIMEOUT: Duration = Duration::from_millis(500);
+const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Retry interval for announcements to peers that have not accepted this process yet.
 const ANNOUNCE_AGAIN_AFTER: Duration = Duration::from_secs(1);
@@ -90,7 +90,7 @@ impl NodeControl {
     }
 
     /// The members that cannot learn about this process from the membership.
-    fn unaware_peers(&self, now: &SnapshotInForce) -> BTreeSet<String> {
+    fn unaware_peers(&self, now: &AdoptedSnapshot) -> BTreeSet<String> {
         let is_known = now.view.snapshot().member(&self.me().name).is_none_or(|me| {
             me.boot == self.me().boot && (!is_callable(&self.address) || me.address == self.address)
         });
@@ -100,7 +100,7 @@ impl NodeControl {
 
     /// While another process holds this node's name, this one is not a member: it caches nothing, grants no leases and
     /// rejects Removes.
-    fn act_as_member(&self, now: &SnapshotInForce, is_member: bool) {
+    fn act_as_member(&self, now: &AdoptedSnapshot, is_member: bool) {
         let acts_as_member = self.groups.view().is_some_and(|view| view.my_state().is_some());
         if !is_member && acts_as_member {
             self.groups.adopt(Arc::new(now.view.of_another_process()));
@@ -131,7 +131,7 @@ impl NodeControl {
         };
         let address = if is_callable(announced) { announced } else { &known.address };
         // Boxed, because this future is allocated for every call from a member, and almost all of them return earlier.
-        let answering = Box::pin(self.peers.process_at(&known, Instant::now() + QUESTION_TIMEOUT)).await;
+        let answering = Box::pin(self.peers.process_at(&known, Instant::now() + DESCRIBE_TIMEOUT)).await;
         let present = answering.ok().filter(|(name, _)| name == node).map(|(_, boot)| boot);
         let has_replaced_former = match present {
             Some(other) if other != boot => {

@@ -21,15 +21,15 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::join::gossip::cipher::{Cipher, DatagramError, OVERHEAD_BYTES};
 use crate::join::gossip::network::Datagrams;
 use crate::join::gossip::process::Process;
-use crate::join::gossip::seal::{DatagramError, SEAL_BYTES, Seal};
 use crate::join::gossip::seeds::Seeds;
 use crate::join::gossip::traffic::Traffic;
 
+pub mod cipher;
 pub mod network;
 pub mod process;
-pub mod seal;
 pub mod seeds;
 pub mod traffic;
 
@@ -52,7 +52,7 @@ const WARN_RARELY_EVERY: Duration = Duration::from_secs(3600);
 /// Maximum datagram size. It fits in an Ethernet frame.
 const DATAGRAM_BYTES: usize = 1400;
 /// Maximum number of hosts to warn about for using a different key.
-const MAX_STRANGERS: usize = 64;
+const MAX_FOREIGN_HOSTS: usize = 64;
 
 /// This process's gossip participant. Dropping it looks like a crash to the others.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl Gossip {
     #[must_use]
     pub fn start(
         me: Process,
-        seal: Seal,
+        cipher: Cipher,
         wire: impl Datagrams,
         seeds: watch::Receiver<Seeds>,
         random: StdRng,
@@ -102,12 +102,12 @@ impl Gossip {
             runtime: AccumulatingRuntime::new(),
             timers: BTreeMap::new(),
             scheduled: 0,
-            seal,
+            cipher,
             wire,
             seeds,
             publish,
             traffic: Arc::clone(&traffic),
-            strangers: Vec::new(),
+            foreign_hosts: Vec::new(),
         };
         Gossip { alive, leave, task: AbortOnDropHandle::new(tokio::spawn(task.run(leave_requests))), traffic }
     }
@@ -140,18 +140,18 @@ struct GossipTask<W> {
     /// foca's timers, by due time.
     timers: BTreeMap<(Instant, u64), Timer<Process>>,
     scheduled: u64,
-    seal: Seal,
+    cipher: Cipher,
     wire: W,
     seeds: watch::Receiver<Seeds>,
     publish: watch::Sender<Arc<[Process]>>,
     traffic: Arc<Traffic>,
     /// Hosts that sent datagrams with another key.
-    strangers: Vec<IpAddr>,
+    foreign_hosts: Vec<IpAddr>,
 }
 
 impl<W: Datagrams> GossipTask<W> {
     async fn run(mut self, mut leave_requests: mpsc::Receiver<()>) {
-        let mut buffer = vec![0; DATAGRAM_BYTES + SEAL_BYTES];
+        let mut buffer = vec![0; DATAGRAM_BYTES + OVERHEAD_BYTES];
         let (mut next_join, mut next_warning) = (Instant::now(), Instant::now() + FIRST_WARNING);
         loop {
             self.run_requests().await;
@@ -183,7 +183,7 @@ impl<W: Datagrams> GossipTask<W> {
     async fn run_requests(&mut self) {
         while let Some((to, message)) = self.runtime.to_send() {
             self.traffic.sent();
-            if let Err(error) = self.wire.send(to.address, &self.seal.seal(&message)).await {
+            if let Err(error) = self.wire.send(to.address, &self.cipher.seal(&message)).await {
                 tracing::debug!(to = %to.address, %error, "a datagram could not be sent");
             }
         }
@@ -206,7 +206,7 @@ impl<W: Datagrams> GossipTask<W> {
     }
 
     fn handle_datagram(&mut self, datagram: &mut [u8], from: SocketAddr) {
-        let opened = self.seal.open(datagram);
+        let opened = self.cipher.open(datagram);
         self.traffic.received(opened.err());
         match opened {
             Ok(message) => {
@@ -215,9 +215,10 @@ impl<W: Datagrams> GossipTask<W> {
                 }
             }
             Err(DatagramError::OtherKey)
-                if self.strangers.len() < MAX_STRANGERS && !self.strangers.contains(&from.ip()) =>
+                if self.foreign_hosts.len() < MAX_FOREIGN_HOSTS
+                    && !self.foreign_hosts.contains(&from.ip()) =>
             {
-                self.strangers.push(from.ip());
+                self.foreign_hosts.push(from.ip());
                 tracing::warn!(%from, "dropped a datagram that is encrypted with a different key: all members of a cluster need the same key");
             }
             Err(error) => tracing::debug!(%from, %error, "dropped a datagram"),
@@ -272,7 +273,7 @@ fn config() -> Config {
         max_transmissions: NonZeroU8::new(10).unwrap_or(NonZeroU8::MIN),
         suspect_to_down_after: SUSPICION_TIMEOUT,
         remove_down_after: Some(FORGET_AFTER),
-        max_packet_size: non_zero(DATAGRAM_BYTES - SEAL_BYTES),
+        max_packet_size: non_zero(DATAGRAM_BYTES - OVERHEAD_BYTES),
         // Without the next two settings, a process would never rejoin after a long partition.
         notify_down_members: true,
         periodic_announce_to_down_members: periodic(Duration::from_secs(1), 2),

@@ -27,16 +27,16 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::join::writer::bootstrap::EarlierRing;
 use crate::join::writer::client::WriterClient;
 use crate::join::writer::follow::FollowedWriter;
-use crate::join::writer::founding::EarlierRing;
 use crate::join::writer::liveness::is_alive;
 use crate::join::writer::state::WriterState;
-use crate::membership::{Membership, REPEAT_WARNING_AFTER, SnapshotInForce};
+use crate::membership::{AdoptedSnapshot, Membership, REPEAT_WARNING_AFTER};
 
+pub mod bootstrap;
 pub mod client;
 pub mod follow;
-pub mod founding;
 mod liveness;
 mod observation;
 mod readiness;
@@ -89,9 +89,9 @@ impl std::fmt::Debug for Writer {
 /// The role of this process in the ring.
 enum Role {
     /// It is the leader, and writes the next memberships.
-    Writer(Arc<SnapshotInForce>),
+    Writer(Arc<AdoptedSnapshot>),
     /// It bootstraps a ring by writing the first membership.
-    Founder,
+    Bootstrapper,
     /// It waits until a leader asks it to follow.
     Follower,
 }
@@ -138,10 +138,10 @@ impl Writer {
         loop {
             let now = Instant::now();
             self.following.lock().note_serving((self.local_status)().serves, now);
-            let living = alive.borrow_and_update().clone();
-            let pause = match self.role(&living, &state) {
-                Role::Writer(ring) => self.run_round(&ring, &living, &mut state).await,
-                Role::Founder => self.found_ring(&living, &mut state).await,
+            let live = alive.borrow_and_update().clone();
+            let pause = match self.role(&live, &state) {
+                Role::Writer(ring) => self.run_round(&ring, &live, &mut state).await,
+                Role::Bootstrapper => self.bootstrap_ring(&live, &mut state).await,
                 Role::Follower => {
                     state = WriterState { later: state.later, ..WriterState::default() };
                     ACTIVE_PAUSE
@@ -156,9 +156,14 @@ impl Writer {
 
     fn role(&self, alive: &[Process], state: &WriterState) -> Role {
         let Some(ring) = self.membership.ring() else {
-            let seeds = self.founding_seeds(alive);
-            let is_founder = founding::founder(alive, &seeds).is_some_and(|founder| *founder == self.me.id);
-            return if is_founder && self.may_begin(alive) { Role::Founder } else { Role::Follower };
+            let seeds = self.bootstrap_seeds(alive);
+            let is_bootstrapper = bootstrap::bootstrapper(alive, &seeds)
+                .is_some_and(|bootstrapper| *bootstrapper == self.me.id);
+            return if is_bootstrapper && self.may_bootstrap(alive) {
+                Role::Bootstrapper
+            } else {
+                Role::Follower
+            };
         };
         let newest = state.newest_of(ring.view.snapshot());
         if self.leave_if_over(newest, alive) {

@@ -14,7 +14,7 @@ use groupcache_ring::Snapshot;
 use prost::Message;
 use tokio::sync::watch;
 
-use crate::membership::{Membership, REPEAT_WARNING_AFTER, SnapshotInForce};
+use crate::membership::{AdoptedSnapshot, Membership, REPEAT_WARNING_AFTER};
 
 /// Name of the file that this node writes.
 const FILE_NAME: &str = "snapshot.pb";
@@ -58,7 +58,7 @@ impl SnapshotFile {
     }
 
     /// Keeps offering the file's snapshot until the node has adopted one, from this file or from a push.
-    pub async fn offer_until_in_force(self, membership: Arc<Membership>) {
+    pub async fn offer_until_adopted(self, membership: Arc<Membership>) {
         while membership.in_force().is_none() {
             tokio::time::sleep(READ_INTERVAL).await;
             let (file, membership) = (self.clone(), Arc::clone(&membership));
@@ -113,7 +113,7 @@ impl SnapshotFile {
     }
 
     /// Stores each adopted snapshot. If the disk is slow, intermediate ones are skipped.
-    pub async fn store_changes(self, mut in_force: watch::Receiver<Option<Arc<SnapshotInForce>>>) {
+    pub async fn store_changes(self, mut in_force: watch::Receiver<Option<Arc<AdoptedSnapshot>>>) {
         let log_limiter = LogLimiter::new(REPEAT_WARNING_AFTER);
         while in_force.changed().await.is_ok() {
             let Some(snapshot) = in_force.borrow_and_update().clone() else { continue };
@@ -163,7 +163,7 @@ mod tests {
         ledger.offer_to(&membership);
         assert!(membership.in_force().is_none());
 
-        let reading = tokio::spawn(ledger.offer_until_in_force(Arc::clone(&membership)));
+        let reading = tokio::spawn(ledger.offer_until_adopted(Arc::clone(&membership)));
         let members = vec![Member::active("a", "a:8081")];
         let snapshot =
             Snapshot::new("uid", Version::new(1, 1), Version::PROVISIONAL, vec![], members).unwrap();

@@ -36,7 +36,7 @@ fn newer_wins_and_older_is_ignored() {
 }
 
 #[test]
-fn another_content_or_cluster_is_refused() {
+fn another_content_or_cluster_is_rejected() {
     let (membership, installed) = membership();
     membership.offer(signed("u", Version::new(1, 2), &["a"]));
     let Outcome::Refused(faults) = membership.offer(signed("u", Version::new(1, 2), &["a", "b"])) else {
@@ -66,7 +66,7 @@ fn an_operator_of_the_first_release_may_push_the_same_version_again() {
 }
 
 #[test]
-fn every_fault_of_members_and_configuration_is_reported() {
+fn every_error_of_members_and_configuration_is_reported() {
     let (membership, installed) = membership();
     let mut invalid = content("u", Version::new(1, 1), &["a", "b"]);
     invalid.members[1].name = "a".into();

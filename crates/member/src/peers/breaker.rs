@@ -16,14 +16,14 @@ const FAILURES: u32 = 5;
 
 /// The first of them must have started at least this long ago. Otherwise a brief CPU stall on the peer, which fails all
 /// running fetches together, would open the breaker.
-const SHORT_SILENCE: Duration = Duration::from_millis(400);
+const MIN_OUTAGE: Duration = Duration::from_millis(400);
 
 /// A fetch that fails this quickly found no process or lost its connection. Such failures open the breaker without
 /// waiting for `MIN_OUTAGE`.
 const FAST_FAILURE: Duration = Duration::from_millis(100);
 
 /// The breaker also opens after the peer has been unresponsive for this long, even with fewer fetches.
-const SILENCE: Duration = Duration::from_secs(1);
+const MAX_OUTAGE: Duration = Duration::from_secs(1);
 
 /// How long the breaker is open at first. Each failed probe doubles the time.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
@@ -35,22 +35,22 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Breaker {
     /// Locked only for a few instructions.
-    state: Mutex<State>,
+    state: Mutex<BreakerState>,
     /// Jitter factor for the pauses, so that the breakers of different nodes do not probe in step.
     jitter: f64,
     metrics: PeerMetrics,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct BreakerState {
     /// When the peer was last heard from.
-    last_sign_of_life: Option<Instant>,
+    last_heard: Option<Instant>,
     /// Failed fetches since then.
     failures: u32,
     /// Those of them that failed within `FAST_FAILURE`.
-    failed_at_once: u32,
+    fast_failures: u32,
     /// When the first of them began.
-    silent_since: Option<Instant>,
+    failing_since: Option<Instant>,
     open: Option<Open>,
 }
 
@@ -101,14 +101,14 @@ impl Breaker {
     pub fn note_alive(&self) {
         let mut state = self.state.lock();
         let was_open = state.open.is_some();
-        *state = State { last_sign_of_life: Some(Instant::now()), ..State::default() };
+        *state = BreakerState { last_heard: Some(Instant::now()), ..BreakerState::default() };
         drop(state);
         if was_open {
             self.metrics.breakers_open.with([]).dec();
         }
     }
 
-    fn note_silence(&self, began: Instant, probe: bool) {
+    fn note_failure(&self, began: Instant, probe: bool) {
         let now = Instant::now();
         let mut state = self.state.lock();
         if let Some(open) = &mut state.open {
@@ -120,15 +120,15 @@ impl Breaker {
             }
             return;
         }
-        if state.last_sign_of_life.is_some_and(|last_sign_of_life| last_sign_of_life >= began) {
+        if state.last_heard.is_some_and(|last_heard| last_heard >= began) {
             // The peer has been heard from since, so this fetch was only slow.
             return;
         }
         state.failures += 1;
-        state.failed_at_once += u32::from(now < began + FAST_FAILURE);
-        let silence = now.saturating_duration_since(*state.silent_since.get_or_insert(began));
-        let often = state.failures >= FAILURES && silence >= SHORT_SILENCE;
-        if often || state.failed_at_once >= FAILURES || silence >= SILENCE {
+        state.fast_failures += u32::from(now < began + FAST_FAILURE);
+        let outage = now.saturating_duration_since(*state.failing_since.get_or_insert(began));
+        let often = state.failures >= FAILURES && outage >= MIN_OUTAGE;
+        if often || state.fast_failures >= FAILURES || outage >= MAX_OUTAGE {
             let until = now + FIRST_PAUSE.mul_f64(self.jitter);
             state.open = Some(Open { until, pause: FIRST_PAUSE, is_probing: false });
             drop(state);
@@ -151,7 +151,7 @@ impl FetchPermit {
     pub fn ended<T>(self, answer: &Result<T, PeerError>) {
         match answer {
             Ok(_) | Err(PeerError::Refused(_)) => self.breaker.note_alive(),
-            Err(PeerError::Unreachable(_)) => self.breaker.note_silence(self.began, self.probe),
+            Err(PeerError::Unreachable(_)) => self.breaker.note_failure(self.began, self.probe),
             // The caller's deadline was too short to show that the peer is unresponsive.
             Err(PeerError::DeadlineExceeded) => {}
         }
@@ -206,7 +206,7 @@ mod tests {
 
     async fn open_breaker() -> Arc<Breaker> {
         let breaker = breaker();
-        fail(&breaker, FAILURES, SHORT_SILENCE).await;
+        fail(&breaker, FAILURES, MIN_OUTAGE).await;
         breaker
     }
 
@@ -230,34 +230,34 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn several_fetches_without_an_answer_open_the_breaker() {
         let breaker = breaker();
-        fail(&breaker, FAILURES - 1, SHORT_SILENCE / 2).await;
-        fail(&breaker, 1, SHORT_SILENCE / 2).await;
+        fail(&breaker, FAILURES - 1, MIN_OUTAGE / 2).await;
+        fail(&breaker, 1, MIN_OUTAGE / 2).await;
         assert!(breaker.ask().is_err());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn failures_in_one_short_silence_do_not_open_the_breaker() {
+    async fn failures_in_one_short_outage_do_not_open_the_breaker() {
         let breaker = breaker();
-        fail(&breaker, 100 * FAILURES, SHORT_SILENCE - Duration::from_millis(1)).await;
+        fail(&breaker, 100 * FAILURES, MIN_OUTAGE - Duration::from_millis(1)).await;
         assert!(breaker.ask().is_ok());
         breaker.note_alive();
         advance(Duration::from_millis(1)).await;
-        fail(&breaker, 100 * FAILURES, SHORT_SILENCE - Duration::from_millis(1)).await;
+        fail(&breaker, 100 * FAILURES, MIN_OUTAGE - Duration::from_millis(1)).await;
         assert!(breaker.ask().is_ok());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_second_of_silence_opens_the_breaker() {
+    async fn a_one_second_outage_opens_the_breaker() {
         let breaker = breaker();
         breaker.ask().unwrap().ended(&unreachable());
         let permit = breaker.ask().unwrap();
-        advance(SILENCE).await;
+        advance(MAX_OUTAGE).await;
         permit.ended(&unreachable());
         assert!(breaker.ask().is_err());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_fetch_from_before_the_last_sign_of_life_does_not_count() {
+    async fn a_fetch_from_before_the_last_keepalive_does_not_count() {
         let breaker = breaker();
         let slow: Vec<_> = (0..FAILURES).map(|_| breaker.ask().unwrap()).collect();
         advance(Duration::from_millis(150)).await;
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn any_sign_of_life_closes_the_breaker() {
+    async fn any_message_closes_the_breaker() {
         let breaker = open_breaker().await;
         assert!(breaker.ask().is_err());
         breaker.note_alive();

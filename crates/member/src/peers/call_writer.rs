@@ -17,7 +17,7 @@ use crate::ports::frames;
 use crate::ports::io::BoxedIo;
 
 /// Maximum bytes per batched write.
-const MAX_TOGETHER_BYTES: usize = 64 << 10;
+const MAX_BATCH_BYTES: usize = 64 << 10;
 
 /// Writes the queued calls of one stream.
 pub(super) struct CallWriter {
@@ -80,7 +80,7 @@ impl CallWriter {
             if slot.is_closed {
                 return Ok(());
             }
-            let goes_on = matches!(written, Poll::Ready(Ok(()))) && !writer.calls.is_empty();
+            let has_more = matches!(written, Poll::Ready(Ok(()))) && !writer.calls.is_empty();
             slot.writer = Some(writer);
             drop(slot);
             match written {
@@ -89,7 +89,7 @@ impl CallWriter {
                     self.reader.wake_by_ref();
                     return Err(error);
                 }
-                _ if goes_on => {}
+                _ if has_more => {}
                 _ => return Ok(()),
             }
         }
@@ -129,7 +129,7 @@ impl Drop for PendingWrite<'_> {
 impl Writer {
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
-            while self.unwritten.len() < MAX_TOGETHER_BYTES
+            while self.unwritten.len() < MAX_BATCH_BYTES
                 && let Ok(call) = self.calls.try_recv()
             {
                 frames::put(&call, &mut self.unwritten);

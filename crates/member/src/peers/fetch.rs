@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use crate::peers::exchange::unexpected_answer;
-use crate::peers::silence::with_idle_timeout;
+use crate::peers::failure_detector::with_idle_timeout;
 use crate::peers::{MARGIN, Target, TonicPeers, acquire};
 use crate::wire::StreamMessage;
 use crate::wire::fetches::fetched;

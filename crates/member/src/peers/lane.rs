@@ -19,8 +19,8 @@ use tonic::{Status, Streaming};
 
 use crate::peers::IdleTimeout;
 use crate::peers::breaker::Breaker;
+use crate::peers::failure_detector;
 use crate::peers::framed;
-use crate::peers::silence;
 use crate::peers::stream_calls::{RegisteredCall, StreamCalls};
 use crate::ports::dialing::Dialer;
 
@@ -63,7 +63,7 @@ impl Lane {
                 // If the stream has ended, the reason arrives as the response below. Boxed, because the queue is seldom
                 // full, and the future holds the request twice.
                 _ = Box::pin(queue.send(request)) => {}
-                () = silence::wait(until, deadline) => return Err(silence_error(deadline <= until)),
+                () = failure_detector::wait(until, deadline) => return Err(timeout_error(deadline <= until)),
             }
         }
         guard.write().await;
@@ -75,15 +75,13 @@ impl Lane {
                     let stream_ended = || PeerError::Unreachable("the stream was dropped".into());
                     return answer.unwrap_or_else(|_| Err(stream_ended()));
                 }
-                () = silence::wait(until, deadline) => {}
+                () = failure_detector::wait(until, deadline) => {}
             }
-            let next_sign = guard
-                .last_sign_of_life()
-                .zip(idle_timeout)
-                .map(|(last, idle_timeout)| last + idle_timeout.next);
-            match next_sign {
+            let next_keepalive =
+                guard.last_keepalive().zip(idle_timeout).map(|(last, idle_timeout)| last + idle_timeout.next);
+            match next_keepalive {
                 Some(next) if until < deadline && next > until => until = next,
-                _ => return Err(silence_error(deadline <= until)),
+                _ => return Err(timeout_error(deadline <= until)),
             }
         }
     }
@@ -165,10 +163,6 @@ fn stream_error(status: &Status) -> PeerError {
     PeerError::Unreachable(why.into())
 }
 
-fn silence_error(deadline: bool) -> PeerError {
-    if deadline {
-        PeerError::DeadlineExceeded
-    } else {
-        PeerError::Unreachable("peer timed out".into())
-    }
+fn timeout_error(deadline: bool) -> PeerError {
+    if deadline { PeerError::DeadlineExceeded } else { PeerError::Unreachable("peer timed out".into()) }
 }

@@ -7,7 +7,7 @@ use groupcache_proto::cluster as wire;
 use groupcache_ring::Version;
 use tokio::time::Instant;
 
-use crate::peers::silence::with_idle_timeout;
+use crate::peers::failure_detector::with_idle_timeout;
 use crate::peers::{MARGIN, Target, TonicPeers, acquire};
 use crate::wire::RequestMessage;
 

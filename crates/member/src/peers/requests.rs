@@ -84,11 +84,11 @@ impl TonicPeers {
     async fn ask(&self, to: &Target, request: &Request) -> Result<Reply, PeerError> {
         use ReplicaQuestion::{ChangesWithin, Fill, List, Part, Read, Turn};
         // Another node can also grant the fill lock, so an unresponsive node is skipped for a while, as for fetches.
-        let is_turn = matches!(request, Request::Replica(Turn(_)));
-        let breaker_permit = is_turn.then(|| to.link.breaker.ask()).transpose()?;
+        let is_fill_lock = matches!(request, Request::Replica(Turn(_)));
+        let breaker_permit = is_fill_lock.then(|| to.link.breaker.ask()).transpose()?;
         let _permit = acquire(&to.link.call_permits, to.deadline).await?;
         // While it waits for a fill lock to be released, a node of an older release responds only at its deadline.
-        let margin = if is_turn { MARGIN * 10 } else { MARGIN };
+        let margin = if is_fill_lock { MARGIN * 10 } else { MARGIN };
         // These can be large, so they use the bulk connection, where they do not delay small calls.
         let is_large =
             matches!(request, Request::Replica(Part { .. } | Fill(_) | Read(_) | List(_) | ChangesWithin(_)));

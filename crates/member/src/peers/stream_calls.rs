@@ -21,13 +21,13 @@ const QUEUE_LENGTH: usize = 1024;
 #[derive(Debug)]
 pub(super) struct StreamCalls {
     /// Only held briefly, never across an await.
-    state: Mutex<State>,
+    state: Mutex<CallsState>,
     /// Set on a framed stream, where callers write their own calls.
     writer: OnceLock<CallWriter>,
 }
 
 #[derive(Debug)]
-struct State {
+struct CallsState {
     /// `None` once no more calls are sent.
     queue: Option<mpsc::Sender<wire::ExchangeRequest>>,
     pending: BTreeMap<u64, PendingCall>,
@@ -39,7 +39,7 @@ struct State {
 struct PendingCall {
     answer: oneshot::Sender<Result<Answer, PeerError>>,
     /// The last keepalive for this call.
-    last_sign_of_life: Option<Instant>,
+    last_keepalive: Option<Instant>,
 }
 
 /// A call that was registered.
@@ -54,7 +54,7 @@ impl StreamCalls {
     /// The calls of a new stream, and the queue of those to send.
     pub(super) fn new() -> (Arc<Self>, mpsc::Receiver<wire::ExchangeRequest>) {
         let (queue, queued) = mpsc::channel(QUEUE_LENGTH);
-        let state = State { queue: Some(queue), pending: BTreeMap::new(), last_was_alone: true };
+        let state = CallsState { queue: Some(queue), pending: BTreeMap::new(), last_was_alone: true };
         (Arc::new(StreamCalls { state: Mutex::new(state), writer: OnceLock::new() }), queued)
     }
 
@@ -63,7 +63,7 @@ impl StreamCalls {
         let (to_caller, answer) = oneshot::channel();
         let mut state = self.state.lock();
         let queue = state.queue.clone()?;
-        state.pending.insert(id, PendingCall { answer: to_caller, last_sign_of_life: None });
+        state.pending.insert(id, PendingCall { answer: to_caller, last_keepalive: None });
         let is_alone = state.pending.len() == 1;
         let is_quiet = std::mem::replace(&mut state.last_was_alone, is_alone) && is_alone;
         drop(state);
@@ -123,7 +123,7 @@ impl StreamCalls {
                 outcome: Some(fetch_response::Outcome::Pending(_)), ..
             }) => {
                 if let Some(pending) = state.pending.get_mut(&response.id) {
-                    pending.last_sign_of_life = Some(Instant::now());
+                    pending.last_keepalive = Some(Instant::now());
                 }
             }
             answer => {
@@ -169,8 +169,8 @@ impl CallGuard {
     }
 
     /// The last keepalive for this call.
-    pub(super) fn last_sign_of_life(&self) -> Option<Instant> {
-        self.calls.state.lock().pending.get(&self.id)?.last_sign_of_life
+    pub(super) fn last_keepalive(&self) -> Option<Instant> {
+        self.calls.state.lock().pending.get(&self.id)?.last_keepalive
     }
 }
 

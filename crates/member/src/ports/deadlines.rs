@@ -14,7 +14,7 @@ use tonic::Status;
 pub const MAX_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Grace period. Handlers respond at the deadline; a request with no response this much later is ended here.
-const SLACK: Duration = Duration::from_millis(25);
+const DEADLINE_GRACE: Duration = Duration::from_millis(25);
 
 /// The header with the timeout of a gRPC call.
 pub const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
@@ -55,7 +55,7 @@ pub(super) async fn call_with_deadline(
         Ok(timeout) => arrived + allowed(timeout),
         Err(refusal) => return refuse(grpc, refusal),
     };
-    match timeout_at(deadline + SLACK, tower::ServiceExt::oneshot(router, request)).await {
+    match timeout_at(deadline + DEADLINE_GRACE, tower::ServiceExt::oneshot(router, request)).await {
         Ok(Ok(response)) => response,
         Err(_) => refuse(grpc, Refusal::DeadlineExceeded),
     }

@@ -59,11 +59,11 @@ mod tests {
             .into();
         let mut bytes = BytesMut::new();
         sent.iter().for_each(|message| put(message, &mut bytes));
-        for piece in 1..=bytes.len() {
+        for chunk in 1..=bytes.len() {
             let (mut frames, mut received) = (Frames::<ExchangeRequest>::new(), BytesMut::new());
             let mut read = Vec::new();
-            for piece in bytes.chunks(piece) {
-                received.extend_from_slice(piece);
+            for chunk in bytes.chunks(chunk) {
+                received.extend_from_slice(chunk);
                 while let Some(message) = frames.decode(&mut received).unwrap() {
                     read.push(message);
                 }
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_and_oversized_messages_are_refused() {
+    fn invalid_and_oversized_messages_are_rejected() {
         let read = |bytes: &[u8]| Frames::<ExchangeRequest>::new().decode(&mut bytes.into());
         assert!(read(&[0, 0, 0, 1, 0xff]).is_err());
         assert!(read(&[1, 0, 0, 1]).is_err(), "before any of it has arrived");

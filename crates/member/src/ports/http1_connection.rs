@@ -23,7 +23,7 @@ use crate::ports::poll_on_wake::poll_on_wake;
 use crate::ports::preface::PeekedStream;
 use crate::ports::serving::{ConnectionService, Hits, MAX_HEAD_BYTES, Served};
 
-mod lent;
+mod hyper_fallback;
 
 /// How long a connection may be idle, or take to send a request head. Common client pools close idle connections after
 /// 90 s; a longer timeout here makes it unlikely that a request races with the close.
@@ -39,9 +39,9 @@ enum Next {
     /// Wait for the client.
     Read,
     /// Let hyper serve the request in the next `bytes`, with these extensions.
-    Lend { bytes: usize, extensions: Extensions },
+    Fallback { bytes: usize, extensions: Extensions },
     /// Let hyper serve all further requests.
-    HandOver,
+    SwitchToHyper,
     /// Close the connection.
     End,
 }
@@ -91,8 +91,10 @@ async fn serve_plain(
             next = serve_hits(stream, served, hits, &mut responses) => next?,
             () = &mut idle => Next::End,
         };
-        let Next::Lend { bytes, extensions } = next else { return Ok(matches!(next, Next::HandOver)) };
-        if !Box::pin(lent::answer(stream, bytes, extensions, service.clone())).await? {
+        let Next::Fallback { bytes, extensions } = next else {
+            return Ok(matches!(next, Next::SwitchToHyper));
+        };
+        if !Box::pin(hyper_fallback::answer(stream, bytes, extensions, service.clone())).await? {
             stream.shutdown().await?;
             return Ok(false);
         }
@@ -142,17 +144,17 @@ fn answer_arrived(
             Ok(httparse::Status::Complete(bytes)) if bytes < max_bytes => bytes,
             Ok(httparse::Status::Partial) if arrived.len() < max_bytes => break,
             // Let hyper report the error.
-            _ => return Next::HandOver,
+            _ => return Next::SwitchToHyper,
         };
         // hyper also tells the client that the connection is closing.
         let Some(request) = PlainRequest::of(&head).filter(|_| !served.connection.ending.is_cancelled())
         else {
-            return Next::HandOver;
+            return Next::SwitchToHyper;
         };
         let answered =
             if request.is_get { hits.answer_plain(&request, responses) } else { Err(Extensions::new()) };
         if let Err(extensions) = answered {
-            return Next::Lend { bytes, extensions };
+            return Next::Fallback { bytes, extensions };
         }
         stream.consume(bytes);
     }

@@ -10,7 +10,7 @@ use tokio::io::AsyncWrite;
 use tokio::time::{Sleep, sleep};
 
 use crate::ports::call_tasks::CallTasks;
-use crate::ports::gathered::Gathered;
+use crate::ports::write_coalescing::CoalescingStream;
 
 /// How long a call may wait for its message in the connection's task. Clients send the message together with the head
 /// of the call, or right after it.
@@ -20,7 +20,7 @@ pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_millis(5);
 pub(super) struct Http2Connection<C, S> {
     http: C,
     /// The stream of `http`.
-    stream: Gathered<S>,
+    stream: CoalescingStream<S>,
     /// The calls of `http`.
     tasks: CallTasks,
     /// Runs while calls wait for their messages.
@@ -28,7 +28,7 @@ pub(super) struct Http2Connection<C, S> {
 }
 
 impl<C, S> Http2Connection<C, S> {
-    pub(super) fn new(http: C, stream: Gathered<S>, tasks: CallTasks) -> Self {
+    pub(super) fn new(http: C, stream: CoalescingStream<S>, tasks: CallTasks) -> Self {
         Http2Connection { http, stream, tasks, timeout: None }
     }
 

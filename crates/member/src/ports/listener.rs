@@ -20,13 +20,13 @@ use crate::metrics::ConnectionMetrics;
 use crate::ports::accepting::{Accepted, Acceptor, Opening};
 use crate::ports::call_tasks::CallTasks;
 use crate::ports::connection::Connection;
-use crate::ports::gathered::Gathered;
 use crate::ports::http1_connection;
 use crate::ports::http2_connection::Http2Connection;
 use crate::ports::outgoing::{Outgoing, UnsentResponses};
 use crate::ports::poll_on_wake::poll_on_wake;
 use crate::ports::preface::{self, Protocol};
 use crate::ports::serving::{ConnectionService, Endpoints, LastUse, MAX_HEAD_BYTES, Served};
+use crate::ports::write_coalescing::CoalescingStream;
 
 /// How long a new connection may take to open and to send the bytes that identify its protocol.
 pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
@@ -204,7 +204,7 @@ async fn serve_connection(
             run_unless_stalled(pin!(driven), stalled, limits).await;
         }
         Protocol::Http2 => {
-            let stream = Gathered::new(stream, unsent.clone());
+            let stream = CoalescingStream::new(stream, unsent.clone());
             let mut http = http2::Builder::new(tasks.clone());
             limit_http2(&mut http, limits);
             let http = http.serve_connection(TokioIo::new(stream.clone()), service);

@@ -31,17 +31,17 @@ pub const SMALL_BYTES: usize = 4 << 10;
 
 /// Responses are sent in chunks of this size, and each sent chunk counts as progress. It is HTTP/2's default maximum
 /// frame size.
-const PIECE_BYTES: usize = 16 << 10;
+const CHUNK_BYTES: usize = 16 << 10;
 
 /// How long a response may make no progress. A client only has to read about a kilobyte per second.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The stall timeout under memory pressure, that is, while other responses wait for a permit.
-const PRESSED_STALL_TIMEOUT: Duration = Duration::from_secs(1);
+const PRESSURE_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum average read rate under memory pressure, so that a few slow clients cannot hold the memory that all others
 /// need.
-const PRESSED_BYTES_PER_SECOND: u64 = 1 << 20;
+const PRESSURE_BYTES_PER_SECOND: u64 = 1 << 20;
 
 /// Interval between checks for stalled responses.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -94,7 +94,7 @@ impl Outgoing {
     }
 
     /// True while responses wait for a permit.
-    fn is_pressed(&self) -> bool {
+    fn is_under_pressure(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 }
@@ -201,16 +201,16 @@ impl SendProgress {
     }
 
     /// Whether the client reads this response too slowly.
-    fn is_stalled(&self, is_pressed: bool) -> bool {
+    fn is_stalled(&self, is_under_pressure: bool) -> bool {
         let still = self.last_progress.lock().elapsed();
-        if !is_pressed {
+        if !is_under_pressure {
             return still > STALL_TIMEOUT;
         }
         let bytes: usize = self.permits.iter().map(|permit| permit.bytes).sum();
         let time =
-            PRESSED_STALL_TIMEOUT + Duration::from_secs_f64(bytes as f64 / PRESSED_BYTES_PER_SECOND as f64);
+            PRESSURE_STALL_TIMEOUT + Duration::from_secs_f64(bytes as f64 / PRESSURE_BYTES_PER_SECOND as f64);
         // Without permits, this is a stream of small responses, which may run indefinitely.
-        still > PRESSED_STALL_TIMEOUT || (bytes > 0 && self.started.elapsed() > time)
+        still > PRESSURE_STALL_TIMEOUT || (bytes > 0 && self.started.elapsed() > time)
     }
 }
 
@@ -271,10 +271,11 @@ impl UnsentResponses {
                 continue;
             }
             let outgoing = &self.shared.outgoing;
-            let (is_pressed, lacks_room) = (outgoing.is_pressed(), outgoing.lacks_call_room());
+            let (is_under_pressure, is_exhausted) =
+                (outgoing.is_under_pressure(), outgoing.is_call_budget_exhausted());
             // Small responses have no permits, but hold their calls' reservations.
             let is_stalled = |progress: &Arc<SendProgress>| {
-                progress.is_stalled(is_pressed || (lacks_room && progress.permits.is_empty()))
+                progress.is_stalled(is_under_pressure || (is_exhausted && progress.permits.is_empty()))
             };
             if in_progress.iter().any(is_stalled) {
                 return;

@@ -41,9 +41,9 @@ pub(super) struct PeekedStream {
 pub(super) async fn detect(mut stream: BoxedIo) -> io::Result<(Protocol, PeekedStream)> {
     let mut peeked = BytesMut::with_capacity(HTTP2.len());
     while peeked.len() < HTTP2.len() {
-        let room = HTTP2.len() - peeked.len();
+        let remaining = HTTP2.len() - peeked.len();
         let mut chunk = [0; HTTP2.len()];
-        let read = stream.read(&mut chunk[..room]).await?;
+        let read = stream.read(&mut chunk[..remaining]).await?;
         if read == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -118,8 +118,8 @@ impl AsyncWrite for PeekedStream {
             return Pin::new(&mut self.stream).poll_write_vectored(cx, bufs);
         }
         let mut together = [0; MAX_COPIED_BYTES];
-        let mut room = &mut together[..];
-        bufs.iter().for_each(|buf| room.put_slice(buf));
+        let mut remaining = &mut together[..];
+        bufs.iter().for_each(|buf| remaining.put_slice(buf));
         Pin::new(&mut self.stream).poll_write(cx, &together[..bytes])
     }
 

@@ -28,7 +28,7 @@ const HELLO_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for a connection's first bytes. It is closed sooner once `MAX_UNCLASSIFIED` newer connections have arrived,
 /// so that idle connections cannot lock members out.
 const FIRST_BYTE: Duration = Duration::from_secs(10);
-const MAX_SILENT: usize = 1024;
+const MAX_UNCLASSIFIED: usize = 1024;
 
 /// Maximum connections of each kind that wait to be accepted. Further ones are closed.
 const MAX_WAITING: usize = 1024;
@@ -61,7 +61,7 @@ pub fn share(
 ) -> (MembersPort, ApplicationPort) {
     let (members, of_members) = mpsc::channel(MAX_WAITING);
     let (application, of_application) = mpsc::channel(MAX_WAITING);
-    let sorting = tokio::spawn(sort_connections(listener, cluster, members, application, MAX_SILENT));
+    let sorting = tokio::spawn(sort_connections(listener, cluster, members, application, MAX_UNCLASSIFIED));
     let members = MembersPort { connections: of_members, _sorting: AbortOnDropHandle::new(sorting) };
     (members, ApplicationPort { connections: of_application, address })
 }
@@ -71,9 +71,9 @@ async fn sort_connections(
     cluster: &'static str,
     members: mpsc::Sender<Connection>,
     application: mpsc::Sender<Connection>,
-    max_silent: usize,
+    max_unclassified: usize,
 ) {
-    let mut waiting = VecDeque::with_capacity(max_silent);
+    let mut waiting = VecDeque::with_capacity(max_unclassified);
     loop {
         let (stream, from) = match listener.accept().await {
             Ok(connection) => connection,
@@ -91,7 +91,7 @@ async fn sort_connections(
                 let _ = port.try_send((stream, from));
             }
         });
-        if waiting.len() == max_silent {
+        if waiting.len() == max_unclassified {
             waiting.pop_front();
         }
         waiting.push_back(AbortOnDropHandle::new(sorted));
@@ -183,14 +183,14 @@ mod tests {
     /// Catches: a port that accepts nothing while too many connections are idle, or that queues without bound for an
     /// application that accepts none.
     #[tokio::test]
-    async fn silent_connections_and_a_busy_application_do_not_keep_members_out() {
+    async fn idle_connections_and_a_busy_application_do_not_keep_members_out() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (members, mut of_members) = mpsc::channel(1);
         let (application, mut of_application) = mpsc::channel(1);
         let _sorting =
             AbortOnDropHandle::new(tokio::spawn(sort_connections(listener, "c", members, application, 2)));
-        let mut silent = connect(address, b"").await;
+        let mut idle = connect(address, b"").await;
         let _others = [connect(address, b"").await, connect(address, b"").await];
         // A hello that arrives in two parts.
         let hello = hello();
@@ -199,7 +199,7 @@ mod tests {
         member.write_all(&hello[20..]).await.unwrap();
         let connection = timeout(FIRST_BYTE / 2, of_members.recv()).await;
         assert!(connection.expect("the member waits behind idle connections").is_some());
-        assert_eq!(silent.read(&mut [0]).await.unwrap(), 0, "the oldest idle connection was evicted");
+        assert_eq!(idle.read(&mut [0]).await.unwrap(), 0, "the oldest idle connection was evicted");
 
         let _first = connect(address, b"G").await;
         while of_application.is_empty() {

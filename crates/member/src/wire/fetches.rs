@@ -12,7 +12,7 @@ use groupcache_ring::Version;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::wire::copies::{key, keys};
+use crate::wire::handoff::{key, keys};
 use crate::wire::{Head, RequestMessage, after_millis, entry_from_wire, entry_to_wire, invalid, millis};
 
 impl RequestMessage for wire::FetchRequest {

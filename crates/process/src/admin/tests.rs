@@ -67,7 +67,7 @@ async fn metrics_have_the_requested_format() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_invalid_or_silent_client_does_not_stop_the_port() {
+async fn an_invalid_or_idle_client_does_not_stop_the_port() {
     let server = serve().await;
     let started = tokio::time::Instant::now();
     assert_eq!(send(server.address, "").await, "");
@@ -114,7 +114,7 @@ async fn a_client_that_does_not_read_loses_its_connection() {
 
 /// Catches: a body that is read before the client's permission is checked.
 #[tokio::test(start_paused = true)]
-async fn a_client_without_permission_is_refused_before_its_body_is_read() {
+async fn a_client_without_permission_is_rejected_before_its_body_is_read() {
     let args = TelemetryArgs { filter: "off".into(), format: LogFormat::Text };
     let log = telemetry::init(&args).expect("no other test starts logs");
     let admin = Admin::new(Arc::default(), Readiness::new()).with_log_filter(log);

@@ -22,12 +22,12 @@ fn an_authority_works_with_every_usual_encoding_of_its_key() {
         ("p384-sec1", include_str!("authorities/p384-sec1.pem")),
         ("ed25519-pkcs8", include_str!("authorities/ed25519-pkcs8.pem")),
     ] {
-        let authority = Authority::from_pem(text, text).unwrap_or_else(|fault| panic!("{name}: {fault}"));
+        let authority = Authority::from_pem(text, text).unwrap_or_else(|error| panic!("{name}: {error}"));
         let issued = authority.issue(&Identity::new("uid-1", Role::Node), SystemTime::now(), DAY);
-        let issued = issued.unwrap_or_else(|fault| panic!("{name}: {fault}"));
+        let issued = issued.unwrap_or_else(|error| panic!("{name}: {error}"));
         let (chain, key) = (issued.chain_pem.as_bytes(), issued.key_pem.as_bytes());
         let credentials = Credentials::from_pem(chain, key, authority.certificate_pem().as_bytes());
-        let credentials = credentials.unwrap_or_else(|fault| panic!("{name}: nodes refuse it: {fault}"));
+        let credentials = credentials.unwrap_or_else(|error| panic!("{name}: nodes refuse it: {error}"));
 
         let signature = authority.sign(b"a ring").expect("a signature");
         assert_eq!(credentials.verify(&authority.fingerprint(), b"a ring", &signature), Ok(()), "{name}");
@@ -42,14 +42,14 @@ fn an_authority_works_with_every_usual_encoding_of_its_key() {
 #[test]
 fn an_unusable_key_has_a_message() {
     let (rsa, sec1) = (include_str!("authorities/rsa-pkcs1.pem"), include_str!("authorities/p256-sec1.pem"));
-    let fault = |certificate, key| Authority::from_pem(certificate, key).expect_err("a fault");
+    let error = |certificate, key| Authority::from_pem(certificate, key).expect_err("a fault");
     let encrypted = include_str!("authorities/rsa-locked.pem");
-    assert!(matches!(fault(rsa, encrypted), AuthorityError::Encrypted));
+    assert!(matches!(error(rsa, encrypted), AuthorityError::Encrypted));
     let large = include_str!("authorities/p521-sec1.pem");
-    assert!(matches!(fault(large, large), AuthorityError::CannotSign));
+    assert!(matches!(error(large, large), AuthorityError::CannotSign));
     let other = include_str!("authorities/p384-sec1.pem");
     for (certificate, key) in [(rsa, sec1), (sec1, rsa), (sec1, other)] {
-        assert!(matches!(fault(certificate, key), AuthorityError::OtherKey), "{}", fault(certificate, key));
+        assert!(matches!(error(certificate, key), AuthorityError::OtherKey), "{}", error(certificate, key));
     }
-    assert!(matches!(fault(rsa, "no key"), AuthorityError::Unreadable(_)));
+    assert!(matches!(error(rsa, "no key"), AuthorityError::Unreadable(_)));
 }

@@ -42,11 +42,11 @@ fn new_files_are_used_and_invalid_ones_are_not() {
 
     publish(folder.path(), "..3", &old);
     fs::write(folder.path().join("..3/ca.crt"), new.certificate_pem()).expect("it works");
-    let fault = reloader.reload(folder.path()).expect_err("a fault");
-    assert!(matches!(fault, CredentialsError::Rustls(_)), "{fault}");
+    let error = reloader.reload(folder.path()).expect_err("a fault");
+    assert!(matches!(error, CredentialsError::Rustls(_)), "{error}");
     fs::remove_file(folder.path().join("..3/tls.key")).expect("it works");
-    let fault = reloader.reload(folder.path()).expect_err("a fault");
-    assert!(fault.to_string().contains("tls.key cannot be read"), "{fault}");
+    let error = reloader.reload(folder.path()).expect_err("a fault");
+    assert!(error.to_string().contains("tls.key cannot be read"), "{error}");
     assert_eq!(reloader.current().leaf, second.leaf, "the old certificate stays in use");
 }
 

@@ -28,7 +28,7 @@ async fn nodes_and_the_operator_of_a_cluster_can_connect() {
 }
 
 #[tokio::test]
-async fn a_client_with_another_authority_is_refused() {
+async fn a_client_with_another_authority_is_rejected() {
     let (ours, theirs) = (new_authority("ours"), new_authority("theirs"));
     let called = reloader(&ours, "uid-1", Role::Node);
     // It trusts our CA, so that the server rejects and not the client.
@@ -39,7 +39,7 @@ async fn a_client_with_another_authority_is_refused() {
 }
 
 #[tokio::test]
-async fn a_node_of_another_cluster_with_the_same_authority_is_refused() {
+async fn a_node_of_another_cluster_with_the_same_authority_is_rejected() {
     let shared = new_authority("shared");
     let called = reloader(&shared, "uid-1", Role::Node);
     let caller = reloader(&shared, "uid-2", Role::Node);
@@ -87,7 +87,7 @@ async fn an_operator_cannot_act_as_a_server() {
 }
 
 #[tokio::test]
-async fn plain_text_is_refused() {
+async fn plain_text_is_rejected() {
     let called = reloader(&new_authority("ours"), "uid-1", Role::Node);
     let (mut near, far) = duplex(16 << 10);
     near.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.expect("it works");
@@ -113,7 +113,7 @@ async fn all_nodes_can_connect_during_a_change_of_the_authority() {
 }
 
 #[test]
-fn credentials_that_peers_would_refuse_are_refused_when_read() {
+fn credentials_that_peers_would_reject_are_rejected_when_read() {
     let (ours, theirs) = (new_authority("ours"), new_authority("theirs"));
     let (one, other) = (issue(&ours, "uid-1", Role::Node), issue(&ours, "uid-1", Role::Node));
     let check = |chain: &str, key: &str, roots: &str| {
@@ -149,10 +149,10 @@ fn only_certificates_of_authorities_are_read_as_such() {
     assert_eq!((again.fingerprint(), again.not_after()), (ours.fingerprint(), ours.not_after()));
     assert_eq!(again.lifetime().as_secs() / DAY.as_secs(), 100, "{:?}", again.lifetime());
     let leaf = issue(&ours, "uid-1", Role::Node);
-    let fault = |certificate: &str, key: &str| Authority::from_pem(certificate, key).expect_err("a fault");
-    assert!(matches!(fault(&leaf.chain_pem, &leaf.key_pem), authority::AuthorityError::NoAuthority));
-    assert!(matches!(fault(ours.certificate_pem(), &leaf.key_pem), authority::AuthorityError::OtherKey));
-    assert!(matches!(fault("", ours.key_pem()), authority::AuthorityError::Unreadable(_)));
+    let error = |certificate: &str, key: &str| Authority::from_pem(certificate, key).expect_err("a fault");
+    assert!(matches!(error(&leaf.chain_pem, &leaf.key_pem), authority::AuthorityError::NoAuthority));
+    assert!(matches!(error(ours.certificate_pem(), &leaf.key_pem), authority::AuthorityError::OtherKey));
+    assert!(matches!(error("", ours.key_pem()), authority::AuthorityError::Unreadable(_)));
     let late = ours.issue(&Identity::new("uid-1", Role::Node), SystemTime::now() + 200 * DAY, DAY);
     assert!(matches!(late, Err(authority::AuthorityError::Expired)));
 }

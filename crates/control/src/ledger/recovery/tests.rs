@@ -48,7 +48,7 @@ fn wanted(names: &str) -> WantedLedger {
 
 /// Catches: an operator that uses only the ledger. A membership could then settle that three of five nodes do not know.
 #[tokio::test(start_paused = true)]
-async fn a_lost_membership_binds_until_a_majority_of_its_voters_has_adopted_a_newer_one() {
+async fn a_lost_membership_stays_in_effect_until_a_majority_of_its_voters_has_adopted_a_newer_one() {
     let ledger = in_force("uid", v(3, 7), "abc", Vec::new());
     let before = PreviousMembership {
         version: v(3, 12),

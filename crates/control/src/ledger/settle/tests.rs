@@ -99,7 +99,7 @@ impl World {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_membership_settles_one_bound_after_all_former_members_have_adopted_it() {
+async fn a_membership_settles_one_bound_after_all_previous_members_have_adopted_it() {
     let mut world = World::new(1, &[(1, "a|bc", "a"), (2, "abc", "abc")]);
     assert_eq!(world.state(), (1, "waiting for a, b, c to adopt 1.2".into()));
     world.adopt("abc", 2);
@@ -117,7 +117,7 @@ async fn a_membership_settles_one_bound_after_all_former_members_have_adopted_it
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_majority_of_the_former_voters_is_enough() {
+async fn a_majority_of_the_previous_voters_is_enough() {
     let mut world = World::new(1, &[(1, "abcde", "abc"), (2, "abcd", "abc")]);
     world.adopt("cde", 2);
     assert_eq!(
@@ -208,7 +208,7 @@ async fn a_new_operator_waits_for_the_full_bound_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_membership_without_keepers_no_grants_must_expire() {
+async fn after_a_membership_without_caching_members_no_leases_must_expire() {
     let mut world = World::new(1, &[(2, "ab|c", "a")]);
     world.adopt("ab", 2);
     assert_eq!(world.settled(), 1, "c may still use the former membership");
@@ -225,7 +225,7 @@ async fn after_a_membership_without_keepers_no_grants_must_expire() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_the_loss_of_the_ledger_a_majority_of_the_present_members_must_adopt() {
+async fn after_the_loss_of_the_ledger_a_majority_of_the_current_members_must_adopt() {
     let mut world = World::new(0, &[(2, "abc", "abc")]);
     assert_eq!(world.after(BOUND).state(), (0, "waiting for a, b, c to adopt 1.2".into()));
     world.adopt("ab", 2);
@@ -245,7 +245,7 @@ async fn the_first_version_of_a_new_cluster_is_settled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_wait_is_the_longest_bound_of_all_valid_grants() {
+async fn the_wait_is_the_longest_bound_of_all_valid_leases() {
     let mut world = World::new(1, &[(1, "abc", "abc"), (2, "ab", "a")]);
     world.ledger.longest_bound = BOUND * 4;
     world.adopt("abc", 2).settled();
@@ -262,7 +262,7 @@ async fn an_impossible_version_does_not_count_as_adopted() {
 
 /// Catches: a member that caches entries while a coordinator of Removes does not know it.
 #[tokio::test(start_paused = true)]
-async fn only_a_third_owner_comes_early_and_only_when_all_binding_members_know_it() {
+async fn only_a_third_owner_comes_early_and_only_when_all_members_in_effect_know_it() {
     let third = |chain: &[(u64, &str, &str)], adopters: &str| {
         let has_adopted = |uid: &str, version| adopters.contains(uid) && version == v(2);
         chain::third_owner(&World::new(1, chain).ledger, v(1), has_adopted)

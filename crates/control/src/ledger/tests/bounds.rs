@@ -21,7 +21,7 @@ fn a_shorter_bound_counts_only_after_every_node_has_adopted_it() {
 }
 
 #[test]
-fn nodes_get_the_former_longer_bound_until_all_its_grants_have_expired() {
+fn nodes_get_the_previous_longer_bound_until_all_its_leases_have_expired() {
     let longest = |writer: &Writer| writer.0.configuration.longest_staleness_bound_ms;
     let mut writer = Writer::settled(&["a"]);
     let with = |seconds| WantedLedger { configuration: Some(with_bound(seconds)), ..wanted(&["a"]) };

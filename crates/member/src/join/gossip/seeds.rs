@@ -107,7 +107,7 @@ mod tests {
 
     /// Catches: a process that does not recognize itself among the seeds, and therefore does not start a ring.
     #[test]
-    fn the_own_name_resolves_to_the_address_that_others_know() {
+    fn its_own_name_resolves_to_the_address_that_others_know() {
         let mut known = ResolvedName::default();
         known.update("a:8081", Ok(vec![at("127.0.1.1:8081"), at("[::1]:8081")]), at("10.0.0.1:8081"));
         assert_eq!(seeds([&known].into_iter()), [at("10.0.0.1:8081")].into_iter().collect());

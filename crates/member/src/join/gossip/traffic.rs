@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::join::gossip::seal::DatagramError;
+use crate::join::gossip::cipher::DatagramError;
 
 /// Counts of datagrams since the process started.
 #[derive(Debug, Default)]

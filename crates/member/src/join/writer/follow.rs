@@ -11,9 +11,9 @@ use groupcache_ring::{Member, Snapshot, Version};
 use tokio::time::Instant;
 
 use crate::join::writer::Writer;
-use crate::join::writer::founding;
+use crate::join::writer::bootstrap;
 use crate::join::writer::liveness::is_alive;
-use crate::membership::{Outcome, SnapshotInForce};
+use crate::membership::{AdoptedSnapshot, Outcome};
 
 /// After this long without a lease, this node assumes that its ring has lost its quorum, and will join any other.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(10);
@@ -89,9 +89,10 @@ impl Writer {
             |ring: &Snapshot| writer::writer(ring, |member| is_alive(member, &alive)).is_some_and(is_caller);
         match (self.membership.ring(), offered) {
             (None, None) => {
-                let founder = founding::founder(&alive, &self.seeds.borrow());
-                let is_founder = |id| alive.iter().any(|process| process.id == id && process.uid() == uid);
-                founder.is_some_and(|id| is_founder(*id)) && self.may_begin(&alive)
+                let bootstrapper = bootstrap::bootstrapper(&alive, &self.seeds.borrow());
+                let is_bootstrapper =
+                    |id| alive.iter().any(|process| process.id == id && process.uid() == uid);
+                bootstrapper.is_some_and(|id| is_bootstrapper(*id)) && self.may_bootstrap(&alive)
             }
             (None, Some(ring)) => writes(ring),
             (Some(own_ring), None) => writes(own_ring.view.snapshot()),
@@ -152,7 +153,7 @@ impl Writer {
     }
 }
 
-fn is_in_force(ring: Option<&Arc<SnapshotInForce>>, own: &groupcache_proto::cluster::Configuration) -> bool {
+fn is_in_force(ring: Option<&Arc<AdoptedSnapshot>>, own: &groupcache_proto::cluster::Configuration) -> bool {
     ring.is_some_and(|ring| is_equivalent(ring.configuration(), own))
 }
 

@@ -22,13 +22,13 @@ impl Writer {
 
     /// Waits until the others have a quorum without this process, which is leaving. If it left while it is the only
     /// voter of a membership in effect, they would wait for it forever.
-    pub async fn wait_until_dispensable(&self) {
+    pub async fn wait_for_quorum_without_me(&self) {
         while let Some(ring) = self.membership.ring() {
             let (alive, me) = (self.alive.borrow().clone(), self.me.uid());
             let stays = |member: &Member| member.pod_uid != me && is_alive(member, &alive);
             let is_owner = ring.view.my_state() == Some(State::Active);
-            let is_dispensable = !is_owner && writer::has_majority(ring.view.snapshot(), stays);
-            if is_dispensable || !ring.view.snapshot().members().iter().any(stays) {
+            let can_leave = !is_owner && writer::has_majority(ring.view.snapshot(), stays);
+            if can_leave || !ring.view.snapshot().members().iter().any(stays) {
                 return;
             }
             sleep(ACTIVE_PAUSE).await;

@@ -28,7 +28,7 @@ pub(super) fn endpoints(
     ring: &str,
     ledger: Option<&Ledger>,
     (alive, statuses): (&[Process], &Statuses),
-    silent: &mut HashMap<String, Instant>,
+    unresponsive: &mut HashMap<String, Instant>,
     now: Instant,
     log_limiter: &LogLimiter,
 ) -> Vec<Endpoint> {
@@ -44,9 +44,9 @@ pub(super) fn endpoints(
             continue;
         }
         // An invalid name would make every later membership invalid.
-        if let Err(fault) = check_name(&process.name) {
+        if let Err(error) = check_name(&process.name) {
             if log_limiter.is_due(&uid) {
-                tracing::warn!(address = %process.address, %fault, "a process cannot become a member because of its name: give it another one");
+                tracing::warn!(address = %process.address, fault = %error, "a process cannot become a member because of its name: give it another one");
             }
             continue;
         }
@@ -70,16 +70,16 @@ pub(super) fn endpoints(
             terminating: status.is_some_and(|status| status.draining),
         });
     }
-    silent.retain(|uid, _| is_member(uid) && !alive.iter().any(|process| process.uid() == *uid));
+    unresponsive.retain(|uid, _| is_member(uid) && !alive.iter().any(|process| process.uid() == *uid));
     let lost = members.iter().filter(|member| !is_alive(member, alive) && member.state != State::Draining);
     for member in lost.filter(|member| !is_address_taken(member, alive)) {
-        let since = *silent.entry(member.pod_uid.clone()).or_insert(now);
+        let since = *unresponsive.entry(member.pod_uid.clone()).or_insert(now);
         // Removes reach only one process per name. A successor therefore joins only after the lease of the unresponsive
         // process, which may just be partitioned, has expired.
         let has_successor = endpoints.iter().any(|endpoint| endpoint.name == member.name);
-        let idle_timeout =
+        let grace_period =
             if has_successor { ledger.map_or(LOST_AFTER, |l| l.longest_bound) } else { LOST_AFTER };
-        if now < since + idle_timeout {
+        if now < since + grace_period {
             endpoints.retain(|endpoint| endpoint.name != member.name);
             endpoints.push(Endpoint {
                 name: member.name.clone(),
@@ -114,15 +114,15 @@ pub(super) fn reports(ring: &str, statuses: &Statuses) -> HashMap<String, Report
 /// The uids of all processes that may still act as members. That includes unresponsive ones, which may only be
 /// partitioned.
 pub(super) fn acting(ledger: Option<&Ledger>, alive: &[Process]) -> HashSet<String> {
-    let living = alive.iter().map(Process::uid);
-    let Some(ledger) = ledger else { return living.collect() };
+    let live = alive.iter().map(Process::uid);
+    let Some(ledger) = ledger else { return live.collect() };
     let snapshot = &ledger.snapshot;
     let members = snapshot
         .members()
         .iter()
         .chain(snapshot.previous_memberships().iter().flat_map(|previous| &previous.members));
     let acting = members.filter(|member| !has_ended(member, alive)).map(|member| member.pod_uid.clone());
-    acting.chain(living).collect()
+    acting.chain(live).collect()
 }
 
 /// The new configuration, if a majority of the processes with a configuration file agree on it. For the first

@@ -10,7 +10,7 @@ use groupcache_ring::{Member, Snapshot, State};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::join::gossip::process::Process;
-use crate::join::writer::founding::{EarlierRing, at_seeds};
+use crate::join::writer::bootstrap::{EarlierRing, at_seeds};
 use crate::join::writer::liveness::{has_ended, is_alive};
 use crate::join::writer::{IDLE_PAUSE, Writer};
 
@@ -71,7 +71,8 @@ impl Writer {
             return Some("the ring does not count this node as an owner of keys yet".to_owned());
         }
         let is_ready = tolerates_losses(snapshot, is_alive);
-        (!is_ready).then(|| "the ring is changing, and cannot tolerate the loss of another member yet".to_owned())
+        (!is_ready)
+            .then(|| "the ring is changing, and cannot tolerate the loss of another member yet".to_owned())
     }
 
     /// The number of unresponsive processes, while the ring lacks a quorum to bootstrap or change; otherwise 0.
@@ -81,23 +82,23 @@ impl Writer {
         if let Some(ring) = self.membership.ring() {
             return missing_electors(ring.view.snapshot(), |member| is_alive(member, &alive)).len();
         }
-        if let Some(earlier) = self.silent_ring(&alive) {
-            return silent_members(&earlier.snapshot, &alive).count();
+        if let Some(earlier) = self.unresponsive_ring(&alive) {
+            return unresponsive_members(&earlier.snapshot, &alive).count();
         }
-        let seeds = self.founding_seeds(&alive);
+        let seeds = self.bootstrap_seeds(&alive);
         let (present, count) = (at_seeds(&alive, &seeds).count(), seeds.count());
         if present * 2 > count { 0 } else { count - present }
     }
 
     fn missing_ring(&self, alive: &[Process]) -> String {
-        if let Some(EarlierRing { snapshot, file }) = self.silent_ring(alive) {
-            let silent = silent_members(snapshot, alive).collect::<Vec<_>>().join(", ");
+        if let Some(EarlierRing { snapshot, file }) = self.unresponsive_ring(alive) {
+            let unresponsive = unresponsive_members(snapshot, alive).collect::<Vec<_>>().join(", ");
             return format!(
-                "this node has restarted, and its ring may still be running on {silent}, which do not respond: start them again, or restore the network to them; if they are gone for good, delete {} and restart this node",
+                "this node has restarted, and its ring may still be running on {unresponsive}, which do not respond: start them again, or restore the network to them; if they are gone for good, delete {} and restart this node",
                 file.display()
             );
         }
-        let seeds = self.founding_seeds(alive);
+        let seeds = self.bootstrap_seeds(alive);
         let (present, count) = (at_seeds(alive, &seeds).count(), seeds.count());
         if present * 2 > count {
             return "there is no ring yet: the seeds are bootstrapping one; if this persists, give all of them the same addresses"
@@ -110,7 +111,7 @@ impl Writer {
 }
 
 /// The names of the members that do not respond, and have not restarted.
-fn silent_members<'a>(ring: &'a Snapshot, alive: &'a [Process]) -> impl Iterator<Item = &'a str> {
-    let is_silent = |member: &&Member| !is_alive(member, alive) && !has_ended(member, alive);
-    ring.members().iter().filter(is_silent).map(|member| member.name.as_str())
+fn unresponsive_members<'a>(ring: &'a Snapshot, alive: &'a [Process]) -> impl Iterator<Item = &'a str> {
+    let is_unresponsive = |member: &&Member| !is_alive(member, alive) && !has_ended(member, alive);
+    ring.members().iter().filter(is_unresponsive).map(|member| member.name.as_str())
 }

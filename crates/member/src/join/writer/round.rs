@@ -19,7 +19,7 @@ use crate::join::writer::liveness::is_alive;
 use crate::join::writer::observation;
 use crate::join::writer::state::WriterState;
 use crate::join::writer::{ACTIVE_PAUSE, IDLE_PAUSE, Writer};
-use crate::membership::{Outcome, SnapshotInForce};
+use crate::membership::{AdoptedSnapshot, Outcome};
 
 /// How long a quorum may be missing before a warning. A ring needs a few seconds to recover from a crash.
 const WARN_AFTER: Duration = Duration::from_secs(10);
@@ -29,11 +29,11 @@ impl Writer {
     /// next round.
     pub(super) async fn run_round(
         &self,
-        ring: &SnapshotInForce,
+        ring: &AdoptedSnapshot,
         alive: &[Process],
         state: &mut WriterState,
     ) -> Duration {
-        state.founding = None;
+        state.bootstrap = None;
         self.request_followers(Some(&ring.signed), alive, state).await;
         let current = ring.view.snapshot();
         let Some(ledger) = self.newest_membership(ring, alive, state).await else { return ACTIVE_PAUSE };
@@ -54,8 +54,8 @@ impl Writer {
             observation::acting(Some(&ledger), alive),
         );
         let seen = SettleInput { now: Instant::now(), ledger: &ledger, reports: &reports, alive: &acting };
-        let binding = chain::since(&ledger, state.settling.update(&seen).settled);
-        if !has_majority_of(binding, |member| state.is_followed_by(&member.pod_uid, &me)) {
+        let in_effect = chain::since(&ledger, state.settling.update(&seen).settled);
+        if !has_majority_of(in_effect, |member| state.is_followed_by(&member.pod_uid, &me)) {
             self.warn_if_blocked(&ledger.snapshot, state);
             return ACTIVE_PAUSE;
         }
@@ -134,7 +134,7 @@ impl Writer {
     /// The newest membership that any process of this ring has adopted. It may be newer than a new leader's own.
     async fn newest_membership(
         &self,
-        ring: &SnapshotInForce,
+        ring: &AdoptedSnapshot,
         alive: &[Process],
         state: &WriterState,
     ) -> Option<Ledger> {
@@ -171,7 +171,7 @@ impl Writer {
             &cluster_uid,
             ledger.as_ref(),
             (alive, &state.statuses),
-            &mut state.silent,
+            &mut state.unresponsive,
             now,
             &self.log_limiter,
         );
@@ -196,7 +196,7 @@ impl Writer {
             signer: Some(self.authority.fingerprint()),
             cluster_uid,
         };
-        match step(seen, &mut state.settling, &mut state.holds) {
+        match step(seen, &mut state.settling, &mut state.timers) {
             Ok(Step { next: Some(next), .. }) => self.publish(next, state),
             Ok(Step { next: None, .. }) => {
                 let is_settling =

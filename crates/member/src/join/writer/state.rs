@@ -14,7 +14,7 @@ use crate::join::writer::observation::Statuses;
 
 /// A ring that is being bootstrapped.
 #[derive(Clone, Debug)]
-pub(super) struct Founding {
+pub(super) struct Bootstrap {
     pub(super) since: Instant,
     pub(super) cluster_uid: String,
 }
@@ -26,13 +26,13 @@ pub(super) struct WriterState {
     pub(super) epoch: u64,
     /// The status of all processes in the last round, including this one.
     pub(super) statuses: Statuses,
-    pub(super) founding: Option<Founding>,
+    pub(super) bootstrap: Option<Bootstrap>,
     /// The membership that this process has written last.
     pub(super) ledger: Option<Ledger>,
     pub(super) settling: SettlementTracker,
-    pub(super) holds: RosterTimers,
+    pub(super) timers: RosterTimers,
     /// When members became unresponsive, by uid.
-    pub(super) silent: HashMap<String, Instant>,
+    pub(super) unresponsive: HashMap<String, Instant>,
     /// A membership newer than this process's, which another process has adopted.
     pub(super) later: Option<Snapshot>,
     /// When this leader lost its majority.

@@ -38,7 +38,7 @@ async fn fifty_processes_join_from_one_address_and_five_crash() {
 
 /// Catches: a process that bootstraps a ring because it is the only seed.
 #[tokio::test(start_paused = true)]
-async fn a_restarted_process_at_the_address_to_join_from_rejoins_its_ring() {
+async fn a_restarted_process_at_the_seed_address_rejoins_its_ring() {
     let mut network = Network::new(2, &[0]);
     (0..3).for_each(|port| network.start(port));
     network.becomes_one_ring(0..3).await;
@@ -122,7 +122,7 @@ async fn a_ring_without_its_majority_is_replaced_by_a_new_one() {
 
 /// Catches: a process that ignores the names it cannot resolve, and bootstraps its own ring.
 #[tokio::test(start_paused = true)]
-async fn a_process_that_cannot_resolve_the_others_founds_no_ring() {
+async fn a_process_that_cannot_resolve_the_others_bootstraps_no_ring() {
     let mut network = Network::new(8, &[0]);
     network.seeds.unknown = 1;
     network.start(0);
@@ -164,7 +164,7 @@ async fn two_rings_that_meet_become_one() {
 
 /// Catches: a member that waits forever for others that have left gracefully.
 #[tokio::test(start_paused = true)]
-async fn the_last_member_goes_on_after_all_others_have_left() {
+async fn the_last_member_continues_after_all_others_have_left() {
     let mut network = Network::new(10, &[0, 1, 2]);
     (0..3).for_each(|port| network.start(port));
     network.is_ready().await;
@@ -205,7 +205,7 @@ async fn a_second_process_with_the_same_name_does_not_join() {
 
 /// Catches: a Remove that reaches only the new process of a name while its predecessor still serves from its cache.
 #[tokio::test(start_paused = true)]
-async fn a_silent_process_is_replaced_only_when_its_grants_have_run_out() {
+async fn an_unresponsive_process_is_replaced_only_when_its_lease_has_expired() {
     let mut network = Network::new(14, &[0]);
     (0..3).for_each(|port| network.start(port));
     network.is_ready().await;

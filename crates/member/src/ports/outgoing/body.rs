@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 
 use crate::ports::outgoing::calls::RunningCall;
-use crate::ports::outgoing::{AttachedPermits, PIECE_BYTES, SMALL_BYTES, SendProgress, UnsentResponses};
+use crate::ports::outgoing::{AttachedPermits, CHUNK_BYTES, SMALL_BYTES, SendProgress, UnsentResponses};
 use crate::ports::peeked_body::size_after;
 
 /// A response body that is sent in pieces, each of which reports when it was sent.
@@ -25,11 +25,11 @@ pub(super) struct TrackedBody {
 }
 
 impl TrackedBody {
-    fn piece(&mut self) -> Frame<Bytes> {
-        let bytes = self.rest.split_to(self.rest.len().min(PIECE_BYTES));
+    fn chunk(&mut self) -> Frame<Bytes> {
+        let bytes = self.rest.split_to(self.rest.len().min(CHUNK_BYTES));
         let unsent = &self.unsent;
         let progress = self.progress.get_or_insert_with(|| unsent.start_sending(Vec::new())).clone();
-        Frame::data(Bytes::from_owner(Piece { bytes, progress }))
+        Frame::data(Bytes::from_owner(Chunk { bytes, progress }))
     }
 
     /// The data of a small frame.
@@ -58,7 +58,7 @@ impl http_body::Body for TrackedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         if !self.rest.is_empty() {
-            return Poll::Ready(Some(Ok(self.piece())));
+            return Poll::Ready(Some(Ok(self.chunk())));
         }
         let polled = Pin::new(&mut self.inner).poll_frame(cx);
         if polled.is_pending() {
@@ -77,7 +77,7 @@ impl http_body::Body for TrackedBody {
         Poll::Ready(Some(Ok(match frame.into_data() {
             Ok(data) if data.len() >= SMALL_BYTES => {
                 self.rest = data;
-                self.piece()
+                self.chunk()
             }
             Ok(data) => Frame::data(self.small(data)),
             Err(frame) => frame,
@@ -94,18 +94,18 @@ impl http_body::Body for TrackedBody {
 }
 
 /// A piece of a response; dropped when the operating system has taken it.
-struct Piece {
+struct Chunk {
     bytes: Bytes,
     progress: Arc<SendProgress>,
 }
 
-impl AsRef<[u8]> for Piece {
+impl AsRef<[u8]> for Chunk {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for Piece {
+impl Drop for Chunk {
     fn drop(&mut self) {
         self.progress.touch();
     }

@@ -22,13 +22,13 @@ const FREE_CALLS: usize = 2;
 #[derive(Debug)]
 pub(in crate::ports) struct RunningCall {
     unsent: UnsentResponses,
-    room: Reserved,
+    reservation: Reserved,
 }
 
 impl RunningCall {
     /// The progress of the small responses, if this call holds a reservation that others may need.
     pub(super) fn answer(&self) -> Option<Arc<SendProgress>> {
-        (!self.room.is_empty()).then(|| self.unsent.small_progress())
+        (!self.reservation.is_empty()).then(|| self.unsent.small_progress())
     }
 }
 
@@ -73,7 +73,7 @@ impl Outgoing {
     }
 
     /// Whether the next call may have to be rejected.
-    pub(super) fn lacks_call_room(&self) -> bool {
+    pub(super) fn is_call_budget_exhausted(&self) -> bool {
         self.running.free() < CALL_BYTES
     }
 }
@@ -82,13 +82,14 @@ impl UnsentResponses {
     /// Starts a call; `None` if the memory budget is exhausted.
     pub(in crate::ports) fn begin_call(&self) -> Option<RunningCall> {
         let before = self.shared.running.fetch_add(1, Ordering::Relaxed);
-        let mut call = RunningCall { unsent: self.clone(), room: Reserved::default() };
-        let fits = before < FREE_CALLS || self.shared.outgoing.running.grow(&mut call.room, CALL_BYTES);
+        let mut call = RunningCall { unsent: self.clone(), reservation: Reserved::default() };
+        let fits =
+            before < FREE_CALLS || self.shared.outgoing.running.grow(&mut call.reservation, CALL_BYTES);
         fits.then_some(call)
     }
 
     /// Whether more than half of the budget for calls is in use.
-    pub(in crate::ports) fn is_crowded(&self) -> bool {
+    pub(in crate::ports) fn is_call_budget_low(&self) -> bool {
         let running = &self.shared.outgoing.running;
         running.taken() > running.free()
     }

@@ -5,7 +5,7 @@ use std::io;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
-use crate::ports::outgoing::{PIECE_BYTES, SMALL_BYTES, SendPermit, UnsentResponses};
+use crate::ports::outgoing::{CHUNK_BYTES, SMALL_BYTES, SendPermit, UnsentResponses};
 
 impl UnsentResponses {
     /// Writes responses. Their permits are released once the operating system has taken all bytes.
@@ -20,8 +20,8 @@ impl UnsentResponses {
             return io.flush().await;
         }
         let progress = self.start_sending(permits);
-        for piece in answers.chunks(PIECE_BYTES) {
-            io.write_all(piece).await?;
+        for chunk in answers.chunks(CHUNK_BYTES) {
+            io.write_all(chunk).await?;
             *progress.last_progress.lock() = Instant::now();
         }
         io.flush().await

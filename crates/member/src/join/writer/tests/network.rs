@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::join::gossip::Gossip;
+use crate::join::gossip::cipher::Cipher;
 use crate::join::gossip::network::Datagrams;
 use crate::join::gossip::process::Process;
-use crate::join::gossip::seal::Seal;
 use crate::join::gossip::seeds::Seeds;
 use futures::future::{BoxFuture, join_all};
 use groupcache_process::readiness::Readiness;
@@ -25,8 +25,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::join::writer::bootstrap::EarlierRing;
 use crate::join::writer::client::WriterClient;
-use crate::join::writer::founding::EarlierRing;
 use crate::join::writer::{LocalStatus, Writer};
 use crate::membership::{Membership, ThisProcess};
 use crate::metrics::SnapshotMetrics;
@@ -102,7 +102,7 @@ impl Network {
         };
         let (_, seeds) = watch::channel(self.seeds.clone());
         let random = StdRng::seed_from_u64(self.random.random());
-        let gossip = Gossip::start(process.clone(), Seal::new(KEY), interface, seeds.clone(), random);
+        let gossip = Gossip::start(process.clone(), Cipher::new(KEY), interface, seeds.clone(), random);
         let me = ThisProcess::new(&process.name, &process.uid());
         let membership = Membership::new(me, 1 << 30, SnapshotMetrics::default(), Box::new(|_, _| ()));
         let membership = Arc::new(membership);
@@ -156,7 +156,7 @@ impl Network {
     pub(super) async fn leave(&mut self, port: u16) {
         self.nodes[&port].draining.store(true, Ordering::Relaxed);
         let writer = Arc::clone(&self.shared.lock().writers[&at(port)].1);
-        writer.wait_until_dispensable().await;
+        writer.wait_for_quorum_without_me().await;
         self.end_gossip(port).await;
         self.kill(port);
     }

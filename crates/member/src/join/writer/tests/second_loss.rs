@@ -48,7 +48,7 @@ async fn a_ring_that_is_ready_can_lose_any_member_after_any_restart() {
 /// Catches: a ring that depends on its only voter until a membership has settled; a new leader that does not know which
 /// membership the previous one had.
 #[tokio::test(start_paused = true)]
-async fn a_ring_goes_on_if_another_member_dies_three_seconds_after_a_restart() {
+async fn a_ring_continues_if_another_member_dies_three_seconds_after_a_restart() {
     for away in [1, 9, 20] {
         for (restarted, lost) in pairs() {
             let mut network = ring_of_three(u64::from(restarted * 3 + lost)).await;
@@ -114,7 +114,7 @@ async fn a_survivor_keeps_its_entries_in_a_new_ring_also_if_it_answers_late() {
 
 /// Catches: a survivor that brings back the values that were removed while it was partitioned.
 #[tokio::test(start_paused = true)]
-async fn a_survivor_that_the_former_ring_had_left_behind_drops_its_entries() {
+async fn a_survivor_that_the_previous_ring_had_left_behind_drops_its_entries() {
     for survivor in [0, 2] {
         let mut network = ring_of_three(17).await;
         network.cut_off(&[survivor]);

@@ -35,8 +35,8 @@ pub(super) async fn answer(
             answered.get_or_init(|| !response.headers().contains_key(CONNECTION));
         })
     });
-    let lent = TokioIo::new(Lent { stream, unread: bytes });
-    let mut http = pin!(http1::Builder::new().serve_connection(lent, route));
+    let borrowed = TokioIo::new(BorrowedStream { stream, unread: bytes });
+    let mut http = pin!(http1::Builder::new().serve_connection(borrowed, route));
     let ended = poll_fn(|cx| match http.as_mut().poll(cx) {
         Poll::Pending if stays_open.get().is_some() => Poll::Ready(None),
         polled => polled.map(Some),
@@ -52,13 +52,13 @@ pub(super) async fn answer(
 }
 
 /// A borrowed stream from which hyper reads exactly one request, and which it cannot close.
-struct Lent<'a> {
+struct BorrowedStream<'a> {
     stream: &'a mut PeekedStream,
     /// The bytes of the request that hyper has not read.
     unread: usize,
 }
 
-impl AsyncRead for Lent<'_> {
+impl AsyncRead for BorrowedStream<'_> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -80,7 +80,7 @@ impl AsyncRead for Lent<'_> {
     }
 }
 
-impl AsyncWrite for Lent<'_> {
+impl AsyncWrite for BorrowedStream<'_> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(buf)])
     }

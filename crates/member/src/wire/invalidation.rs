@@ -16,7 +16,7 @@ use tonic::Status;
 
 use crate::cluster::MAX_KEYS;
 use crate::configuration::MAX_PURGE_TIMEOUT;
-use crate::wire::copies::{any_key, key};
+use crate::wire::handoff::{any_key, key};
 use crate::wire::{
     Head, RequestMessage, check_count, entry_from_wire, entry_to_wire, invalid, millis, require_caller,
 };
@@ -40,7 +40,7 @@ impl RequestMessage for wire::PurgeRequest {
             purge_id: request.id.0,
             source_version: request.source_version,
             store_follows: Some(request.store_follows),
-            change: request.change.as_ref().map(|change| change_to_wire(change, now)),
+            change: request.change.as_ref().map(|change| write_to_wire(change, now)),
         }
     }
 
@@ -60,7 +60,7 @@ impl RequestMessage for wire::PurgeRequest {
             round: self.round,
             // Older releases omit this field, so assume that a single-key purge may belong to a Set.
             store_follows: self.store_follows.unwrap_or(keys == 1),
-            change: self.change.and_then(|change| change_from_wire(change, now)),
+            change: self.change.and_then(|change| write_from_wire(change, now)),
         };
         Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, request))
     }
@@ -101,7 +101,7 @@ impl RequestMessage for wire::PurgeRequest {
     }
 }
 
-fn change_to_wire(change: &Change, now: Instant) -> wire::Change {
+fn write_to_wire(change: &Change, now: Instant) -> wire::Change {
     let step = match &change.step {
         Step::Announce => change::Step::Announce(wire::Announcement {}),
         Step::Store(entry) => change::Step::Store(entry_to_wire(entry, now)),
@@ -119,7 +119,7 @@ fn change_to_wire(change: &Change, now: Instant) -> wire::Change {
 }
 
 /// `None` if this release does not know the kind of write.
-fn change_from_wire(change: wire::Change, now: Instant) -> Option<Change> {
+fn write_from_wire(change: wire::Change, now: Instant) -> Option<Change> {
     let step = match change.step? {
         change::Step::Announce(_) => Step::Announce,
         change::Step::Store(entry) => Step::Store(entry_from_wire(entry, now)),

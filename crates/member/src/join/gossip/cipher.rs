@@ -20,7 +20,7 @@ const COUNT_BYTES: usize = 8;
 const HEADER_BYTES: usize = 8 + SALT_BYTES + COUNT_BYTES;
 
 /// Bytes that encryption adds to a datagram.
-pub const SEAL_BYTES: usize = HEADER_BYTES + 16;
+pub const OVERHEAD_BYTES: usize = HEADER_BYTES + 16;
 
 /// Why a datagram is dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -37,7 +37,7 @@ pub enum DatagramError {
 }
 
 /// Encrypts and decrypts datagrams.
-pub struct Seal {
+pub struct Cipher {
     shared: Prk,
     key_id: [u8; 4],
     salt: [u8; SALT_BYTES],
@@ -45,7 +45,7 @@ pub struct Seal {
     sealed: AtomicU64,
 }
 
-impl std::fmt::Debug for Seal {
+impl std::fmt::Debug for Cipher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // The keys are left out.
         f.debug_struct("Seal").field("key_id", &self.key_id).finish_non_exhaustive()
@@ -60,7 +60,7 @@ impl KeyType for Length {
     }
 }
 
-impl Seal {
+impl Cipher {
     /// Creates this process's cipher from the shared key.
     #[must_use]
     pub fn new(shared_key: &[u8]) -> Self {
@@ -71,14 +71,14 @@ impl Seal {
         let _ = expanded.and_then(|expanded| expanded.fill(&mut key_id));
         let salt: [u8; SALT_BYTES] = rand::random();
         let key = process_key(&shared, &salt);
-        Seal { shared, key_id, salt, key, sealed: AtomicU64::new(0) }
+        Cipher { shared, key_id, salt, key, sealed: AtomicU64::new(0) }
     }
 
     /// Encrypts a message into a datagram.
     #[must_use]
     pub fn seal(&self, message: &[u8]) -> Vec<u8> {
         let count = self.sealed.fetch_add(1, Ordering::Relaxed).to_be_bytes();
-        let mut datagram = Vec::with_capacity(message.len() + SEAL_BYTES);
+        let mut datagram = Vec::with_capacity(message.len() + OVERHEAD_BYTES);
         for part in [MAGIC, &self.key_id, &self.salt[..], &count] {
             datagram.extend_from_slice(part);
         }
@@ -95,7 +95,7 @@ impl Seal {
     /// # Errors
     /// See [`DatagramError`].
     pub fn open<'a>(&self, datagram: &'a mut [u8]) -> Result<&'a [u8], DatagramError> {
-        if datagram.len() < SEAL_BYTES || !datagram.starts_with(MAGIC) {
+        if datagram.len() < OVERHEAD_BYTES || !datagram.starts_with(MAGIC) {
             return Err(DatagramError::Foreign);
         }
         let (header, body) = datagram.split_at_mut(HEADER_BYTES);
@@ -131,9 +131,9 @@ mod tests {
     #[test]
     fn only_processes_with_the_same_key_can_decrypt() {
         let [one, other, stranger] =
-            [&b"the key of a cluster"[..], b"the key of a cluster", b"the key of another"].map(Seal::new);
+            [&b"the key of a cluster"[..], b"the key of a cluster", b"the key of another"].map(Cipher::new);
         let mut datagram = one.seal(b"alive");
-        assert_eq!(datagram.len(), 5 + SEAL_BYTES);
+        assert_eq!(datagram.len(), 5 + OVERHEAD_BYTES);
         assert_eq!(stranger.open(&mut datagram.clone()), Err(DatagramError::OtherKey));
         assert_eq!(other.open(&mut datagram), Ok(&b"alive"[..]));
         // Catches: a nonce that is used twice.
@@ -141,17 +141,17 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_with_any_changed_bit_is_refused() {
-        let seal = Seal::new(b"the key of a cluster");
-        let datagram = seal.seal(b"alive");
+    fn a_datagram_with_any_changed_bit_is_rejected() {
+        let cipher = Cipher::new(b"the key of a cluster");
+        let datagram = cipher.seal(b"alive");
         for at in 0..datagram.len() {
             let mut changed = datagram.clone();
             changed[at] ^= 1;
-            assert!(seal.open(&mut changed).is_err(), "byte {at}");
+            assert!(cipher.open(&mut changed).is_err(), "byte {at}");
         }
-        assert_eq!(seal.open(&mut datagram[..SEAL_BYTES - 1].to_vec()), Err(DatagramError::Foreign));
+        assert_eq!(cipher.open(&mut datagram[..OVERHEAD_BYTES - 1].to_vec()), Err(DatagramError::Foreign));
         assert_eq!(
-            seal.open(&mut b"GET / HTTP/1.1\r\nhost: a.very.long.name.of.a.host\r\n".to_vec()),
+            cipher.open(&mut b"GET / HTTP/1.1\r\nhost: a.very.long.name.of.a.host\r\n".to_vec()),
             Err(DatagramError::Foreign)
         );
     }

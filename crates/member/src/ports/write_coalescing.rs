@@ -20,13 +20,13 @@ const MAX_BYTES: usize = 16 << 10;
 
 /// Read size while most of the budget for calls is in use. The HTTP/2 library retains memory for the most calls that it
 /// has ever read ahead, which can exceed 100 KB per connection.
-const CROWDED_READ_BYTES: usize = 2 << 10;
+const LOW_BUDGET_READ_BYTES: usize = 2 << 10;
 
 /// Buffer capacity that a connection retains for later responses.
 const KEPT_BYTES: usize = 2 << 10;
 
 /// A stream that buffers small writes until [`CoalescingStream::poll_send`]. Cheap to clone; clones share it.
-pub(super) struct Gathered<S>(Arc<Mutex<Inner<S>>>);
+pub(super) struct CoalescingStream<S>(Arc<Mutex<Inner<S>>>);
 
 struct Inner<S> {
     stream: S,
@@ -36,24 +36,24 @@ struct Inner<S> {
     unsent: Vec<u8>,
     /// Something was written to the stream since it was flushed. It may have a buffer of its own.
     is_unflushed: bool,
-    /// Something was read since the last call of [`Gathered::take_has_read`].
+    /// Something was read since the last call of [`CoalescingStream::take_has_read`].
     has_read: bool,
     /// Respond to the calls just read before reading more.
     answers_first: bool,
 }
 
-impl<S> Clone for Gathered<S> {
+impl<S> Clone for CoalescingStream<S> {
     fn clone(&self) -> Self {
-        Gathered(Arc::clone(&self.0))
+        CoalescingStream(Arc::clone(&self.0))
     }
 }
 
-impl<S: AsyncWrite + Unpin> Gathered<S> {
+impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
     /// The stream of a connection with these responses.
     pub(super) fn new(stream: S, responses: UnsentResponses) -> Self {
         let (held, unsent, is_unflushed, has_read, answers_first) = Default::default();
         let inner = Inner { stream, responses, held, unsent, is_unflushed, has_read, answers_first };
-        Gathered(Arc::new(Mutex::new(inner)))
+        CoalescingStream(Arc::new(Mutex::new(inner)))
     }
 
     /// Whether something was read since the last call.
@@ -64,7 +64,7 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
     /// Sends everything that was written.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
-        ready!(inner.poll_write_gathered(cx))?;
+        ready!(inner.poll_write_buffered(cx))?;
         if inner.is_unflushed {
             ready!(Pin::new(&mut inner.stream).poll_flush(cx))?;
             inner.is_unflushed = false;
@@ -74,7 +74,7 @@ impl<S: AsyncWrite + Unpin> Gathered<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Inner<S> {
-    fn poll_write_gathered(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_write_buffered(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.unsent.is_empty() {
             let written = Pin::new(&mut self.stream).poll_write(cx, &self.unsent);
             let written = ready!(self.note_write(written))?;
@@ -98,17 +98,18 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Gathered<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let (mut inner, before) = (self.0.lock(), buf.filled().len());
         if mem::take(&mut inner.answers_first) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let polled = if inner.responses.is_crowded() {
-            let mut piece = ReadBuf::new(buf.initialize_unfilled_to(buf.remaining().min(CROWDED_READ_BYTES)));
-            let polled = Pin::new(&mut inner.stream).poll_read(cx, &mut piece);
-            let read = piece.filled().len();
+        let polled = if inner.responses.is_call_budget_low() {
+            let mut chunk =
+                ReadBuf::new(buf.initialize_unfilled_to(buf.remaining().min(LOW_BUDGET_READ_BYTES)));
+            let polled = Pin::new(&mut inner.stream).poll_read(cx, &mut chunk);
+            let read = chunk.filled().len();
             buf.advance(read);
             inner.answers_first = read > 0;
             polled
@@ -120,7 +121,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Gathered<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(buf)])
     }
@@ -133,7 +134,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
         let mut inner = self.0.lock();
         let bytes = bufs.iter().map(|buf| buf.len()).sum();
         if bytes >= SMALL_BYTES || inner.unsent.len() + bytes > MAX_BYTES {
-            ready!(inner.poll_write_gathered(cx))?;
+            ready!(inner.poll_write_buffered(cx))?;
         }
         if bytes >= SMALL_BYTES {
             // Not copied, because a large response must count against the budget until the kernel has accepted it.

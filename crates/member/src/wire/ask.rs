@@ -16,8 +16,8 @@ use groupcache_ring::snapshot::MAX_MEMBERS;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::wire::changes::{basis_from_wire, basis_to_wire};
-use crate::wire::copies::{any_key, key};
+use crate::wire::handoff::{any_key, key};
+use crate::wire::invalidation::{basis_from_wire, basis_to_wire};
 use crate::wire::{
     Head, RequestMessage, check_count, entry_from_wire, entry_to_wire, invalid, millis, require_caller,
 };
@@ -31,7 +31,7 @@ impl RequestMessage for wire::AskRequest {
 
     fn new(Head { caller, group, deadline_ms }: Head, request: &Request, _: Instant) -> Self {
         let question = match request {
-            Request::Replica(question) => Some(question_to_wire(question.clone())),
+            Request::Replica(question) => Some(request_to_wire(question.clone())),
             // These have messages of their own.
             Request::Fetch(_)
             | Request::FetchMany(_)
@@ -75,7 +75,7 @@ impl RequestMessage for wire::AskRequest {
     }
 }
 
-fn question_to_wire(question: ReplicaQuestion) -> WireQuestion {
+fn request_to_wire(question: ReplicaQuestion) -> WireQuestion {
     match question {
         ReplicaQuestion::Standing => WireQuestion::Standing(wire::StandingQuestion {}),
         ReplicaQuestion::Part { copy, part, share } => {

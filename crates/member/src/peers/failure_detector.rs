@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn silence_is_reported_in_time_and_no_deadline_is_missed() {
+    async fn a_timeout_is_reported_in_time_and_no_deadline_is_missed() {
         let (_sender, message) = oneshot::channel();
         let started = Instant::now();
         assert!(matches!(wait_for_message(message, FIRST * 10).await, Err(PeerError::Unreachable(_))));

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::join::writer::liveness::has_ended;
 use crate::join::writer::observation::Statuses;
-use crate::join::writer::state::{Founding, WriterState};
+use crate::join::writer::state::{Bootstrap, WriterState};
 use crate::join::writer::{ACTIVE_PAUSE, Writer};
 
 /// Minimum wait before bootstrapping, to hear from an existing ring. Its members contact lost members every second.
@@ -25,7 +25,7 @@ const MIN_WAIT: Duration = Duration::from_secs(3);
 const MIN_WAIT_FOR_WRITER: Duration = Duration::from_secs(10);
 
 /// After this long without a request to follow, this process assumes that no seed is bootstrapping a ring.
-const FOUNDER_SILENCE: Duration = Duration::from_secs(5);
+const BOOTSTRAPPER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The live processes at seed addresses.
 pub(super) fn at_seeds<'a>(alive: &'a [Process], seeds: &Seeds) -> impl Iterator<Item = &'a Process> {
@@ -33,7 +33,7 @@ pub(super) fn at_seeds<'a>(alive: &'a [Process], seeds: &Seeds) -> impl Iterator
 }
 
 /// The id of the process that bootstraps the ring: the live seed whose name sorts first.
-pub(super) fn founder<'a>(alive: &'a [Process], seeds: &Seeds) -> Option<&'a u64> {
+pub(super) fn bootstrapper<'a>(alive: &'a [Process], seeds: &Seeds) -> Option<&'a u64> {
     let first = at_seeds(alive, seeds).min_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
     first.map(|process| &process.id)
 }
@@ -50,12 +50,12 @@ pub struct EarlierRing {
 impl Writer {
     /// False while this node's ring from before its restart may still be running. A second ring would accept writes
     /// that are lost when the two meet.
-    pub(super) fn may_begin(&self, alive: &[Process]) -> bool {
-        self.silent_ring(alive).is_none()
+    pub(super) fn may_bootstrap(&self, alive: &[Process]) -> bool {
+        self.unresponsive_ring(alive).is_none()
     }
 
     /// This node's ring from before its restart, while most of its members are unresponsive but may still be running.
-    pub(super) fn silent_ring(&self, alive: &[Process]) -> Option<&EarlierRing> {
+    pub(super) fn unresponsive_ring(&self, alive: &[Process]) -> Option<&EarlierRing> {
         let earlier = self.earlier.as_ref().filter(|_| self.membership.in_force().is_none())?;
         (!has_lost_majority(&earlier.snapshot, |member| has_ended(member, alive))).then_some(earlier)
     }
@@ -65,12 +65,12 @@ impl Writer {
     /// Processes that list only each other would all wait for someone else to bootstrap. This process therefore adds
     /// itself if most seeds are alive and none has asked it to follow for a while. They do not follow it unless their
     /// own lists include it.
-    pub(super) fn founding_seeds(&self, alive: &[Process]) -> Seeds {
+    pub(super) fn bootstrap_seeds(&self, alive: &[Process]) -> Seeds {
         let seeds = self.seeds.borrow().clone();
         let mut with_me = seeds.clone();
         with_me.addresses.insert(self.me.address);
         let are_most_alive = at_seeds(alive, &with_me).count() * 2 > with_me.count();
-        let is_asked = self.following.lock().last_asked.elapsed() < FOUNDER_SILENCE;
+        let is_asked = self.following.lock().last_asked.elapsed() < BOOTSTRAPPER_TIMEOUT;
         // Before the names are looked up, the list is empty.
         if seeds.count() > 0 && are_most_alive && !is_asked { with_me } else { seeds }
     }
@@ -84,35 +84,36 @@ impl Writer {
         let version = |status: &FollowResponse| convert::version(status.version.as_ref());
         let last = statuses.values().map(version).max().unwrap_or_default();
         let has_entries = self.membership.in_force().is_some_and(|ring| ring.view.may_keep());
-        let is_founder_outdated = has_entries && self.membership.version() < last;
+        let is_bootstrapper_outdated = has_entries && self.membership.version() < last;
         let is_outdated = |uid: &str, status: &FollowResponse| {
-            is_founder_outdated || (uid != self.me.uid() && status.ring_hash != 0 && version(status) < last)
+            is_bootstrapper_outdated
+                || (uid != self.me.uid() && status.ring_hash != 0 && version(status) < last)
         };
         statuses.iter().filter(|(uid, status)| is_outdated(uid, status)).map(|(uid, _)| uid.clone()).collect()
     }
 
     /// Asks all processes to follow, and writes the first membership once a majority of the seeds follow and no ring
     /// with a leader has been seen. Returns the pause until the next round.
-    pub(super) async fn found_ring(&self, alive: &[Process], state: &mut WriterState) -> Duration {
+    pub(super) async fn bootstrap_ring(&self, alive: &[Process], state: &mut WriterState) -> Duration {
         self.request_followers(None, alive, state).await;
-        let seeds = self.founding_seeds(alive);
+        let seeds = self.bootstrap_seeds(alive);
         let me = self.me.uid();
         let follows = |process: &&Process| state.is_followed_by(&process.uid(), &me);
         let following = at_seeds(alive, &seeds).filter(follows).count();
         if following * 2 <= seeds.count() {
-            state.founding = None;
+            state.bootstrap = None;
             return ACTIVE_PAUSE;
         }
-        let new_founding = || Founding {
+        let new_bootstrap = || Bootstrap {
             since: Instant::now(),
             cluster_uid: format!("ring-{:016x}", rand::random::<u64>()),
         };
-        let founding = state.founding.get_or_insert_with(new_founding).clone();
+        let bootstrap = state.bootstrap.get_or_insert_with(new_bootstrap).clone();
         let is_ring_known = state.statuses.values().any(|status| !status.cluster_uid.is_empty());
         // A process that is missing from the first membership drops its entries, which may be the last remaining
         // copies.
         let is_one_late = !alive.iter().all(|process| state.statuses.contains_key(&process.uid()));
-        if founding.since.elapsed()
+        if bootstrap.since.elapsed()
             < if is_ring_known || is_one_late { MIN_WAIT_FOR_WRITER } else { MIN_WAIT }
         {
             return ACTIVE_PAUSE;
@@ -124,10 +125,10 @@ impl Writer {
         };
         let known = ObservedVersions { status: before, ..ObservedVersions::default() };
         tracing::info!(
-            ring = founding.cluster_uid,
+            ring = bootstrap.cluster_uid,
             "bootstrapping a ring, because no live process belongs to one with a leader"
         );
-        self.write_next(founding.cluster_uid, None, known, alive, state)
+        self.write_next(bootstrap.cluster_uid, None, known, alive, state)
     }
 }
 
@@ -138,10 +139,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_process_at_an_address_to_join_from_founds_a_ring() {
+    fn only_a_process_at_a_seed_address_bootstraps_a_ring() {
         let at = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
         let processes = [Process::new("a", at(1)), Process::new("b", at(2)), Process::new("c", at(3))];
-        assert_eq!(founder(&processes, &[at(2), at(3)].into_iter().collect()), Some(&processes[1].id));
-        assert_eq!(founder(&processes, &[at(4)].into_iter().collect()), None);
+        assert_eq!(bootstrapper(&processes, &[at(2), at(3)].into_iter().collect()), Some(&processes[1].id));
+        assert_eq!(bootstrapper(&processes, &[at(4)].into_iter().collect()), None);
     }
 }
