@@ -1,4 +1,4 @@
-//! Gets of cached keys and nothing else, for tools that count instructions: `hits GETS`.
+//! Runs only cache hits, for tools that count instructions: `hits GETS`.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let gets: usize = std::env::args().nth(1).ok_or("usage: hits GETS")?.parse()?;
     let loader = FnLoader::new("example", |_| async { Ok(Loaded::value(Bytes::from(vec![b'v'; 100]))) });
     let group = Group::alone(Settings::new("example", 64 << 20), Arc::new(loader));
-    // Texts, as applications have them: a hit by a text allocates nothing.
+    // String keys, as applications have them. A hit with a string key does not allocate.
     let keys: Vec<String> = (0..KEYS).map(|n| format!("user:{n:012}")).collect();
     let deadline = Instant::now() + Duration::from_secs(3_600);
     for key in &keys {

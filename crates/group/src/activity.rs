@@ -1,6 +1,6 @@
-//! What a group has done lately, for people who inspect it: its most used keys, and its last loads.
+//! Tracks a group's hottest keys and recent loads, for diagnostics.
 //!
-//! Nothing here decides how a Get is answered. A group that is not used allocates nothing for it.
+//! Nothing here affects how a Get is answered, and an unused group allocates nothing for it.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -17,23 +17,23 @@ use crate::explanation::{FailedRemove, LastLoad};
 pub(crate) mod recent;
 mod sample;
 
-/// The keys whose last load is remembered. A key displaces another one whose hash leads to the same slot.
+/// The number of slots for last loads. A key displaces any other key that hashes to the same slot.
 const LAST_LOADS: u64 = 1024;
 
-/// The recent activity of one group at this node.
+/// The recent activity of one group on this node.
 pub(crate) struct Activity {
-    /// The [`stride`] of the present sample. Every hit reads this.
+    /// The [`stride`] of the current sample. Every hit reads this.
     stride: AtomicU8,
     /// Boxed, so that the lock does not share a cache line with fields that hits read.
     notes: Box<Mutex<Notes>>,
 }
 
-/// All that is noted.
+/// The recorded activity.
 pub(crate) struct Notes {
     recent: Recent,
     /// By slot: the key's hash, and its last load.
     last_loads: HashMap<u64, (u64, LastLoad)>,
-    /// When all entries were last dropped at once.
+    /// When all entries were last dropped together.
     pub(crate) emptied: Option<Instant>,
     pub(crate) failed_remove: Option<FailedRemove>,
 }
@@ -53,26 +53,26 @@ impl Activity {
         Activity { stride: AtomicU8::new(stride(1)), notes: Box::new(Mutex::new(notes)) }
     }
 
-    /// Counts a hit, and returns whether it belongs to the sample: then call [`Activity::note_sampled_hit`]. `entry`: a
-    /// number whose lowest bits differ between entries.
+    /// Counts a hit, and returns whether it is sampled. If so, call [`Activity::note_sampled_hit`]. `entry` is any
+    /// number whose low bits differ between entries.
     #[inline(always)]
     pub(crate) fn samples_hit(&self, entry: usize) -> bool {
         sample::is_due(entry, self.stride.load(Ordering::Relaxed))
     }
 
-    /// Notes a hit that stands for all hits of its entry since the last one in the sample.
+    /// Records a sampled hit, which represents all hits on its entry since the previous sample.
     pub(crate) fn note_sampled_hit(&self, key: &[u8], now: Instant) {
         let present = self.stride.load(Ordering::Relaxed);
         let event = Event::OF_HITS.into_iter().find(|event| stride(event.gets()) == present);
         self.note(event.unwrap_or(Event::Get), key, now);
     }
 
-    /// Notes one event of a key.
+    /// Records one event of a key.
     pub(crate) fn note(&self, event: Event, key: &[u8], now: Instant) {
         self.with_recent(now, |recent| recent.add(event, key));
     }
 
-    /// Notes a load that has ended.
+    /// Records a load that has ended.
     pub(crate) fn note_load(&self, key: &[u8], hash: u64, load: LastLoad) {
         if let Some(duration) = load.duration {
             self.with_recent(load.ended, |recent| recent.add_load(key, duration));
@@ -80,12 +80,12 @@ impl Activity {
         self.notes.lock().last_loads.insert(hash % LAST_LOADS, (hash, load));
     }
 
-    /// The most used keys.
+    /// The hottest keys.
     pub(crate) fn hot_keys(&self, now: Instant) -> Vec<KeyRates> {
         self.with_recent(now, |recent| recent.hot_keys(now))
     }
 
-    /// How many recent loads took each duration, the shortest first.
+    /// A histogram of recent load latencies, shortest first.
     pub(crate) fn load_times(&self, now: Instant) -> Vec<(Duration, u64)> {
         self.with_recent(now, |recent| recent.load_times())
     }

@@ -1,4 +1,4 @@
-//! Answers the calls of other nodes, whatever carries them: connections, a simulated network, or a test.
+//! Dispatches requests from peers, independently of the transport.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use crate::peer::{
 };
 use crate::replica::{ReplicaAnswer, ReplicaQuestion};
 
-/// How long a peek may wait for this node's grants under a new view. The asker waits longer before it calls its loader.
+/// How long a peek may wait for this node's lease after a view change. Shorter than the sender's peek timeout.
 const PEEK_WAIT: Duration = Duration::from_millis(40);
 
 impl Groups {
-    /// Answers a call of the node `asker`. The values of a [`FetchManyRequest`] take memory from `room`.
+    /// Handles a call from the node `asker`. The values of a [`FetchManyRequest`] are reserved from `budget`.
     ///
     /// # Errors
-    /// What the asker gets instead of an answer.
+    /// The error to return to the sender.
     pub async fn answer(&self, asker: &str, call: Call, room: impl ValueBudget) -> Result<Reply, PeerError> {
         let Call { group: name, version, deadline, request } = call;
         let group = self.get(&name);
@@ -40,7 +40,7 @@ impl Groups {
                     let stored = group.check_key(&key)?.store(&key, &entry, generation);
                     stored.map_err(|error| PeerError::Refused(error.to_string().into()))?
                 }
-                // A node that does not know the group keeps nothing of it.
+                // A node that does not know the group has nothing cached for it.
                 None => false,
             }),
             Request::Peek(PeekRequest { key }) => {
@@ -88,14 +88,14 @@ impl Groups {
         depends_on_view && call.version > self.version()
     }
 
-    /// Waits briefly for the grants under a view that has just come into force: without grants this node may not show
-    /// its entries.
+    /// Waits briefly for the lease to be renewed after a view change. Without a lease this node must not expose its
+    /// entries.
     async fn wait_for_leases(&self) {
         self.leases().wait_after_change(Instant::now() + PEEK_WAIT).await;
     }
 }
 
-/// "No such key" is not shown to other nodes that peek, because it has no value.
+/// Peeks return only values, not negative entries.
 fn has_value(entry: &Entry) -> bool {
     matches!(entry.outcome, Outcome::Value(_))
 }

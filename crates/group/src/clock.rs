@@ -1,15 +1,16 @@
-//! The clock for expiry and grants, which has to count while the machine sleeps.
+//! The clock for TTLs and leases, which must keep counting while the host is suspended.
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::fmt;
 use std::sync::Arc;
 
 use tokio::time::Instant;
 
-/// A clock for expiry, windows and grants.
+/// A clock for TTLs, purge windows and leases.
 ///
-/// When a machine wakes up, its process must find that its grants have run out. So a node provides a clock that counts
-/// while the machine sleeps. The runtime's clock does not; it is enough for an application that is its own whole
-/// cluster.
+/// When a host resumes from suspend, the process must see that its lease has expired, so a node supplies a clock that
+/// counts suspended time. The runtime's clock does not, which is sufficient for a standalone process.
 #[derive(Clone, Default)]
 pub struct Clock(Option<Arc<dyn Fn() -> Instant + Send + Sync>>);
 
@@ -20,12 +21,12 @@ impl Clock {
         Clock(None)
     }
 
-    /// A custom clock. It must never go back.
+    /// A custom clock. It must be monotonic.
     pub fn new(now: impl Fn() -> Instant + Send + Sync + 'static) -> Self {
         Clock(Some(Arc::new(now)))
     }
 
-    /// The present moment.
+    /// The current time.
     #[must_use]
     #[inline]
     pub fn now(&self) -> Instant {

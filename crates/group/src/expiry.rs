@@ -1,22 +1,22 @@
-//! When entries expire: after the shortest ttl that the group and the loader allow.
+//! Computes when entries expire, from the shortest TTL that the group and the loader allow.
 //!
-//! A jitter shortens each ttl, so that keys that were loaded together do not expire together.
+//! Jitter shortens each TTL, so that keys that were loaded together do not expire together.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The ttl of an entry whose key other nodes do not ask this one for. The owners' copies are the ones that matter, so
-/// this one is kept for a short time only.
+/// The TTL of an entry that this node loaded although it is not one of the key's owners. Peers never ask for it, so it
+/// is cached only briefly.
 pub(crate) const NON_OWNER_TTL: Duration = Duration::from_secs(3);
 
-/// Jitter shortens a ttl by up to a tenth, and never extends it.
+/// Jitter shortens a TTL by up to a tenth, and never extends it.
 const JITTER_SHARE: u32 = 10;
 
 /// 30 years: longer than any caller waits, and short enough to be added to any `Instant`.
 const MAX_DURATION: Duration = Duration::from_secs(30 * 365 * 24 * 3_600);
 
-/// The moment `time` after `now`, at most [`MAX_DURATION`] later.
+/// `now + time`, with `time` capped at [`MAX_DURATION`].
 pub(crate) fn after(now: Instant, time: Duration) -> Instant {
     now + time.min(MAX_DURATION)
 }
@@ -26,7 +26,7 @@ pub(crate) fn after(now: Instant, time: Duration) -> Instant {
 /// The jitter depends only on `hash`, the key's hash. So it needs no randomness, and it is different for each key.
 pub(crate) fn expiry_time(now: Instant, limits: [Option<Duration>; 3], hash: u64) -> Option<Instant> {
     let ttl = limits.into_iter().flatten().min()?;
-    // A ttl that the clock cannot count is no limit.
+    // A TTL that overflows the clock means no expiry.
     now.checked_add(ttl - jitter(ttl, hash))
 }
 

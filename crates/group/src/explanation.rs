@@ -1,4 +1,4 @@
-//! What a group tells of its keys: the most used ones, and why a key is cached or not.
+//! Diagnostics: a group's hottest keys, and why a key is or is not cached.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,19 +8,19 @@ use groupcache_store::value::{Entry, Key};
 use thiserror::Error;
 use tokio::time::Instant;
 
-/// The use of a key at this node in the last 30 to 60 seconds. The rates are estimates, per second.
+/// Estimated per-second rates for a key on this node, over the last 30 to 60 seconds.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct HotKey {
     /// The key.
     pub key: Bytes,
-    /// True if `key` has only the first 1,024 bytes. The rates are those of all keys that begin so.
+    /// True if `key` is truncated to 1,024 bytes. The rates then cover all keys with that prefix.
     pub is_cut: bool,
-    /// Gets of applications.
+    /// Client Gets.
     pub gets: f64,
-    /// Gets of applications that had to wait for the loader, for another node, or for another caller's value.
+    /// Client Gets that had to wait for the loader, a peer or another caller's fill.
     pub waits: f64,
-    /// Calls of the loader.
+    /// Loader calls.
     pub loads: f64,
     /// The name of the owner, if it is known.
     pub owner: Option<String>,
@@ -28,25 +28,25 @@ pub struct HotKey {
     pub value_bytes: Option<usize>,
 }
 
-/// What this node knows of one key.
+/// What this node knows about one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Explanation {
-    /// The names of the owner and of the second owner, as far as there are any.
+    /// The names of the owner and the second owner, if they exist.
     pub owners: Vec<String>,
-    /// The entry at this node, fresh or stale.
+    /// The entry on this node, fresh or stale.
     pub copy: Option<Entry>,
     /// True if that entry is in the hot cache.
     pub is_hot: bool,
-    /// The last load at this node, unless the loads of other keys have displaced its record.
+    /// The last load on this node, unless loads of other keys have displaced its record.
     pub last_load: Option<LastLoad>,
-    /// Gets that wait for a load or a fetch of the key now.
+    /// The number of Gets currently waiting for a load or fetch of the key.
     pub waiting: usize,
-    /// `None` if this node answers the key from its memory, with a fresh entry.
+    /// Why the key is not cached; `None` if this node serves a fresh entry for it.
     pub not_cached: Option<NotCached>,
 }
 
-/// A load that has ended.
+/// A completed load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastLoad {
     /// When it ended.
@@ -55,7 +55,7 @@ pub struct LastLoad {
     pub duration: Option<Duration>,
     /// The length of the value, `None` for "no such key", or the message of the failure.
     pub result: Result<Option<usize>, Arc<str>>,
-    /// When its entry expires; or why there is none.
+    /// When its entry expires, or why it was not cached.
     pub(crate) fate: Result<Option<Instant>, NotCached>,
 }
 
@@ -74,7 +74,7 @@ pub struct FailedRemove {
 /// Generates the reasons with their codes and messages.
 macro_rules! reasons {
     ($($reason:ident, $code:literal: $message:tt;)*) => {
-        /// Why a node has no fresh entry of a key.
+        /// Why a node has no fresh entry for a key.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
         #[non_exhaustive]
         pub enum NotCached {
@@ -82,7 +82,7 @@ macro_rules! reasons {
         }
 
         impl NotCached {
-            /// A name for programs, which does not change.
+            /// A stable, machine-readable name.
             #[must_use]
             pub const fn code(self) -> &'static str {
                 match self { $(NotCached::$reason => $code,)* }

@@ -1,15 +1,15 @@
-//! Flights: one load or fetch per key and generation, however many Gets wait for it.
+//! Request coalescing (singleflight): one load or fetch per key and generation, shared by all Gets that wait for it.
 //!
-//! A flight runs in a task of its own and belongs to none of its callers:
-//! * each waiter leaves at its own deadline, and the flight goes on for the others;
-//! * a flight is stopped when its last waiter leaves, unless it was marked to run to its end because its result is
-//!   worth keeping;
-//! * a flight that panics ends like any other: its waiters get [`WaitError::FlightLost`], and the key is free again.
+//! A flight runs in its own task, independently of its callers:
+//! * each waiter leaves at its own deadline, and the flight continues for the others;
+//! * a flight is cancelled when its last waiter leaves, unless it was marked to run to completion because its result is
+//!   worth caching;
+//! * if a flight panics, its waiters get [`WaitError::FlightLost`], and the key is released.
 //!
-//! Flights that start together may share a task. Each has a [`FlightLeader`] there, and finishes by itself.
+//! Flights that start together may share a task. Each has its own [`FlightLeader`] and finishes independently.
 //!
-//! A purge removes the key's flight from the table ([`Flights::forget`]): Gets that already wait are answered by it,
-//! later ones start a new flight. A flight that starts just as its key is purged may still enter the table, but its
+//! A purge removes the key's flight from the table ([`Flights::forget`]): Gets that are already waiting get its result,
+//! and later ones start a new flight. A flight that starts just as its key is purged may still enter the table, but its
 //! generation is older than the purge, so no Get joins it.
 //!
 //! Lock order: a shard's lock is taken last. No waiter, leader or task may be dropped while it is held, because their
@@ -37,8 +37,8 @@ pub(crate) use waiting::Waiter;
 /// Shards of the table, each with a lock of its own.
 const SHARDS: usize = shards(64);
 
-/// A table of flights: loads or fetches. The two never share a table: if two nodes take each other for a key's owner,
-/// each would otherwise wait for the other forever.
+/// A table of loads or of fetches. The two never share a table: two nodes that each consider the other a key's owner
+/// would deadlock.
 pub(crate) struct Flights<T> {
     shards: Box<[Shard<T>]>,
     running: AtomicUsize,
@@ -48,8 +48,8 @@ pub(crate) struct Flights<T> {
 #[repr(align(128))]
 struct Shard<T>(Mutex<Tables<T>>);
 
-/// Flights that can be joined until they finish, and those that can be joined only until they are sent. A node whose
-/// grants come and go starts both kinds for one key; in one map, one would replace the other.
+/// Flights that can be joined until they finish, and flights that can be joined only until they are sent. A node whose
+/// lease is flapping starts both kinds for one key, and in a single map they would replace each other.
 type Tables<T> = [HashMap<Key, Arc<Flight<T>>>; 2];
 
 struct Flight<T> {
@@ -246,7 +246,7 @@ impl<T> Flight<T> {
     }
 }
 
-/// The side of a flight that runs it. However the flight ends, the key is free before any waiter learns of it.
+/// The handle that runs a flight. However the flight ends, the key is released before any waiter is woken.
 pub(crate) struct FlightLeader<T: Clone + Send + Sync + 'static> {
     flights: Arc<Flights<T>>,
     flight: Arc<Flight<T>>,
@@ -254,7 +254,7 @@ pub(crate) struct FlightLeader<T: Clone + Send + Sync + 'static> {
     predecessor_result: Option<watch::Receiver<Option<T>>>,
     /// If it is dropped without a result, the waiters get [`WaitError::FlightLost`].
     outcome: watch::Sender<Option<T>>,
-    /// Reported to the simulation's judges.
+    /// Reported to the simulation's checkers.
     flying: FlightInfo,
 }
 
@@ -278,7 +278,7 @@ impl<T: Clone + Send + Sync + 'static> FlightLeader<T> {
     /// Waits for the flight that this one is queued behind, if there is one.
     pub(crate) async fn wait_for_predecessor(&self) {
         if let Some(predecessor_result) = &self.predecessor_result {
-            // An error means that it ended without a result, which is as good.
+            // An error means that it ended without a result, which also ends the wait.
             let _ = predecessor_result.clone().wait_for(Option::is_some).await;
         }
     }
@@ -333,7 +333,7 @@ pub(crate) fn spawn_flights(run: impl Future<Output = ()> + Send + 'static) {
     });
 }
 
-/// Starts the one span of flights that share a call, however many Gets wait for them.
+/// Starts a single span for flights that share a call.
 pub(crate) fn start_span<'a, T: Clone + Send + Sync + 'static>(
     name: &'static str,
     group: &Arc<str>,

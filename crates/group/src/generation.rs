@@ -1,29 +1,29 @@
-//! Generations count the purges of each key, so that a value from before a purge is not kept after it.
+//! Per-key purge generations, which stop a value read before a purge from being cached after it.
 //!
-//! The fence, rule **K1**: a purge raises the key's generation and drops the copies under one lock, and a result is
-//! checked against the generation and inserted under the same lock. A check alone is not enough: the purge may come
-//! between the check and the insert.
+//! **Generation check (K1).** A purge increments the key's generation and drops its copies under one lock, and a result
+//! is checked and inserted under the same lock. Otherwise a purge could slip in between the check and the insert.
 //!
-//! Windows, rule **K2**: for a while after a purge, a *fetch* of the key may bring an old value from an owner that is
-//! not purged yet. [`PurgeState::in_window`] marks such a fetch: it answers the Get that started it, but it is neither
-//! kept nor shared with other Gets.
+//! **Windows (K2).** For a while after a purge, a *fetch* may return the old value from an owner that has not been
+//! purged yet. [`PurgeState::in_window`] marks such a fetch: it answers the Get that started it, but is neither cached
+//! nor shared.
 //!
-//! Lags: a source that reads from replicas may return an old value for a while after a purge. [`PurgeState::in_lag`]
-//! marks such a load: other Gets may join it, but its result is not kept.
+//! **Replication lag.** A source that reads from replicas may return the old value for a while after a purge.
+//! [`PurgeState::in_lag`] marks such a load: other Gets may join it, but its result is not cached.
 //!
-//! Versions: a purge may state the source's own version of the key. Results with a lower version are not kept, whenever
-//! they were loaded. This lasts until a purge that states no version, because a row that is created anew, or a database
-//! that is restored, may count from a lower version again. The version is also forgotten by a restart, when its stripe
-//! needs room and its window and lag are over, or when the stripe is full of open records that have versions, too.
+//! **Source versions.** A purge may carry the source's own version of the key. Results with a lower version are not
+//! cached, whenever they were loaded. A purge without a version clears it, because a recreated row or a restored
+//! database may restart from a lower version. The version is also lost on restart, and when its record is evicted:
+//! after its window and lag have ended, or when the stripe is full of open records that also have versions.
 //!
-//! Sets: a value is stored only if no purge of its key came since the Set's own. So the record of that purge stays
-//! until the value has come: without it, a purge of another key could not be told from one of this key.
+//! **Sets.** A value is stored only if its key has not been purged since the Set's own purge. That purge's record is
+//! pinned until the value arrives, because without it a purge of another key would be indistinguishable from one of
+//! this key.
 //!
-//! All of this is per key: a purge drops its own key's copies and flights, never those of other keys. The table of
-//! purged keys is bounded. A stripe that is full drops its oldest record, which then counts for all keys without one.
-//! If its window was still open, all keys of the stripe get that window, and this is counted.
+//! All of this is per key, so a purge never affects the copies or flights of other keys. The table of purged keys is
+//! bounded. A full stripe evicts its oldest record, which then applies to all keys without a record. If its window was
+//! still open, the whole stripe inherits the window, and this is counted.
 //!
-//! Lock order: a stripe's lock is taken first and alone. Only operations of a store and atomics run inside it.
+//! Lock order: a stripe's lock is taken first and alone. Only store operations and atomics run under it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -41,8 +41,8 @@ const STRIPES: usize = shards(1024);
 /// Purged keys on record in one stripe. All stripes together hold 32,768 open windows, in some 2 MiB.
 const MAX_RECORDS: usize = 32;
 
-/// The same while Sets wait for so many records: more than all nodes of a large ring have running at a time. They take
-/// at most 9 MiB.
+/// The limit while records are pinned by pending Sets: more than all nodes of a large cluster run concurrently. They
+/// take at most 9 MiB.
 const MAX_AWAITED: usize = 128;
 
 /// The number of purges of a stripe at some moment. Only generations of the same key may be compared.
@@ -64,7 +64,7 @@ impl Generation {
 /// What the purges of a key mean for a load or fetch that starts now.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PurgeState {
-    /// The current generation. The result may be kept while no later purge of the key comes.
+    /// The current generation. The result may be cached while no later purge of the key comes.
     pub(crate) generation: Generation,
     /// The generation of the key's last purge. A flight that started in an older one must not be joined.
     pub(crate) last_purge: Generation,
@@ -81,13 +81,13 @@ pub(crate) struct PurgeEffect {
     pub(crate) window: Duration,
     /// How long the source may return old values.
     pub(crate) lag: Duration,
-    /// Results with a lower version of the source are not kept; `None`: the purge states no version.
+    /// Results with a lower version of the source are not cached; `None`: the purge states no version.
     pub(crate) min_version: Option<u64>,
     /// True if [`Generations::store`] follows, because the purge belongs to a Set.
     pub(crate) store_follows: bool,
 }
 
-/// The error of a Set whose purge is no longer on record, so that a later one may have come.
+/// A Set failed because the record of its purge was evicted, so a later purge cannot be ruled out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("too many keys are being changed at once; set this one again")]
 pub struct TooManyChanges;
@@ -124,14 +124,14 @@ struct PurgeRecord {
     hash: u64,
     purged: u64,
     open: OpenUntil,
-    /// The highest version that a purge has stated; see [`PurgeEffect::min_version`].
+    /// The highest version that a purge has specified; see [`PurgeEffect::min_version`].
     min_version: Option<u64>,
     /// True until the value of a Set has come. It counts only while the window is open.
     awaits_store: bool,
 }
 
 impl PurgeRecord {
-    /// True if a purge has stated a higher version than this one. A result without a version is never outdated.
+    /// True if a purge has specified a higher version than this one. A result without a version is never outdated.
     fn outdates(&self, version: Option<u64>) -> bool {
         version.zip(self.min_version).is_some_and(|(version, min)| version < min)
     }
@@ -206,8 +206,8 @@ impl Generations {
         rules::may_keep_result(purges.last_purge(record) <= generation.0 && !too_old).then(keep)
     }
 
-    /// Raises the key's generation, opens its window and runs `drop_copies`. No result can be kept in between (K1, K2).
-    /// Returns the new generation.
+    /// Raises the key's generation, opens its window and runs `drop_copies`. No result can be cached in between (K1,
+    /// K2). Returns the new generation.
     pub(crate) fn purge(
         &self,
         hash: u64,
@@ -223,18 +223,18 @@ impl Generations {
         Generation(purges.count)
     }
 
-    /// True if a purge of the key has stated a higher version than this one.
+    /// True if a purge of the key has specified a higher version than this one.
     pub(crate) fn is_outdated(&self, hash: u64, version: Option<u64>) -> bool {
         let purges = self.stripe(hash).lock();
         let record = purges.records.iter().find(|record| record.hash == hash);
         record.is_some_and(|record| record.outdates(version))
     }
 
-    /// Runs `put` if the key was not purged since the purge that returned `generation`, and fences every earlier load,
-    /// so that the value that was Set is not overwritten. Returns false if a later purge came in between.
+    /// Runs `put` if the key has not been purged since the purge that returned `generation`, and invalidates all
+    /// earlier loads so that they cannot overwrite the value. Returns false if a later purge intervened.
     ///
     /// # Errors
-    /// If the purge's record was dropped.
+    /// If the purge's record was evicted.
     pub(crate) fn store(
         &self,
         hash: u64,
@@ -260,7 +260,7 @@ impl Generations {
         Ok(true)
     }
 
-    /// Raises every key's generation: no load or fetch that is under way will be kept (K5, G2). Windows stay as they
+    /// Raises every key's generation: no load or fetch that is in flight will be cached (K5, G2). Windows stay as they
     /// are.
     pub(crate) fn raise_all(&self) {
         for stripe in &self.stripes {
@@ -300,7 +300,7 @@ impl PurgeLog {
         record.map_or(self.floor, |record| record.purged).max(self.all_purged)
     }
 
-    /// Records a purge. Returns false if an open window had to make room, so that it applies to the whole stripe.
+    /// Records a purge. Returns false if this evicted an open window, which then applies to the whole stripe.
     fn record_purge(&mut self, hash: u64, now: Instant, effect: PurgeEffect) -> bool {
         self.count += 1;
         let purged = self.count;
@@ -320,11 +320,12 @@ impl PurgeLog {
         had_room
     }
 
-    /// Drops the record that is needed least: its window is over, it states no version, which is stored nowhere else,
-    /// or it is the oldest. Returns false if its window was open, which then applies to the whole stripe.
+    /// Evicts the least useful record: preferably one whose window has closed, then one without a version (which is
+    /// stored nowhere else), then the oldest. Returns false if its window was open, which then applies to the whole
+    /// stripe.
     ///
-    /// Its purge counts for all keys without a record from then on, so that flights from before it are still fenced.
-    /// The only cost is that results of these keys from before this purge are not kept either.
+    /// Its purge then applies to all keys without a record, so older flights still fail the generation check. The only
+    /// cost is that older results for those keys are not cached either.
     fn drop_record(&mut self, now: Instant) -> bool {
         let need = |record: &PurgeRecord| {
             let is_open = !record.open.is_closed(now);

@@ -1,4 +1,4 @@
-//! One group: the steps of a Get, in order.
+//! [`Group`], the main type of this crate, and the steps of a Get in order.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
@@ -15,6 +15,7 @@ use crate::activity::recent::Event;
 use crate::flight::{Flights, WaitError, Waiter};
 use crate::generation::{Generations, PurgeEffect};
 use crate::group::fetch::{FetchContext, OWNERS_ASKED};
+use crate::group::counting::{count_for_answer, count_for_result, miss_count};
 use crate::group::former::{FORMER_RING_LIFETIME, FormerRings};
 use crate::group::miss::KeyRequest;
 use crate::group::peer_health::PeerHealth;
@@ -67,8 +68,8 @@ pub use set::SetError;
 pub use settings::{AbandonedLoads, Mode, QuorumLoss, Settings};
 pub use whole::{Expiry, FillError, FillLock, GetOrLock, Update, UpdateError};
 
-/// Most concurrent loads of one group at this node, and most concurrent fetches. Each is a task of a few kilobytes.
-/// Callers beyond that are told to retry later.
+/// The limit on concurrent loads per group and node, and likewise on fetches. Each is a task of a few kilobytes.
+/// Further callers are told to retry later.
 const MAX_FLIGHTS: usize = 16_384;
 
 /// The result of a flight, and of each Get that waits for it.
@@ -84,7 +85,7 @@ enum CacheKind {
     Hot,
 }
 
-/// One group at one node. Cheap to share behind an `Arc`.
+/// A cache group on one node. Share it behind an `Arc`.
 pub struct Group {
     name: Arc<str>,
     state: ArcSwap<State>,
@@ -93,7 +94,7 @@ pub struct Group {
     adopted: watch::Sender<Version>,
     generations: Generations,
     recent_requests: RecentKeys,
-    /// Keys that this node loaded since the ring changed. Whatever a former owner still holds of them is older.
+    /// Keys that this node has loaded since the ring changed. A previous owner's copies of them are older.
     recent_loads: RecentKeys,
     loads: Arc<Flights<FlightResult>>,
     fetches: Arc<Flights<FlightResult>>,
@@ -110,9 +111,9 @@ pub struct Group {
     peers: Arc<dyn Peers>,
     leases: Arc<Leases>,
     hasher: RandomState,
-    /// Tells listeners of purges; not set in a group that is used alone.
+    /// Notifies purge listeners; unset in a standalone group.
     purge_notifier: OnceLock<PurgeNotifier>,
-    /// Only in a group without a loader.
+    /// Only in a key-value group.
     whole: Option<WholeGroup>,
 }
 
@@ -123,7 +124,8 @@ impl std::fmt::Debug for Group {
 }
 
 impl Group {
-    /// An empty group that reaches other nodes through `peers`. It answers Gets after the first [`Group::adopt`].
+    /// Creates an empty group that reaches other nodes through `peers`. It serves Gets after the first
+    /// [`Group::adopt`].
     #[must_use]
     pub fn new(
         settings: Settings,
@@ -172,7 +174,7 @@ impl Group {
         })
     }
 
-    /// A group for a process that is its own whole cluster and owns every key.
+    /// Creates a group for a standalone process, which owns every key.
     #[must_use]
     pub fn alone(settings: Settings, loader: Arc<dyn Loader>) -> Arc<Self> {
         let group = Self::new(settings, loader, Arc::new(NoPeers), Leases::standalone());
@@ -183,10 +185,10 @@ impl Group {
         group
     }
 
-    /// Answers one key by `deadline`: a [`Key`], or a text, which is copied only on a miss.
+    /// Gets one key by `deadline`. The key is a [`Key`] or a string, which is copied only on a miss.
     ///
     /// # Errors
-    /// See [`GetError`]. A text that is no valid key is a [`LoadError::Failed`].
+    /// See [`GetError`]. An invalid string key gives [`LoadError::Failed`].
     pub async fn get(
         self: &Arc<Self>,
         key: impl IntoKey,
@@ -221,10 +223,10 @@ impl Group {
         self.count_result(get, result, end)
     }
 
-    /// Answers a key if it is a plain hit, without waiting or copying. `None` counts nothing: continue with
-    /// [`Group::get_uncached`], which also answers stale entries and starts refreshes.
+    /// The fast path: returns a fresh entry that needs no refresh, without waiting or copying. On `None` nothing is
+    /// counted; continue with [`Group::get_uncached`], which also serves stale entries and starts refreshes.
     ///
-    /// This is the first lookup in the cache, and for most Gets the only one.
+    /// This is the first cache lookup, and for most Gets the only one.
     #[must_use]
     pub fn cached(&self, key: &[u8], origin: Origin) -> Option<Answer> {
         let state = self.state.load();
@@ -241,7 +243,7 @@ impl Group {
                 return None;
             }
             keep = whole.may_be_copied(hit.source_version, origin);
-            // The version is the number of a change. Only another node needs it, for a copy.
+            // This is the version of a write. Only peers need it, for their hot copies.
             hit.source_version = hit.source_version.filter(|_| origin == Origin::Peer && whole.has_shares());
         }
         self.counters.add(match (source, origin) {
@@ -259,7 +261,7 @@ impl Group {
         Some(Answer { entry: hit.entry(), source, keep })
     }
 
-    /// Answers a Get that is no plain hit: joins or starts the key's flight, and waits until the deadline.
+    /// The slow path: joins or starts the key's flight, and waits until the deadline.
     async fn miss(self: &Arc<Self>, key: Key, origin: Origin, deadline: Instant) -> (FlightResult, Count) {
         if deadline <= Instant::now() {
             return (Err(GetError::DeadlineExceeded), Count::DeadlineExceeded);
@@ -279,10 +281,10 @@ impl Group {
         }
     }
 
-    /// Joins or starts a flight for each key: a load if this node has to answer, else a fetch. A peer's Get is never
-    /// forwarded, so no request can go round in circles.
+    /// Joins or starts a flight for each key: a load if this node is responsible, otherwise a fetch. A peer's Get is
+    /// never forwarded, so requests cannot loop.
     ///
-    /// Loads that start here together share calls of the loader, and fetches share calls to their owners.
+    /// Loads that start together are batched into loader calls, and fetches are batched by owner.
     fn join_flights(
         self: &Arc<Self>,
         keys: impl IntoIterator<Item = Key>,
@@ -349,7 +351,7 @@ impl Group {
         self.state.load().settings.clone()
     }
 
-    /// The view in force.
+    /// The current view.
     #[must_use]
     pub fn view(&self) -> Option<Arc<View>> {
         self.state.load().view.clone()
@@ -361,35 +363,10 @@ fn is_mine(view: &View, key: &Key) -> bool {
     !matches!(view.owner(key.as_bytes()), Some(Place::Peer(_)))
 }
 
-/// True if other nodes ask this one for the key: as its owner, or as its second owner while they cannot reach the
-/// owner. What this node loads for them is then the cluster's only copy, and stays useful once the ring has changed.
+/// True if peers ask this node for the key: as its owner, or as its second owner while the owner is unreachable. What
+/// it loads for them is then the cluster's only copy, and stays useful after the ring changes.
 fn is_asked_by_peers(view: &View, key: &Key) -> bool {
     is_mine(view, key) || view.ranked(key.as_bytes(), OWNERS_ASKED).contains(&Place::Me)
-}
-
-fn miss_count(origin: Origin) -> Count {
-    if origin == Origin::Peer { Count::PeerMisses } else { Count::Misses }
-}
-
-/// How a Get is counted that was answered, but neither as a plain hit nor by a flight that another Get started.
-fn count_for_answer(answer: &Answer) -> Count {
-    match answer.source {
-        Source::Main => Count::LateMainHits,
-        Source::Hot => Count::LateHotHits,
-        Source::Stale => Count::StaleHits,
-        Source::Peer => Count::Fetches,
-        Source::Loader => Count::Loaded,
-    }
-}
-
-/// How a Get is counted that started its flight.
-fn count_for_result(result: &FlightResult) -> Count {
-    match result {
-        Ok(answer) => count_for_answer(answer),
-        Err(GetError::NotReady) => Count::NotReady,
-        Err(GetError::Load(_)) => Count::Failed,
-        Err(GetError::DeadlineExceeded) => Count::DeadlineExceeded,
-    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
-//! All groups of a node, by name and alias. The configuration may change while they serve.
+//! All groups of a node, by name and alias. They can be reconfigured while serving.
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -32,7 +34,7 @@ pub struct Groups {
     update_lock: Mutex<()>,
 }
 
-/// The present groups. They are replaced together.
+/// The current groups. They are replaced together.
 #[derive(Default)]
 struct GroupTable {
     /// All groups, in order of their names.
@@ -57,8 +59,8 @@ impl std::fmt::Debug for Groups {
 }
 
 impl Groups {
-    /// Creates an empty set of groups. They reach other nodes through `peers`, and serve copies while `leases` last:
-    /// see [`crate::leases::heartbeats::renew_forever`].
+    /// Creates an empty set of groups. They reach other nodes through `peers`, and serve from their caches while
+    /// `leases` holds a lease: see [`crate::leases::heartbeats::renew_forever`].
     #[must_use]
     pub fn new(peers: Arc<dyn Peers>, leases: Arc<Leases>) -> Self {
         let adopted = watch::Sender::new(Version::PROVISIONAL);
@@ -72,7 +74,7 @@ impl Groups {
         }
     }
 
-    /// This node's grants.
+    /// This node's lease state.
     #[must_use]
     pub fn leases(&self) -> &Arc<Leases> {
         &self.leases
@@ -84,7 +86,7 @@ impl Groups {
         &self.peers
     }
 
-    /// Follows the version of the view in force.
+    /// Watches the version of the current view.
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Version> {
         self.adopted.subscribe()
@@ -110,8 +112,8 @@ impl Groups {
         all.keys().next().filter(|_| all.len() == 1).map(|name| String::from(&**name))
     }
 
-    /// Answers a key of a group if it is a plain hit; see [`Group::cached`]. This is the shortest way: it does not even
-    /// count a reference to the group.
+    /// Looks up a key with [`Group::cached`]. This is the fastest path: it does not even touch the group's reference
+    /// count.
     #[must_use]
     pub fn cached<'a>(&self, wanted: impl Into<GroupRef<'a>>, key: &[u8], origin: Origin) -> Option<Answer> {
         self.table.load().find(wanted.into())?.cached(key, origin)
@@ -123,13 +125,13 @@ impl Groups {
         self.table.load().all.values().cloned().collect()
     }
 
-    /// True while any group [takes over](Group::is_taking_over) entries.
+    /// True while any group has a [handoff](Group::is_taking_over) in progress.
     #[must_use]
     pub fn are_taking_over(&self) -> bool {
         self.table.load().all.values().any(|group| group.is_taking_over())
     }
 
-    /// Receives every later purge at this node.
+    /// Receives every later purge on this node.
     #[must_use]
     pub fn purges(&self) -> Receiver<Arc<Purge>> {
         self.purges.subscribe()
@@ -176,7 +178,7 @@ impl Groups {
         }
     }
 
-    /// Puts a view in force for all groups. Ignores one that is older than the present view.
+    /// Adopts a view for all groups, unless it is older than the current one.
     pub fn adopt(&self, view: Arc<View>) {
         let _guard = self.update_lock.lock();
         let previous = self.table.load_full();
@@ -184,7 +186,7 @@ impl Groups {
             return;
         }
         let version = view.version();
-        // The grants come first, so that no group serves by the new view with grants of the previous one.
+        // The lease is updated first, so that no group serves under the new view with a lease from the previous one.
         self.leases.adopt(&view, || expire(&previous, false));
         for group in previous.all.values() {
             group.adopt(view.clone());
@@ -195,18 +197,18 @@ impl Groups {
         self.adopted.send_if_modified(|adopted| std::mem::replace(adopted, version) != version);
     }
 
-    /// Adds the grant that a heartbeat has brought; see [`Leases::add_lease`].
+    /// Records a lease renewal from a heartbeat reply; see [`Leases::add_lease`].
     pub fn granted(&self, by: &str, term: u64, sent: Instant, length: Duration) {
         let regain = || self.table.load().all.values().for_each(|group| group.regain());
         self.leases.add_lease(by, term, sent, length, || expire(&self.table.load(), false), regain);
     }
 
-    /// Drops all copies if this node's clock has stood still; see [`Leases::check_clock`].
+    /// Drops all copies if this node's clock was paused; see [`Leases::check_clock`].
     pub(crate) fn check_clock(&self, voter: &str, uptime: Duration, sent: Instant) {
         self.leases.check_clock(voter, uptime, sent, || expire(&self.table.load(), true));
     }
 
-    /// Grants to this node itself, if it is a grantor, by the same rules as to others.
+    /// If this node is a voter, renews its own lease under the same rules as for other nodes.
     pub(crate) fn grant_itself(&self, term: u64) {
         let Some(view) = self.view() else { return };
         let sent = self.leases.clock().now();
@@ -217,12 +219,12 @@ impl Groups {
         }
     }
 
-    /// Drops all copies if the grants have run out (K5).
+    /// Drops all copies if the lease has expired (K5).
     pub fn expire_if_due(&self) {
         self.leases.expire_if_due(|| expire(&self.table.load(), false));
     }
 
-    /// As a grantor: answers a heartbeat. This node has adopted the asker's version before, if it could (G3).
+    /// As a voter: answers a heartbeat. This node has already adopted the sender's version if it could (G3).
     pub(crate) fn answer_heartbeat(&self, asker: &str, version: Version) -> HeartbeatReply {
         match self.view() {
             Some(view) => self.leases.answer_heartbeat(asker, version, &view),
@@ -230,9 +232,9 @@ impl Groups {
         }
     }
 
-    /// Purges keys for a Remove of another node. Refuses if this node knows the group by other names or not at all,
-    /// because its entries may still be found by the name that was removed. A node without any group holds nothing, so
-    /// it does not refuse.
+    /// Purges keys for a Remove of another node. Rejects the purge if this node knows the group by other names or not
+    /// at all, because its entries may still be found by the name that was removed. A node without any group holds
+    /// nothing, so it acknowledges.
     pub(crate) fn purge(&self, name: &GroupName, request: &PurgeRequest) -> PurgeAck {
         let group = self.get(name);
         if group.is_none() && name.known_as() != 0 && !self.table.load().all.is_empty() {
@@ -251,20 +253,20 @@ impl Groups {
         PurgeAck { barred: fenced, checks_basis: true, ..ack }
     }
 
-    /// The version of the view in force.
+    /// The version of the current view.
     #[must_use]
     pub fn version(&self) -> Version {
         self.table.load().view.as_ref().map(|view| view.version()).unwrap_or_default()
     }
 
-    /// The view in force.
+    /// The current view.
     #[must_use]
     pub fn view(&self) -> Option<Arc<View>> {
         self.table.load().view.clone()
     }
 }
 
-/// Drops the copies of all groups, because the grants have run out; see [`Group::expire`].
+/// Drops the copies of all groups because the lease has expired; see [`Group::on_lease_expiry`].
 fn expire(table: &GroupTable, distrust: bool) {
     for group in table.all.values() {
         group.on_lease_expiry(distrust);

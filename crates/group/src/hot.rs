@@ -1,8 +1,8 @@
-//! Remembers recently requested keys. A key of another owner that is requested twice within a short time is worth a hot
-//! copy.
+//! Tracks recently requested keys. A key owned by another node gets a hot copy if it is requested twice within a short
+//! time.
 //!
-//! Each slot is one word and is found by the key's hash; a newer key replaces an older one. So the table has a small
-//! fixed size, and needs no lock.
+//! Each slot is one word, indexed by the key's hash, and a newer key replaces an older one. The table therefore has a
+//! small fixed size and needs no lock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,7 +16,7 @@ const SLOTS: usize = 16_384;
 pub(crate) const HOT_WINDOW: Duration = Duration::from_secs(30);
 
 /// The low 31 bits of a slot: milliseconds since the table was created, which wrap after 24 days. Around that moment a
-/// key may wrongly count as hot or not, which does no harm.
+/// key may wrongly count as hot or not, which is harmless.
 const TIME_MASK: u64 = (1 << 31) - 1;
 /// The bit of a slot that is set if the key was requested at least twice.
 const REPEATED: u64 = 1 << 31;
@@ -40,7 +40,7 @@ impl RecentKeys {
         RecentKeys { slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(), window, started_at: now }
     }
 
-    /// Notes a request. Two concurrent ones may count as one, which does no harm.
+    /// Records a request. Two concurrent ones may count as one, which is harmless.
     pub(crate) fn note(&self, hash: u64, now: Instant) {
         let slot = self.slot(hash);
         let noted = slot.load(Ordering::Relaxed);
@@ -48,12 +48,12 @@ impl RecentKeys {
         slot.store(tag(hash) | repeated | self.time(now), Ordering::Relaxed);
     }
 
-    /// True if the key was noted within the window. With many keys the oldest are forgotten sooner.
+    /// True if the key was recorded within the window. With many keys the oldest are forgotten sooner.
     pub(crate) fn is_noted(&self, hash: u64, now: Instant) -> bool {
         self.is_recent(self.slot(hash).load(Ordering::Relaxed), hash, now)
     }
 
-    /// True if the key was noted at least twice within the window.
+    /// True if the key was recorded at least twice within the window.
     pub(crate) fn is_hot(&self, hash: u64, now: Instant) -> bool {
         let noted = self.slot(hash).load(Ordering::Relaxed);
         noted & REPEATED != 0 && self.is_recent(noted, hash, now)

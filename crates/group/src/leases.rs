@@ -1,11 +1,13 @@
-//! Grants: a node may serve copies only with them, so an unreachable node is known to stop when its grants run out.
+//! Read leases: a node serves from its cache only while it holds one, so an unreachable node is known to stop.
 //!
-//! A node serves copies only while it has grants from a majority of the grantors of every membership that binds (G1).
-//! If a Remove cannot reach a node, it has enough grantors *bar* the node, and waits until the grants that they gave
-//! before have run out. Then it may succeed, because the node no longer serves anything it held.
+//! A node holds a lease while a majority of the voters of every membership in effect renew it (G1). If a Remove cannot
+//! reach a node, it has enough voters *fence* the node, and waits for their earlier renewals to expire. It can then
+//! succeed, because the node no longer serves anything that it had cached.
 //!
-//! [`lease_holder`] holds the grants that this node has, [`voter`] those that it gives, and [`beats`] sends the heartbeats
-//! that ask for them. All groups of a node share its grants.
+//! [`lease_holder`] tracks this node's lease, [`voter`] the renewals that it grants, and [`heartbeats`] requests
+//! renewals. All groups of a node share one lease.
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -35,28 +37,29 @@ pub mod voter;
 /// The default staleness bound.
 pub const DEFAULT_BOUND: Duration = Duration::from_secs(5);
 
-/// How long a Get waits for grants after a new view has come into force. That is enough for answers of all grantors,
-/// and for some of them to fetch the view first. Grantors that take longer are unreachable rather than slow.
+/// How long a Get waits for the lease after a view change. This is enough for all voters to respond, even if some must
+/// fetch the view first. Voters that take longer are unreachable rather than slow.
 const MAX_WAIT: Duration = Duration::from_millis(100);
 
-/// The value of [`Leases::serves_until`] in a process that needs no grants.
+/// The value of [`Leases::serves_until`] in a process that needs no lease.
 const ALWAYS: u64 = u64::MAX;
 
-/// The grants that a node has, and those that it gives.
+/// A node's own read lease, and the renewals that it grants as a voter.
 pub struct Leases {
     clock: Clock,
     started_at: Instant,
     /// Nanoseconds after `started_at` until which copies may be served. Every Get reads it.
     serves_until: AtomicU64,
-    /// Nanoseconds after `started_at` until which a Get may wait for grants under the view in force; 0 if they are
-    /// there, or are not waited for.
+    /// Nanoseconds after `started_at` until which a Get may wait for a lease under the current view; 0 if the lease has
+    /// arrived or is not expected.
     awaited_until: AtomicU64,
-    /// Notified when the awaited grants are there.
+    /// Notified when the awaited lease arrives.
     arrival: Notify,
     lease_holder: Mutex<LeaseHolder>,
     voter: Mutex<Voter>,
     clocks: Mutex<ClockReadings>,
-    /// Members that Removes had to bar, and that have shown no sign of life since. Later Removes hardly wait for them.
+    /// Members that Removes had to fence and that have not been heard from since. Later Removes wait only briefly for
+    /// them.
     silent: Mutex<BTreeSet<String>>,
 }
 
@@ -67,7 +70,7 @@ impl fmt::Debug for Leases {
 }
 
 impl Leases {
-    /// The grants of a process that starts now: it has none, and gives none for one staleness bound (G4).
+    /// The state of a process that starts now: it has no lease, and grants none for one staleness bound (G4).
     #[must_use]
     pub fn new(clock: Clock) -> Arc<Self> {
         let started_at = clock.now();
@@ -84,7 +87,7 @@ impl Leases {
         })
     }
 
-    /// The grants of a process that is its own whole cluster: it may always serve.
+    /// The state of a standalone process, which may always serve.
     #[must_use]
     pub fn standalone() -> Arc<Self> {
         let leases = Self::new(Clock::runtime());
@@ -92,7 +95,7 @@ impl Leases {
         leases
     }
 
-    /// The clock by which grants run out.
+    /// The clock that leases expire by.
     #[must_use]
     pub fn clock(&self) -> &Clock {
         &self.clock
@@ -111,14 +114,14 @@ impl Leases {
         self.serves(self.clock.now())
     }
 
-    /// True if this process is its own whole cluster. It needs no grants, and a Get need not read the clock for them.
+    /// True in a standalone process. It needs no lease, so a Get need not read the clock.
     #[must_use]
     #[inline]
     pub fn is_standalone(&self) -> bool {
         self.serves_until.load(Ordering::Relaxed) == ALWAYS
     }
 
-    /// Puts a view in force (G2). Calls `expire` if this node has to drop its copies at once.
+    /// Adopts a view (G2). Calls `expire` if this node must drop its copies immediately.
     pub fn adopt(&self, view: &Arc<View>, expire: impl FnOnce()) {
         if self.is_standalone() {
             return;
@@ -129,31 +132,30 @@ impl Leases {
         let served = self.serves(now);
         let must_expire = lease_holder.adopt(view);
         if must_expire {
-            // A node that may keep nothing asks for no grants.
+            // A node that may not cache requests no lease.
             self.awaited_until.store(0, Ordering::Release);
             self.serves_until.store(0, Ordering::Release);
             expire();
             return;
         }
-        // Grants under the new view are requested at once. A node that did not serve before may have to wait much
-        // longer than for one answer, so Gets do not wait there.
+        // Renewals under the new view are requested immediately. A node that was not serving may need far more than one
+        // round trip to get a lease, so Gets do not wait there.
         if served {
             self.awaited_until.store(self.nanos(after(now, MAX_WAIT)), Ordering::Release);
         }
         self.publish(&mut lease_holder);
     }
 
-    /// True while the grants under a new view are still expected.
+    /// True while a lease under a new view is still expected.
     #[must_use]
     pub fn are_awaited(&self) -> bool {
         let awaited = self.awaited_until.load(Ordering::Acquire);
         awaited > 0 && self.nanos(self.clock.now()) < awaited
     }
 
-    /// Waits for the grants under a new view, until `deadline` at the latest. Returns true if they have arrived.
+    /// Waits until `deadline` for the lease under a new view. Returns true if it has arrived.
     ///
-    /// Without this wait Gets are still correct, but expensive: they ask the source for entries that this node still
-    /// holds.
+    /// Gets are correct without this wait, but expensive: they load entries that this node still has cached.
     pub async fn wait_after_change(&self, deadline: Instant) -> bool {
         if !self.are_awaited() {
             return false;
@@ -173,23 +175,23 @@ impl Leases {
         timeout_at(until, arrival).await.is_ok()
     }
 
-    /// Sets the staleness bound of new grants. Older grants, also those that this node's predecessor gave, may still
-    /// run for the `longest` bound (G4).
+    /// Sets the staleness bound for new renewals. Older ones, including those granted by this node's predecessor, may
+    /// be valid for up to `longest` (G4).
     pub fn set_bounds(&self, bound: Duration, longest: Duration) {
         self.lease_holder.lock().set_bound(bound);
         self.voter.lock().set_bounds(bound, longest);
     }
 
-    /// The staleness bound in force.
+    /// The staleness bound in effect.
     #[must_use]
     pub fn bound(&self) -> Duration {
         self.lease_holder.lock().bound()
     }
 
-    /// Adds a grant for the heartbeat that was sent at `sent` in that `term`. Calls `expire` first if the earlier grants
-    /// have run out meanwhile (K5).
+    /// Records a renewal for the heartbeat sent at `sent` in `term`. Calls `expire` first if the lease has expired in
+    /// the meantime (K5).
     ///
-    /// Calls `regain` before this node may serve copies again.
+    /// Calls `regain` before this node may serve from its cache again.
     pub fn add_lease(
         &self,
         by: &str,
@@ -213,9 +215,8 @@ impl Leases {
         self.publish(&mut lease_holder);
     }
 
-    /// Compares clocks with a grantor that answered the heartbeat sent at `sent` and has been running for `uptime`.
-    /// Calls `expire` if this node's clock has stood still: then its grants have run out, although its clock says
-    /// otherwise.
+    /// Compares clocks with a voter that answered the heartbeat sent at `sent` and reported `uptime`. Calls `expire` if
+    /// this node's clock was paused, because its lease has then expired although its own clock says otherwise.
     pub fn check_clock(&self, voter: &str, uptime: Duration, sent: Instant, expire: impl FnOnce()) {
         let (sent, now) = (sent.saturating_duration_since(self.started_at), self.uptime());
         let least = self.bound() / voter::DRIFT_SHARE;
@@ -232,7 +233,8 @@ impl Leases {
         self.clock.now().saturating_duration_since(self.started_at)
     }
 
-    /// Drops the grant of a grantor that bars this node. Copies stay until the coverage would have run out anyway.
+    /// Discards the renewal from a voter that has fenced this node. Copies stay until the lease would have expired
+    /// anyway.
     pub fn revoke_lease(&self, voter: &str) {
         if !self.is_standalone() {
             let mut lease_holder = self.lease_holder.lock();
@@ -241,7 +243,7 @@ impl Leases {
         }
     }
 
-    /// Calls `expire` if the coverage has run out (K5).
+    /// Calls `expire` if the lease has expired (K5).
     pub fn expire_if_due(&self, expire: impl FnOnce()) {
         let mut lease_holder = self.lease_holder.lock();
         if lease_holder.expire_if_due(self.clock.now()) {
@@ -250,19 +252,19 @@ impl Leases {
         }
     }
 
-    /// When this node has to stop serving copies unless more grants arrive; `None` if it has no grants.
+    /// When the lease expires unless it is renewed; `None` without a lease.
     #[must_use]
     pub fn covered_until(&self) -> Option<Instant> {
         self.lease_holder.lock().covered_until()
     }
 
-    /// Which grantors to ask for grants; `None` while no grant would help.
+    /// The voters to send heartbeats to; `None` while no renewal would help.
     #[must_use]
     pub fn heartbeat_plan(&self) -> Option<HeartbeatPlan> {
         self.lease_holder.lock().heartbeat_plan()
     }
 
-    /// As a grantor: answers a heartbeat of a node that has adopted `version` (G3, G4).
+    /// As a voter: answers a heartbeat of a node that has adopted `version` (G3, G4).
     #[must_use]
     pub fn answer_heartbeat(&self, lease_holder: &str, version: Version, mine: &View) -> HeartbeatReply {
         self.note_alive(lease_holder);
@@ -270,8 +272,8 @@ impl Leases {
         HeartbeatReply { outcome, uptime: Some(self.uptime()) }
     }
 
-    /// As a grantor: bars nodes for a Remove, or lifts its bars (R2, R4). Returns how long the last grant to any of the
-    /// nodes may still run.
+    /// As a voter: fences or unfences nodes for a Remove (R2, R4). Returns how long the last renewal to any of the
+    /// nodes may still be valid.
     pub fn fence(&self, id: RemoveId, nodes: &[String], unfence: bool) -> Duration {
         let mut voter = self.voter.lock();
         let now = self.clock.now();
@@ -283,33 +285,33 @@ impl Leases {
         voter.fence(id, nodes, now)
     }
 
-    /// True if a Remove had to bar this member, and it has shown no sign of life since.
+    /// True if a Remove had to fence this member, and it has not been heard from since.
     pub(crate) fn is_silent(&self, node: &str) -> bool {
         self.silent.lock().contains(node)
     }
 
-    /// Notes members that a Remove of this node has to bar. Other grantors learn of them by the request.
+    /// Marks members that a local Remove must fence as unresponsive. Other voters learn of them from the request.
     pub(crate) fn note_silence(&self, nodes: &BTreeSet<String>) {
         self.silent.lock().extend(nodes.iter().cloned());
     }
 
-    /// Notes that a member is alive: the next Remove waits for it again.
+    /// Records that a member is alive: the next Remove waits for it again.
     pub(crate) fn note_alive(&self, node: &str) {
         self.silent.lock().remove(node);
     }
 
-    /// As a grantor: renews the bars of a Remove, and returns the nodes that are still barred for it (R3).
+    /// As a voter: renews the fences of a Remove, and returns the nodes that are still fenced for it (R3).
     #[must_use]
     pub fn confirm_fences(&self, id: RemoveId) -> Vec<String> {
         self.voter.lock().confirm(id, self.clock.now())
     }
 
-    /// As a grantor: how long ago it last barred the node, for any Remove; zero if it bars the node now.
+    /// As a voter: how long ago it last fenced the node, for any Remove; zero if the node is fenced now.
     pub(crate) fn last_fenced(&self, node: &str) -> Option<Duration> {
         self.voter.lock().last_fenced(node, self.clock.now())
     }
 
-    /// As a grantor: the number of nodes that it bars now.
+    /// As a voter: the number of nodes that it currently fences.
     #[must_use]
     pub fn fenced(&self) -> usize {
         self.voter.lock().count_fenced(self.clock.now())

@@ -1,4 +1,4 @@
-//! A read-through cache: loads each missing key once, and keeps the results until they expire or are purged.
+//! A read-through cache: loads each missing key once, and caches the result until it expires or is invalidated.
 //!
 //! Applications embed this library; the cache node adds the network around it.
 //!
@@ -25,34 +25,45 @@
 //! let answer = group.get("hello", Origin::Client, in_a_second()).await?;
 //! assert_eq!(answer.entry.outcome, Outcome::Value("HELLO".into()));
 //!
-//! // Change the source first, then say so: every Get that starts afterwards sees it.
+//! // Update the source first, then invalidate: every Get that starts afterwards sees the update.
 //! group.remove(vec![Key::new("hello", 1024)?], None, in_a_second()).await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! Start reading at [`group::Group::get`], which has the steps of a Get in order. Each mechanism is in a file of its
-//! own:
+//! # Public API
 //!
-//! * [`value`]: keys, values and entries. [`named`]: how nodes refer to a group in requests to each other.
-//! * [`loader`] and [`peer`]: the interfaces to the source and to the other nodes. `answers`: what other nodes get.
-//! * [`view`]: a membership, as one node sees it.
-//! * `generation`: the fence between loads and purges. `flight`: one load or fetch per key, however many Gets wait.
-//! * `hot`: which keys are worth a hot copy. `expiry`: when entries expire. The caches themselves are the crate
-//!   `groupcache-store`.
-//! * [`group`]: one group. [`groups`]: all groups of a node, by name. [`stats`]: their statistics. [`leases`]: the
-//!   right to serve copies.
-//! * [`operation`]: conditions, additions and the other atomic operations.
-//! * `activity`: the most used keys and the last loads. [`explanation`]: what a group tells of them.
-//! * [`trace`]: spans for OpenTelemetry.
-//! * [`purges`]: tells listeners of purges, for clients that keep copies.
-//! * [`replica`]: messages about a group without a loader.
-//! * `sync`: locks and tasks, which a model checker can replace. [`simulation`]: switches for the simulation.
+//! These modules are for applications, and stay compatible between releases (see `docs/reference/rust-api.md`):
 //!
-//! * `rules`: the rules that keep a removed value from coming back, each as a function. Comments refer to them as K1 to
-//!   K6, G1 to G6, R1 to R5 and W1 to W7.
+//! * [`group`]: a cache group, its settings and its errors. Create one with [`group::Group::alone`].
+//! * [`loader`]: the interface to the source of truth.
+//! * [`value`]: keys, values and entries.
+//! * [`operation`]: conditional writes, increments and the other atomic operations.
+//! * [`stats`]: counters and metrics.
+//! * [`explanation`]: diagnostics about hot keys and cache misses.
 //!
-//! The library uses no socket, Kubernetes, file, environment variable or wire format.
+//! # Internal modules
+//!
+//! The other modules are public only so that this project's crates can build a cluster from them. They have no stable
+//! API, and neither do the methods of `Group` that take or return their types.
+//!
+//! * [`groups`]: all groups of a node. [`named`]: how peer requests identify a group.
+//! * [`peer`]: the peer protocol. [`replica`]: its messages for key-value groups.
+//! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
+//! * [`purges`]: purge notifications for client-side caches.
+//! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
+//!
+//! # Implementation
+//!
+//! Start reading at [`group::Group::get`], which has the steps of a Get in order. The private modules are:
+//!
+//! * `flight`: request coalescing (singleflight). `generation`: the check that orders loads against purges.
+//! * `hot`: which keys get a hot copy. `expiry`: TTLs. The caches themselves are in `groupcache-store`.
+//! * `dispatch`: handles peer requests. `activity`: tracks hot keys and recent loads.
+//! * `rules`: the rules of the invalidation protocol, which `docs/design/invalidation.md` states.
+//! * `sync`: locks and tasks that a model checker can replace.
+//!
+//! The library does no I/O, and knows nothing of Kubernetes, environment variables or wire formats.
 
 mod activity;
 mod answers;

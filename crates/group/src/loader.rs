@@ -1,5 +1,4 @@
-//! The interface to the source of truth. It is called once per missing key, however many Gets wait, for one key or for
-//! several.
+//! The interface to the source of truth. Concurrent Gets of a missing key share one load, and loads can be batched.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,36 +8,35 @@ use groupcache_store::value::{Key, KeyError, Outcome};
 use thiserror::Error;
 use tokio::time::Instant;
 
-/// Loads keys that no node holds. Applications that embed the library can use a closure: see [`FnLoader`].
+/// Loads keys that no node has cached. To use a closure, see [`FnLoader`].
 pub trait Loader: Send + Sync + 'static {
     /// The loader's name, for errors and metrics.
     fn name(&self) -> &str;
 
-    /// False if there is no source. Then a Replicated group keeps only values that are Set or filled in. See
-    /// [`NoLoader`].
+    /// False if there is no source, which makes the group a key-value group: it holds only values that are Set or
+    /// filled. See [`NoLoader`].
     fn knows_values(&self) -> bool {
         true
     }
 
-    /// Waits until the load may be sent. Until then it is dropped with its last waiter, without any effect at the
-    /// source. A loader that limits concurrent calls waits here; others need not implement this. Dropped at
-    /// `request.deadline`.
+    /// Admission control: waits until the load may be sent. Until then the load is cancelled with its last waiter,
+    /// without reaching the source. Only loaders that limit their concurrency need to implement this. The future is
+    /// dropped at `request.deadline`.
     fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
         let _ = request;
         Box::pin(std::future::ready(Ok(Admission::free())))
     }
 
-    /// Asks the source for a key. The caller drops the future at `request.deadline`.
+    /// Loads a key from the source. The future is dropped at `request.deadline`.
     fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>>;
 
-    /// Most keys in one call of [`Loader::load_many`]; 1 if the loader does not support that call.
+    /// The maximum number of keys per call of [`Loader::load_many`]; 1 if the loader does not support batching.
     fn max_keys(&self) -> usize {
         1
     }
 
-    /// Asks the source for several keys in one call. Returns one result per key, in the same order. An error of the
-    /// whole call applies to all keys. The caller drops the future at `request.deadline`, and calls [`Loader::admit`]
-    /// once for the whole call.
+    /// Loads several keys in one call, and returns one result per key, in order. An error for the whole call applies to
+    /// all keys. The future is dropped at `request.deadline`. [`Loader::admit`] is called once for the batch.
     fn load_many(
         &self,
         request: LoadManyRequest,
@@ -56,7 +54,7 @@ pub trait Loader: Send + Sync + 'static {
 /// The gRPC status code UNIMPLEMENTED.
 const UNIMPLEMENTED: i32 = 12;
 
-/// The permission to send a load. It is held until the load has ended.
+/// A permit to send a load, held until the load ends.
 pub struct Admission {
     _place: Option<Box<dyn Send>>,
 }
@@ -74,7 +72,7 @@ impl Admission {
         Admission { _place: None }
     }
 
-    /// Holds `place`, for instance a permit, until the load has ended.
+    /// Holds `place`, such as a semaphore permit, until the load ends.
     #[must_use]
     pub fn holding(place: impl Send + 'static) -> Self {
         Admission { _place: Some(Box::new(place)) }
@@ -103,20 +101,20 @@ pub struct LoadManyRequest {
     pub deadline: Instant,
 }
 
-/// The answer of the source for a key.
+/// The result of loading a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loaded {
     /// The value, or "no such key".
     pub outcome: Outcome,
-    /// How long the entry may be kept; the group's ttl applies if it is shorter. `None`: the loader sets no limit.
-    /// Zero: the value is answered, but not kept.
+    /// How long the entry may be cached; the group's TTL applies if it is shorter. `None`: the loader sets no limit.
+    /// Zero: the value is served but not cached.
     pub ttl: Option<Duration>,
     /// The source's own version of the value.
     pub version: Option<u64>,
 }
 
 impl Loaded {
-    /// A value without a ttl and a version.
+    /// A value without a TTL or version.
     #[must_use]
     pub fn value(bytes: impl Into<bytes::Bytes>) -> Self {
         Loaded { outcome: Outcome::Value(bytes.into()), ttl: None, version: None }
@@ -132,7 +130,7 @@ impl Loaded {
 /// Why a load failed. Callers react differently to each variant. Cheap to clone, because every waiter gets it.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum LoadError {
-    /// The source failed. The Gets that wait fail, too, and nothing is kept.
+    /// The source failed. All waiting Gets fail, and nothing is cached.
     #[error("{message}")]
     Failed {
         /// The closest gRPC status code.
@@ -151,20 +149,20 @@ pub enum LoadError {
 }
 
 impl LoadError {
-    /// A fault in this process or in the loader's code: the gRPC status INTERNAL.
+    /// A bug in this process or in the loader: the gRPC status INTERNAL.
     pub(crate) fn internal(message: String) -> Self {
         const INTERNAL: i32 = 13;
         LoadError::Failed { code: INTERNAL, message: message.into() }
     }
 
-    /// A key that no loader is asked for: the gRPC status INVALID_ARGUMENT.
+    /// An invalid key, which never reaches the loader: the gRPC status INVALID_ARGUMENT.
     pub(crate) fn invalid_key(error: KeyError) -> Self {
         const INVALID_ARGUMENT: i32 = 3;
         LoadError::Failed { code: INVALID_ARGUMENT, message: error.to_string().into() }
     }
 }
 
-/// No loader: for Replicated groups that hold only values that are Set and filled in.
+/// The placeholder loader of key-value groups, which hold only values that are Set or filled.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoLoader;
 

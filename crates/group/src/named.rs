@@ -1,7 +1,9 @@
-//! How nodes refer to a group in requests to each other: by its name, and by a hash of all its names.
+//! Identifies a group in peer requests, by its name and a hash of all its names.
 //!
-//! Nodes adopt a new configuration at different times. Meanwhile a group may have a new name, or an alias may mean
-//! another group. A node that knew only the name would purge or return the entries of the wrong group.
+//! Nodes adopt a new configuration at different times, during which a group may have been renamed or an alias
+//! reassigned. Going by the name alone, a node could purge or return the entries of the wrong group.
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::fmt;
 use std::ops::Deref;
@@ -38,7 +40,7 @@ impl GroupName {
         GroupName { name: name.into(), known_as }
     }
 
-    /// A hash of the group's name and aliases, the same at every node; 0 if the sender does not say.
+    /// A hash of the group's name and aliases, the same on every node; 0 if the sender omitted it.
     #[must_use]
     pub fn known_as(&self) -> u64 {
         self.known_as
@@ -78,7 +80,7 @@ impl From<Arc<str>> for GroupName {
     }
 }
 
-/// What identifies a group in a lookup: a name or alias, and the number that it must be known as, unless that is 0.
+/// A lookup key for a group: a name or alias, and the hash that it must match unless that is 0.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupRef<'a> {
     /// The name or alias.

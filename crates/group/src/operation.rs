@@ -1,7 +1,7 @@
-//! The meaning of the atomic operations, for gRPC, HTTP, Redis and the embedded library alike.
+//! The semantics of atomic operations, shared by gRPC, HTTP, Redis and the embedded library.
 //!
-//! [`Operation::decide`] is pure. [`Group::update`](crate::group::Group::update) calls it with the present entry, and
-//! lets no other change of the key come in between.
+//! [`Operation::decide`] is pure. [`Group::update`](crate::group::Group::update) calls it with the current entry, and
+//! ensures that no other write to the key intervenes.
 
 use std::time::Duration;
 
@@ -15,49 +15,49 @@ use crate::group::{Expiry, Update};
 /// An action on one key, which is taken only if all conditions hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// What the present value must be like.
+    /// The preconditions on the current value.
     pub conditions: Vec<Condition>,
-    /// What is done then.
+    /// The action to take if they hold.
     pub action: Action,
 }
 
-/// What the present value of a key must be like.
+/// A precondition on the current value of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// There is none.
+    /// The key has no value.
     Missing,
-    /// There is one.
+    /// The key has a value.
     Present,
-    /// There is one, and it has one of these tags.
+    /// The key has a value with one of these ETags.
     OneOf(Vec<ETag>),
-    /// There is none, or it has none of these tags.
+    /// The key has no value, or one with none of these ETags.
     NoneOf(Vec<ETag>),
 }
 
-/// What is done with a key.
+/// The action of an atomic operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Nothing: the key is only read.
     Read,
     /// Stores this value.
     Store(Bytes, Expiry),
-    /// Adds to a number in decimal digits. A missing key counts as 0.
+    /// Adds to a decimal integer. A missing key counts as 0.
     Add {
         /// May be negative.
         amount: i64,
-        /// The ttl if the key was missing. A present key keeps its expiry, so that a counter ends on time.
+        /// The TTL if the key was missing. An existing key keeps its expiry, so that a counter ends on time.
         ttl: Option<Duration>,
     },
-    /// Gives the value a new ttl. `None`: that of the group. Zero removes the key.
+    /// Sets a new TTL. `None` means the group's TTL, and zero removes the key.
     Expire(Option<Duration>),
     /// Removes the key.
     Remove,
 }
 
-/// What an operation has found and done.
+/// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Effect {
-    /// False if a condition does not hold. Then nothing was changed.
+    /// False if a condition failed, in which case nothing was changed.
     pub conditions_hold: bool,
     /// The value before the operation. Without one, [`Action::Expire`] stores nothing.
     pub former: Option<Bytes>,
@@ -65,13 +65,13 @@ pub struct Effect {
     pub sum: Option<i64>,
 }
 
-/// Why nothing could be added to a value. It stays as it is.
+/// Why an addition failed. The value is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum AddError {
-    /// The value is something else.
+    /// The value is not a 64-bit decimal integer.
     #[error("the value is no whole number of 64 bits in decimal digits; nothing was changed")]
     NotANumber,
-    /// The sum is too large or too small.
+    /// The sum overflows.
     #[error("the sum does not fit into 64 bits; nothing was changed")]
     Overflow,
 }
@@ -103,14 +103,14 @@ impl From<Action> for Operation {
 }
 
 impl Operation {
-    /// What happens to a key with this entry, and the result for the caller.
+    /// Computes the update for a key with this entry, and the result for the caller.
     pub fn decide(&self, present: Option<&Entry>) -> (Update, Result<Effect, AddError>) {
         let former = value_of(present);
         let conditions_hold = self.conditions.iter().all(|condition| condition.holds(former));
         let mut effect = Effect { conditions_hold, former: former.cloned(), sum: None };
         let update = match (&self.action, former) {
             _ if !conditions_hold => Update::Keep,
-            // Also if the key seems to be missing: a frozen node may have a value, or a caller may be filling one in.
+            // Even if the key appears to be missing: a frozen node may have a value, or a caller may be filling it.
             (Action::Remove | Action::Expire(Some(Duration::ZERO)), _) => Update::Remove,
             (Action::Read, _) | (Action::Expire(_), None) => Update::Keep,
             (Action::Expire(ttl), Some(value)) => Update::Store(value.clone(), Expiry::After(*ttl)),
@@ -143,7 +143,7 @@ pub fn value_of(entry: Option<&Entry>) -> Option<&Bytes> {
     }
 }
 
-/// The number in a text, which must be written as a sum is: without a plus sign, blanks, or zeros before it.
+/// Parses an integer in canonical decimal form: no plus sign, whitespace or leading zeros.
 #[must_use]
 pub fn parse_number(text: &[u8]) -> Option<i64> {
     let number: i64 = std::str::from_utf8(text).ok()?.parse().ok()?;

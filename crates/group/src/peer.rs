@@ -1,7 +1,8 @@
-//! Calls between nodes: the requests, their answers, and the interface that sends them.
+//! The peer protocol: requests, responses, and the interface that sends them.
 //!
-//! A new request needs a line in the list of `requests!`, a branch in [`Groups::answer`], and a conversion to messages
-//! for the nodes' network.
+//! A new request needs a line in `requests!`, a branch in [`Groups::answer`], and a conversion to wire messages.
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,12 +62,12 @@ macro_rules! requests {
 }
 
 requests! {
-    /// A key, from its owner. It fails early if the owner shows no sign of life.
+    /// Fetches a key from its owner. Fails early if the owner is unresponsive.
     Fetch(FetchRequest) -> FetchOutcome, "fetch";
     /// Several keys, from their owner. The answer has the outcomes of the first keys, in their order, at least one; if
     /// it was full, the sender asks again for the rest.
     FetchMany(FetchManyRequest) -> Vec<FetchOutcome>, "fetch_many";
-    /// Drops keys and opens their windows, or makes a change in a group without a loader.
+    /// Drops keys and opens their windows, or applies a write in a key-value group.
     Purge(PurgeRequest) -> PurgeAck, "purge";
     /// Stores a value that a client Set at the key's owner. False if a later Remove or Set has won.
     Store(StoreRequest) -> bool, "store";
@@ -77,17 +78,17 @@ requests! {
     PeekMany(PeekManyRequest) -> Vec<Option<Entry>>, "peek_many";
     /// The keys in the receiver's main cache that the sender owns by the receiver's view, the most recently used first.
     Keys(KeysRequest) -> Vec<Key>, "keys_of";
-    /// A heartbeat, which asks a grantor for the right to serve copies.
+    /// A heartbeat, which asks a voter to renew the sender's read lease.
     Heartbeat(HeartbeatRequest) -> HeartbeatReply, "beat";
-    /// Asks a grantor to bar nodes for a Remove, or to lift its bars. The answer is how long the last grant that it
-    /// gave to any of the nodes may still run.
+    /// Asks a voter to fence or unfence nodes for a Remove. The response is how long its last renewal to any of the
+    /// nodes may still be valid.
     Bar(BarRequest) -> Duration, "bar";
-    /// A question about a group without a loader.
+    /// A request about a key-value group.
     Replica(ReplicaQuestion) -> ReplicaAnswer, "ask";
 }
 
 impl Request {
-    /// True if the sender acts as a member: it purges for a Remove, or asks for grants. Another process with that
+    /// True if the sender acts as a member: it coordinates a Remove or requests a lease. Another process with that
     /// member's name may only read.
     #[must_use]
     pub fn is_of_member(&self) -> bool {
@@ -131,13 +132,13 @@ pub trait Ask {
     /// The answer to such a request.
     type Answer;
 
-    /// The request as one of all.
+    /// Wraps the request in the [`Request`] enum.
     fn into_request(self) -> Request;
 
     /// The answer to such a request; `None` if it is the answer to another one.
     fn answer(answer: Answer) -> Option<Self::Answer>;
 
-    /// The answer as one of all.
+    /// Wraps the response in the [`Answer`] enum.
     fn into_answer(answer: Self::Answer) -> Answer;
 }
 
@@ -157,7 +158,7 @@ impl Ask for Request {
     }
 }
 
-/// A request to another node, with what all requests have in common.
+/// A request to a peer, with the fields that all requests share.
 #[derive(Clone, Debug)]
 pub struct Call<R = Request> {
     /// The group's name; empty if the request is about no group.
@@ -207,13 +208,13 @@ impl dyn Peers {
     }
 }
 
-/// Why a peer gave no answer. Callers react differently to each variant.
+/// Why a peer call failed. Callers react differently to each variant.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum PeerError {
-    /// No connection, a reset, or no sign of life: the caller asks the second owner.
+    /// No connection, a reset or an idle timeout. The caller tries the second owner.
     #[error("{0}")]
     Unreachable(Arc<str>),
-    /// The peer is alive, but refuses the request: another process has its address, or it does not support the call.
+    /// The peer is alive, but rejects the request: another process has its address, or it does not support the call.
     #[error("{0}")]
     Refused(Arc<str>),
     /// The peer is alive, but did not answer before the deadline.
@@ -221,7 +222,7 @@ pub enum PeerError {
     DeadlineExceeded,
 }
 
-/// No other nodes, for a process that is its own whole cluster.
+/// The [`Peers`] of a standalone process, which has none.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoPeers;
 

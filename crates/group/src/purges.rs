@@ -1,4 +1,6 @@
-//! Tells listeners of purges at this node, for clients that keep copies of their own.
+//! Notifies listeners of purges on this node, for client-side caches.
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use crate::peer::PurgeTarget;
 /// How many purges a listener may lag behind. Beyond that it only learns that it has missed some.
 const MAX_BACKLOG: usize = 1024;
 
-/// A purge at this node.
+/// A purge on this node.
 #[derive(Clone, Debug)]
 pub struct Purge {
     /// The group's name and aliases.

@@ -1,69 +1,70 @@
-//! Messages between nodes about a group without a loader.
+//! Replication messages for key-value groups.
 //!
-//! The values of such a group exist nowhere else. So a node must not miss a change, and changes must have the same
-//! result everywhere: each change has a number, and the one with the highest number wins at every node (W1).
-//! `crate::rules` lists all rules.
+//! The values of a key-value group exist nowhere else, so a node must not miss a write, and writes must converge: each
+//! has a version, and the highest version wins on every node (W1). `docs/design/invalidation.md` lists all rules.
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_store::value::{Entry, Key, Outcome};
 
-/// A change, as it is sent with the purges of a Set, Remove or Flush.
+/// A write, as it is sent with the purges of a Set, Remove or Flush.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The change's number.
+    /// The write's version.
     pub number: u64,
-    /// The highest number that the coordinator knew while this was its latest change of the key; 0 if it does not say.
-    /// A node that has forgotten earlier changes can then tell that it missed no later one.
+    /// The highest version that the coordinator knew while this was its latest write to the key; 0 if omitted. It lets
+    /// a node that has forgotten earlier writes tell that it missed no later one.
     pub as_of: u64,
     /// What to do with the keys that the purge names.
     pub step: Step,
-    /// Only of an atomic change: what it was computed from (W8).
+    /// For an atomic write, what it was computed from (W8).
     pub basis: Option<Basis>,
-    /// True if another node has made the change, so that atomic changes which are only announced do not hinder it (W9).
+    /// True if another node has applied the write, so that atomic writes that are only announced do not block it (W9).
     pub prevails: bool,
 }
 
 impl Change {
-    /// A step of a change that is not atomic, and that says nothing more.
+    /// A step of a non-atomic write, with all optional fields unset.
     #[must_use]
     pub fn new(number: u64, step: Step) -> Self {
         Change { number, as_of: 0, step, basis: None, prevails: false }
     }
 }
 
-/// What an atomic change was computed from.
+/// What an atomic write was computed from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Basis {
-    /// The number of the key's latest change at that time.
+    /// The version of the key's latest write at that time.
     pub change: u64,
-    /// Changes with numbers between this one and the atomic change are not contained in the result, except `change`.
+    /// Writes with versions between this one and the atomic write are not reflected in the result, except for `change`.
     pub since: u64,
-    /// True if the key was read as missing in an Owned group. A node that has a value then refuses the change (S5).
+    /// True if the key was read as missing in an Owned group. A node that has a value then rejects the write (S5).
     pub is_missing: bool,
-    /// True if the new value expires when the one that was read does. A node that has that one keeps its own time:
-    /// times are rounded on their way, and a number that changes often would expire early.
+    /// True if the new value inherits the expiry of the value that was read. A node that has that value keeps its own
+    /// expiry time: times are rounded in transit, so a frequently updated counter would expire early.
     pub keeps_expiry: bool,
 }
 
-/// A step of a change.
+/// A step of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Only announces the change: the node learns its number, and answers with the highest number that it knows (W2).
+    /// Only announces the write: the node learns its version, and responds with the highest version that it knows (W2).
     Announce,
-    /// Stores the entry in place of the present one.
+    /// Stores the entry in place of the current one.
     Store(Entry),
-    /// In an Owned group: the key's holders have stored the entry. Removes older ones (S1).
+    /// In an Owned group: the key's replicas have stored the entry. Removes older entries (S1).
     Stored,
-    /// Removes the present entries.
+    /// Removes the current entries.
     Remove,
 }
 
-/// A question about a group without a loader.
+/// A request about a key-value group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplicaQuestion {
-    /// Whether the node holds the whole group, and when it last barred the sender.
+    /// Asks whether the node is in sync, and when it last fenced the sender.
     Standing,
     /// A part of the group's entries.
     Part {
@@ -71,38 +72,38 @@ pub enum ReplicaQuestion {
         copy: u64,
         /// The index of the part, from 0 on.
         part: u32,
-        /// In an Owned group: the entries that the sender lacks.
+        /// In an Owned group: the part of its partition that the sender lacks.
         share: Option<WantedShare>,
     },
     /// The receiver's own entry of a key, in an Owned group.
     Read(Key),
     /// The receiver's keys, in an Owned group.
     List(KeyRange),
-    /// The changes that were made at the receiver within this time, in an Owned group.
+    /// In an Owned group: the writes that the receiver applied within this time.
     ChangesWithin(Duration),
-    /// The value of a missing key, or the turn to fill it in.
+    /// Requests a missing key's value or its fill lock.
     Turn(Key),
-    /// The turn to update a key.
+    /// Requests a key's update lock.
     UpdateTurn(Key),
-    /// The value for a turn.
+    /// Delivers the value for a fill lock.
     Fill(Filling),
-    /// The caller still computes the value for its turn, which begins anew.
+    /// Extends a fill lock, because the caller is still computing the value.
     Extend {
         /// The key.
         key: Key,
-        /// The token that came with the turn.
+        /// The lock's token.
         token: Bytes,
     },
-    /// These changes are at every node, so no node has to complete them.
+    /// These writes have reached every node, so no node needs to complete them.
     Finished(Vec<u64>),
 }
 
-/// Selects the entries that the sender has to hold, and does not have yet.
+/// Selects the entries of the sender's partition that it does not have yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WantedShare {
     /// A hash of the Active members. A receiver with other ones does not answer.
     pub ring: u64,
-    /// The Active members of the ring before, if the sender has all entries that it had to hold there.
+    /// The Active members of the previous ring, if the sender has its complete partition of that ring.
     pub former_ring: Vec<String>,
 }
 
@@ -111,46 +112,46 @@ pub struct WantedShare {
 pub struct KeyRange {
     /// The lowest hash.
     pub from: u64,
-    /// The most keys.
+    /// The maximum number of keys.
     pub limit: usize,
     /// Only keys that begin with one of these.
     pub prefixes: Vec<Bytes>,
 }
 
-/// The latest changes at one node.
+/// The latest writes on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecentChanges {
-    /// For each change, the XXH64 of its key and its number.
+    /// For each write, the XXH64 of its key and its version.
     pub keys: Vec<(u64, u64)>,
-    /// The number of the last Flush.
+    /// The version of the last Flush.
     pub flushed: u64,
-    /// The highest number that the node knows.
+    /// The highest version that the node knows.
     pub highest: u64,
-    /// True if the node has missed no change.
+    /// True if the node is in sync: it has missed no write.
     pub is_whole: bool,
 }
 
-/// What one node has of a key.
+/// The result of reading a key on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reading {
-    /// The key's value, if the node has one. Its version is the number of its change.
+    /// The key's value, if the node has one, with the version of its write.
     pub entry: Option<Entry>,
-    /// For an atomic change that is computed from this.
+    /// The basis for an atomic write that is computed from this read.
     pub basis: Basis,
     /// True if no other node needs to be asked for a missing value (S2).
     pub is_certain: bool,
 }
 
-/// The value for a turn.
+/// The value for a fill lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filling {
     /// The key.
     pub key: Key,
-    /// The token that came with the turn.
+    /// The lock's token.
     pub token: Bytes,
-    /// The value, or "no such key"; `None` gives the turn up, also one to update a key.
+    /// The value, or "no such key"; `None` releases the fill or update lock.
     pub outcome: Option<Outcome>,
-    /// How long the value may be used; the group's ttl applies if it is shorter.
+    /// How long the value may be used; the group's TTL applies if it is shorter.
     pub ttl: Option<Duration>,
 }
 
@@ -174,36 +175,36 @@ pub enum ReplicaAnswer {
     },
     /// The key's entry, or "no such key".
     Entry(Entry),
-    /// The sender has the turn to fill the key in, or to update it.
+    /// The sender has acquired the fill or update lock.
     Turn(Turn),
     /// The request was carried out.
     Done,
     /// The token does not belong to this key.
     Foreign,
-    /// The token has expired; or another caller still has the turn.
+    /// The token has expired, or another caller still holds the lock.
     Lapsed,
     /// The value was not stored, for this reason.
     Failed(String),
-    /// The node does not hold the whole group now, so it cannot answer.
+    /// The node cannot answer because it is not in sync.
     NotWhole,
 }
 
-/// Whether a node holds a whole group, and what it knows of the sender.
+/// A node's sync status, and what it knows about the sender.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// True if it holds the whole group and may serve it.
+    /// True if it is in sync and may serve.
     pub whole: bool,
-    /// True if it has held the whole group since its process began.
+    /// True if it has been in sync at some time since its process started.
     pub remembers: bool,
     /// How long its process has been running.
     pub uptime: Duration,
-    /// How long ago it last barred the sender; `None`: never.
+    /// How long ago it last fenced the sender; `None`: never.
     pub barred: Option<Duration>,
-    /// The highest number of a change that it knows.
+    /// The highest write version that it knows.
     pub highest: u64,
     /// The number of entries in its main cache.
     pub entries: u64,
-    /// In an Owned group: the [`WantedShare::ring`] for which it has all entries of its share.
+    /// In an Owned group: the [`WantedShare::ring`] for which its partition is complete.
     pub complete_for: Option<u64>,
 }
 
@@ -212,17 +213,17 @@ pub struct Standing {
 pub struct Part {
     /// How many parts the copy has.
     pub parts: u32,
-    /// The highest number of a change that the node knows.
+    /// The highest write version that the node knows.
     pub highest: u64,
-    /// Keys and entries; each entry's version is the number of its change.
+    /// Keys and entries. Each entry has the version of its write.
     pub entries: Vec<(Key, Entry)>,
 }
 
-/// One caller's turn to fill a key in, while all others wait for it.
+/// A fill lock: one caller fills a missing key while all others wait for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Turn {
     /// The token to send with the value.
     pub token: Bytes,
-    /// After this time another caller gets the turn, unless this one extends it.
+    /// The lock expires after this time, unless it is extended.
     pub lapses: Duration,
 }

@@ -1,70 +1,7 @@
-//! The rules of invalidation, which keep a removed value from coming back.
+//! The rules of the invalidation protocol, each as a function that is called where the rule applies.
 //!
-//! Each rule is a function with a telling name, which is called where the rule decides. Comments elsewhere refer to a
-//! rule by its letter and number. `tests/model/README.md` shows what goes wrong without each rule. The simulation
-//! switches the rules off here, one at a time, to check that its judges notice.
-//!
-//! **K, a key at one node**
-//!
-//! * K1: a purge raises the key's generation before it drops the copies, and a result is kept only if no purge came
-//!   since its flight began.
-//! * K2: in the window after a purge, nothing that comes from another node is kept, shared with other Gets or taken
-//!   over: that node may not have been purged yet.
-//! * K3: the result of a load or fetch that a node started without grants is not kept.
-//! * K4: a process begins as if every key had just been purged.
-//! * K5: a node whose grants have run out drops all copies, because it cannot know what was removed meanwhile.
-//! * K6: hot copies answer only clients, and a peer's request is never forwarded.
-//!
-//! **G, the right to serve copies**
-//!
-//! * G1: a node serves copies only while it has grants from a majority of the grantors of every binding membership.
-//! * G2: a grant runs for one staleness bound.
-//! * G3: a grant runs from the moment when it was requested, and a barred node gets none.
-//! * G4: a grantor that has just started grants nothing for one bound, because it does not know which nodes it had
-//!   barred.
-//! * G5: a membership binds until the next one has settled (decided by the operator).
-//! * G6: a node that is joining keeps nothing, because some nodes that coordinate Removes may not know it yet. It
-//!   becomes an owner once a membership that names it has settled, or all members have adopted one.
-//!
-//! **R, a Remove**
-//!
-//! * R1: it succeeds only when every member of every binding membership has purged. If it learns of a newer membership
-//!   meanwhile, that one counts, too.
-//! * R2: it also succeeds if the unreachable members are barred, and their last grants have run out.
-//! * R3: in that case there is a second round, for entries that were loaded meanwhile.
-//! * R4: a bar belongs to the Remove that set it, and is lifted once the barred node has acknowledged the second round.
-//! * R5: a bar ends unless its Remove renews it, so that a coordinator that died does not bar a node forever.
-//!
-//! **W, a group without a loader**
-//!
-//! * W1: of two changes of a key, the one with the higher number wins at every node, whichever arrives last.
-//! * W2: every reachable member knows a change's number before any member makes the change. So all later changes have
-//!   higher numbers.
-//! * W3: if a coordinator dies, the nodes that have made its change complete it, with the same number.
-//! * W4: a node answers by itself only while it holds the whole group. Otherwise it could answer "no such key" for
-//!   entries that it lacks.
-//! * W5: a node that was without grants copies the group anew, unless a majority of the grantors has not barred it
-//!   meanwhile: then it has missed no change.
-//! * W6: one caller at a time has the turn to fill a missing key in.
-//! * W7: a change gets its number while its caller waits, and keeps it. So a change that was called after another one
-//!   had ended has the higher number, also if the caller of that one had only given up.
-//! * W8: an atomic change names the change whose result it was computed from. A node refuses it after a later change,
-//!   and refuses changes in between after it. So of two such changes, at most one succeeds.
-//! * W9: a change that one node has made prevails at the others over atomic changes that are only announced: that node
-//!   refuses them. With a new number it would take effect twice, because callers may have seen it.
-//!
-//! **S, an Owned group without a loader, of which each node holds a share**
-//!
-//! The rules W hold, too. A node is whole if it has missed no change, so that each of its entries is the latest.
-//!
-//! * S1: the holders of a key store its value before other nodes drop their older entries. The next node in the key's
-//!   ranking stands in for a holder that is barred or not whole.
-//! * S2: a key is missing only if a holder says so that has its whole share, or if no member has it.
-//! * S3: a holder that learns of a value which it has not got fetches it. Its coordinator had another membership.
-//! * S4: a node drops entries that it need not hold only when all Active members have their shares.
-//! * S5: a node that has a value refuses an atomic change that was computed from a missing key.
-//! * S6: in place of a copy (W5), a node that may have missed changes drops the entries that other nodes name as
-//!   changed, or all if they do not remember.
+//! `docs/design/invalidation.md` states the rules, which comments refer to by letter and number (K, G, R, W and S). The
+//! simulation disables them here one at a time, to verify that its checkers notice.
 
 use tokio::time::Instant;
 
@@ -75,8 +12,8 @@ pub(crate) fn raises_generation_first() -> bool {
     !is_off(Rule::RaiseAtOnce)
 }
 
-/// K1: may a result be kept? `is_current`: no purge came since its flight began, and no newer version of the source is
-/// known.
+/// K1: may a result be cached? `is_current`: no purge came since its flight began, and no newer version of the source
+/// is known.
 #[inline]
 pub(crate) fn may_keep_result(is_current: bool) -> bool {
     is_current || is_off(Rule::GenerationCheck)
@@ -93,12 +30,12 @@ pub(crate) fn may_join_fetch(in_window: bool) -> bool {
     !in_window || is_off(Rule::JoinInWindow)
 }
 
-/// K2: may another node's copy be peeked at, or taken over?
+/// K2: may a peer's copy be peeked at or handed off?
 pub(crate) fn may_peek(in_window: bool) -> bool {
     !in_window || is_off(Rule::WindowedPeeks)
 }
 
-/// K3: may the result of a load be kept? `with_lease`: this node had grants when the load was sent.
+/// K3: may the result of a load be cached? `with_lease`: this node held a lease when the load was sent.
 pub(crate) fn may_keep_started(with_lease: bool) -> bool {
     with_lease || is_off(Rule::KeepWithout)
 }
@@ -108,12 +45,12 @@ pub(crate) fn initial_window<T: Default>(after_a_purge: T) -> T {
     if is_off(Rule::FirstWindow) { T::default() } else { after_a_purge }
 }
 
-/// K5: does a node drop its copies when its grants have run out?
+/// K5: does a node drop its copies when its lease expires?
 pub(crate) fn expiry_drops_copies() -> bool {
     !is_off(Rule::LeaseExpiry)
 }
 
-/// K5: does a node that served stale copies while it was cut off drop them before it has grants again?
+/// K5: does a node that served stale copies without a lease drop them before it regains one?
 pub(crate) fn regain_drops_copies() -> bool {
     !is_off(Rule::DropMissed)
 }
@@ -136,22 +73,22 @@ pub(crate) fn may_serve(has_lease: bool) -> bool {
     has_lease || is_off(Rule::Leases)
 }
 
-/// G1: are grants needed from a majority of this membership's grantors?
+/// G1: are renewals needed from a majority of this membership's voters?
 pub(crate) fn needs_majority_of(is_newest: bool) -> bool {
     is_newest || !is_off(Rule::EveryMajority)
 }
 
-/// G3: when a grant begins to run.
+/// G3: the time from which a renewal counts.
 pub(crate) fn lease_runs_from(asked: Instant, answered: impl FnOnce() -> Instant) -> Instant {
     if is_off(Rule::FromSending) { answered() } else { asked }
 }
 
-/// G3: must a grantor refuse this node?
+/// G3: must a voter reject this node?
 pub(crate) fn must_refuse(is_fenced: bool) -> bool {
     is_fenced && !is_off(Rule::Barred)
 }
 
-/// G4: must a grantor refuse all grants?
+/// G4: must a voter withhold all renewals?
 pub(crate) fn must_keep_silent(has_just_started: bool) -> bool {
     has_just_started && !is_off(Rule::Silence)
 }
@@ -171,7 +108,7 @@ pub(crate) fn extends_remove(is_newer: bool) -> bool {
     is_newer && !is_off(Rule::Learn)
 }
 
-/// R2: must the Remove go on waiting for grants to run out?
+/// R2: must the Remove keep waiting for leases to expire?
 pub(crate) fn must_wait_for_leases(may_still_run: bool) -> bool {
     may_still_run && !is_off(Rule::WaitOut)
 }
@@ -181,33 +118,33 @@ pub(crate) fn needs_second_round() -> bool {
     !is_off(Rule::SecondRound)
 }
 
-/// W1: is a change superseded? `is_earlier`: a later change of its key is known.
+/// W1: is a write superseded? `is_earlier`: a later write to its key is known.
 pub(crate) fn is_superseded(is_earlier: bool) -> bool {
     is_earlier && !is_off(Rule::LaterStays)
 }
 
-/// W2: does a change need a new number, because a member knows a higher one?
+/// W2: does a write need a new version, because a member knows a higher one?
 pub(crate) fn must_renumber(knows_higher: bool) -> bool {
     knows_higher && !is_off(Rule::Renumber)
 }
 
-/// W3: does a node complete changes of other coordinators?
+/// W3: does a node complete the writes of other coordinators?
 pub(crate) fn finishes_for_others() -> bool {
     !is_off(Rule::FinishForOthers)
 }
 
-/// W4: may a node answer by itself?
+/// W4: may a node serve Gets locally?
 #[inline]
 pub(crate) fn may_answer_whole(is_whole: bool) -> bool {
     is_whole || is_off(Rule::WholeFirst)
 }
 
-/// W5: must a node that has grants again copy the group anew?
+/// W5: must a node that regains its lease resync?
 pub(crate) fn must_copy_anew(was_fenced: bool) -> bool {
     was_fenced && !is_off(Rule::CopyMissed)
 }
 
-/// W6: must a caller wait for another one's turn?
+/// W6: must a caller wait for another caller's fill lock?
 pub(crate) fn must_wait_for_turn(is_taken: bool) -> bool {
     is_taken && !is_off(Rule::OneTurn)
 }
@@ -217,27 +154,27 @@ pub(crate) fn copies_to_store(copies: usize) -> usize {
     if is_off(Rule::AllCopies) { 1 } else { copies }
 }
 
-/// S2: may a holder say that a key is missing?
+/// S2: may a replica report a key as missing?
 pub(crate) fn may_answer_missing(has_share: bool) -> bool {
     has_share || is_off(Rule::ShareFirst)
 }
 
-/// S3: does a holder fetch a value that it has not got?
+/// S3: does a replica fetch a value that it lacks?
 pub(crate) fn fetches_skipped() -> bool {
     !is_off(Rule::FetchSkipped)
 }
 
-/// S4: may a node drop the entries that it need not hold?
+/// S4: may a node drop unowned entries?
 pub(crate) fn may_drop_surplus(all_have_shares: bool) -> bool {
     all_have_shares || is_off(Rule::KeepSurplus)
 }
 
-/// S6: does a node drop the entries whose changes it has missed?
+/// S6: does a node drop the entries whose writes it has missed?
 pub(crate) fn drops_missed() -> bool {
     !is_off(Rule::DropChanged)
 }
 
-/// Not a rule of invalidation, but a promise: does a Get join a running load of its key?
+/// Request coalescing, not an invalidation rule: does a Get join a running load of its key?
 pub(crate) fn joins_loads() -> bool {
     !is_off(Rule::OneLoad)
 }

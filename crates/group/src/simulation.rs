@@ -1,9 +1,10 @@
-//! Hooks for the simulation: a seed for all randomness, and a switch for each rule whose need it proves.
+//! Test hooks for deterministic simulation: a seed for all randomness, and a switch to disable each rule.
 //!
 //! It also replaces [`watch`], because the runtime's version wakes waiters in random order.
 //!
-//! Without the feature `simulation`, which no shipped program has, all rules are in force, and this compiles to
-//! nothing.
+//! Without the feature `simulation`, which no released binary enables, all rules apply and this compiles to nothing.
+//!
+//! Internal: for this project's tests, with no stable API.
 
 use ahash::RandomState;
 use tokio::time::Instant;
@@ -14,76 +15,76 @@ pub(crate) use tokio::sync::watch;
 #[cfg(feature = "simulation")]
 pub mod watch;
 
-/// Whether threads that may block free full caches and list their entries. In the simulation they would run at
+/// Whether blocking threads are used to free full caches and list their entries. In the simulation they would run at
 /// unpredictable times.
 pub(crate) const WORKS_ASIDE: bool = cfg!(not(feature = "simulation"));
 
-/// A rule that the simulation can switch off, to check that its judges notice.
+/// A rule that the simulation can disable, to verify that its checkers notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// K1: a result is kept only if its key was not purged meanwhile.
+    /// K1: a result is cached only if its key was not purged meanwhile.
     GenerationCheck,
     /// K1: a purge raises the generation before it drops the copies, not after.
     RaiseAtOnce,
-    /// K2: what was fetched in the window after a purge is not kept.
+    /// K2: what was fetched in the window after a purge is not cached.
     Window,
     /// K2: what was fetched in the window after a purge is not joined.
     JoinInWindow,
-    /// K2: a peek or a take-over counts as a fetch.
+    /// K2: a peek or a handoff counts as a fetch.
     WindowedPeeks,
-    /// K3: the result of a load or fetch that started without grants is not kept.
+    /// K3: the result of a load or fetch that started without a lease is not cached.
     KeepWithout,
     /// K4: a process begins with open windows.
     FirstWindow,
-    /// K5: a node drops its copies when its grants run out.
+    /// K5: a node drops its copies when its lease expires.
     LeaseExpiry,
-    /// P2: a node that served stale copies while it was cut off drops them before it has grants again.
+    /// P2: a node that served stale copies without a lease drops them before it regains one.
     DropMissed,
     /// K6: only the main cache answers peers.
     HotIsALeaf,
     /// K6: a peer's request is not forwarded.
     ForwardOnce,
-    /// G1: copies are served only with grants.
+    /// G1: copies are served only under a lease.
     Leases,
-    /// G1: grants are needed from a majority of every binding membership, not only of the newest one.
+    /// G1: a lease needs a majority of every membership in effect, not only of the newest one.
     EveryMajority,
-    /// G3: a grant runs from the sending of the heartbeat.
+    /// G3: a renewal counts from when the heartbeat was sent.
     FromSending,
-    /// G3: a barred node gets no grants.
+    /// G3: a fenced node gets no renewals.
     Barred,
-    /// G4: a grantor that has just started grants nothing for one bound.
+    /// G4: a voter grants no renewals for one staleness bound after it starts.
     Silence,
-    /// G6: a Joining member keeps nothing.
+    /// G6: a Joining member caches nothing.
     JoiningKeeps,
     /// R1: a Remove waits for the purges of all members, not only for the owner's.
     PurgeAll,
     /// R1: a newer membership that an acknowledgement shows extends the Remove.
     Learn,
-    /// R2: a Remove waits until the grants of unreachable nodes have run out.
+    /// R2: a Remove waits for the leases of unreachable nodes to expire.
     WaitOut,
     /// R3: there is a second round.
     SecondRound,
-    /// W1: the change with the higher number wins.
+    /// W1: the write with the higher version wins.
     LaterStays,
-    /// W2: a change gets a higher number than any member knows.
+    /// W2: a write gets a higher version than any member knows.
     Renumber,
-    /// W3: a change whose coordinator has died is finished by the nodes that made it.
+    /// W3: if a coordinator fails, the nodes that applied its write complete it.
     FinishForOthers,
-    /// W4: only a node that holds the whole group answers by itself.
+    /// W4: only a node that is in sync serves Gets locally.
     WholeFirst,
-    /// W5: a node that may have missed changes copies the group anew.
+    /// W5: a node that may have missed writes resyncs.
     CopyMissed,
-    /// W6: one caller at a time fills a missing key in.
+    /// W6: one caller at a time holds a key's fill lock.
     OneTurn,
-    /// S1: as many nodes store a value as the group has copies.
+    /// S1: a value is stored on as many nodes as the group has replicas.
     AllCopies,
-    /// S2: only a holder that has its whole share says that a key is missing.
+    /// S2: only a replica whose partition is complete reports a key as missing.
     ShareFirst,
-    /// S3: a holder that a Set has skipped fetches the value.
+    /// S3: a replica that a Set skipped fetches the value.
     FetchSkipped,
-    /// S4: a former holder drops an entry only when the present ones have their shares.
+    /// S4: a previous replica drops an entry only when the current replicas have their partitions.
     KeepSurplus,
-    /// S6: a node that has missed changes drops the entries of their keys.
+    /// S6: a node that has missed writes drops the entries for their keys.
     DropChanged,
     /// Loads and fetches have separate tables of flights.
     TwoTables,
@@ -95,7 +96,7 @@ pub enum Rule {
     SecondOwner,
 }
 
-/// A flight that calls the loader. The judges use it to decide which Gets could have joined it.
+/// A flight that calls the loader. The checkers use it to decide which Gets could have joined it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlightInfo {
     /// The key's generation when the flight started.
@@ -114,7 +115,7 @@ mod inert {
 
     use super::{FlightInfo, RandomState, Rule};
 
-    /// Always false: all rules are in force.
+    /// Always false: all rules are in effect.
     #[inline]
     pub(crate) const fn is_off(_: Rule) -> bool {
         false
@@ -169,12 +170,12 @@ mod active {
         RandomState::with_seeds(seed, !seed, seed.rotate_left(17), seed.rotate_left(43))
     }
 
-    /// Notes the deadline of the Get that may start the next flight.
+    /// Records the deadline of the Get that may start the next flight.
     pub(crate) fn set_leader_deadline(deadline: Instant) {
         LEADER.set(Some(deadline));
     }
 
-    /// Notes the flight whose load begins next.
+    /// Records the flight whose load begins next.
     pub(crate) fn record_flight(flying: FlightInfo) {
         FLYING.set(Some(flying));
     }

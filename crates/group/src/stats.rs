@@ -16,18 +16,18 @@ macro_rules! counters {
         /// A counted event.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Count {
-            /// A client's Get that was no plain hit.
+            /// A client's Get that missed the fast path.
             Misses,
-            /// A peer's Get that was no plain hit.
+            /// A peer's Get that missed the fast path.
             PeerMisses,
-            /// A client's plain hit in main.
+            /// A client's fast-path hit in main.
             MainHits,
-            /// A peer's plain hit in main.
+            /// A peer's fast-path hit in main.
             PeerMainHits,
-            /// A client's plain hit in the hot cache.
+            /// A client's fast-path hit in the hot cache.
             HotHits,
-            /// A Get that was no plain hit, but was still answered from main: by the lookup of its flight, or while a
-            /// refresh was due.
+            /// A Get that missed the fast path but was still served from the main cache: by its flight's lookup, or
+            /// while a refresh was due.
             LateMainHits,
             /// The same for the hot cache.
             LateHotHits,
@@ -42,15 +42,15 @@ macro_rules! counters {
         pub struct Stats {
             /// Gets from clients.
             pub gets: u64,
-            /// Gets from peers, which take this node for the owner.
+            /// Gets from peers that consider this node the owner.
             pub peer_gets: u64,
             /// Gets answered from the main cache.
             pub main_hits: u64,
             /// Gets answered from the hot cache.
             pub hot_hits: u64,
-            /// Purges that found too many open windows, and opened one for a thousandth of all keys.
+            /// Purges that found too many open windows, and opened one for about 1/1000 of all keys.
             pub window_overflows: u64,
-            /// Entries that were evicted to make room.
+            /// Entries evicted to free memory.
             pub evictions: u64,
             $(#[doc = $help] pub $field: u64,)*
         }
@@ -115,7 +115,7 @@ counters! {
     TakenOver => taken_over, "groupcache_taken_over_total": "Entries that this node took over from other nodes after a change of the ring";
 }
 
-/// The present size of a group's caches.
+/// The current size of a group's caches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Sizes {
@@ -238,8 +238,8 @@ const COMBINED_METRICS: &[Metric] = &[
 /// Beyond this number threads share one set of counters.
 const MAX_SETS: usize = 64;
 
-/// The counters of a group. Most threads have a set of their own. There a hit is counted without an atomic addition,
-/// for which a processor would have to wait, and without a cache line that other cores write.
+/// The counters of a group. Most threads have their own set, so counting a hit needs neither an atomic
+/// read-modify-write nor a cache line that other cores write.
 #[derive(Debug)]
 pub(crate) struct Counters {
     per_thread: Box<[CounterSet]>,
@@ -256,7 +256,7 @@ impl CounterSet {
     }
 }
 
-/// A number that only this thread has, until it ends.
+/// An index that is unique to this thread while it lives.
 struct ThreadNumber(usize);
 
 /// The numbers that ended threads have returned, and the lowest number that was never used.
@@ -324,7 +324,7 @@ impl Counters {
     }
 }
 
-/// A Get that was no plain hit, until it ends. If it is dropped without a result, it counts as abandoned.
+/// A Get that missed the fast path, until it ends. If it is dropped without a result, it counts as abandoned.
 pub(crate) struct GetInProgress<'a> {
     counters: &'a Counters,
     /// The events that are counted when the Get ends.
@@ -332,13 +332,13 @@ pub(crate) struct GetInProgress<'a> {
 }
 
 impl<'a> GetInProgress<'a> {
-    /// Starts to count a Get.
+    /// Starts counting a Get.
     pub(crate) fn new(counters: &'a Counters, first: Count) -> Self {
         counters.add(first);
         GetInProgress { counters, counts: [None, Some(Count::Abandoned)] }
     }
 
-    /// Starts to count a Get for one key of several. Only at its end it is known whether it counts: see
+    /// Starts counting a Get for one key of a batch. Whether it counts is known only at the end: see
     /// [`GetInProgress::discard`].
     pub(crate) fn one_of_many(counters: &'a Counters, first: Count) -> Self {
         GetInProgress { counters, counts: [Some(first), Some(Count::Abandoned)] }

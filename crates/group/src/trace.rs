@@ -1,7 +1,9 @@
-//! Spans for OpenTelemetry. They are made only within a trace that a caller has begun and sampled.
+//! OpenTelemetry spans, created only within a trace that a caller has started and sampled.
 //!
-//! A trace follows its call as OpenTelemetry's current context, so no function has a parameter for it. Spans go to the
-//! tracer provider of the process. They never contain a key or a value.
+//! The trace is propagated as OpenTelemetry's current context, so no function takes it as a parameter. Spans go to the
+//! process's tracer provider, and never contain keys or values.
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -33,7 +35,7 @@ pub const PARENT: &str = "traceparent";
 /// The name of the header for [`Headers::state`].
 pub const STATE: &str = "tracestate";
 
-/// The place of a call in a trace, as the two headers of W3C Trace Context. Empty outside a trace.
+/// A call's trace context, as the two W3C Trace Context headers. Empty outside a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Headers<T = String> {
     /// The value of `traceparent`.
@@ -201,8 +203,8 @@ pub fn event(name: &'static str) {
     Context::map_current(|context| context.span().add_event(name, Vec::new()));
 }
 
-/// Notes in the current span that it has waited for a load or fetch which another call had started. `flight`: the span
-/// of that, if the other call was sampled.
+/// Records in the current span that it has waited for a load or fetch which another call had started. `flight`: the
+/// span of that, if the other call was sampled.
 pub(crate) fn note_joined(flight: Option<&SpanLink>) {
     match flight {
         Some(SpanLink(flight)) => {

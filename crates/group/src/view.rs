@@ -1,4 +1,6 @@
-//! A view: one membership, seen from one node.
+//! A view: one membership as seen from one node.
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,11 +25,11 @@ pub struct View {
     fleet: Option<Arc<SharedRing>>,
     /// These Go processes.
     go_processes: Arc<[Member]>,
-    /// The memberships that bind, this one last. Removes share them, and copy them only to add newer ones.
+    /// The memberships in effect, this one last. Removes share them, and copy them only to add newer ones.
     binding: Arc<Binding>,
 }
 
-/// Memberships that bind, and their members.
+/// The memberships in effect, and their members.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Binding {
     /// The oldest first.
@@ -75,7 +77,7 @@ impl View {
     /// The view of the node `me`, whose process runs in the pod `pod_uid`.
     ///
     /// If the membership names another pod with this node's name, this process replaces that one. It counts as joining,
-    /// and serves and keeps nothing, because it does not know what its predecessor knew (K4).
+    /// and serves and caches nothing, because it does not know what its predecessor knew (K4).
     #[must_use]
     pub fn of_pod(me: impl Into<Arc<str>>, pod_uid: &str, snapshot: Arc<Snapshot>) -> Self {
         let me = me.into();
@@ -103,13 +105,13 @@ impl View {
         }
     }
 
-    /// The same view in a process that is no member, because another process with its name is.
+    /// The same view in a process that is not a member, because another process with its name is.
     #[must_use]
     pub fn of_another_process(&self) -> Self {
         View { my_state: None, another_pods: true, ..self.clone() }
     }
 
-    /// The same view in a cluster where Go processes own keys beside the nodes, or determine the owners of keys.
+    /// The same view in a cluster where Go processes own keys alongside the nodes, or determine the owners of keys.
     #[must_use]
     pub fn shared_with(self, fleet: Option<SharedRing>) -> Self {
         let go_processes =
@@ -118,10 +120,10 @@ impl View {
         View { ring, go_processes: go_processes.into(), fleet: fleet.map(Arc::new), ..self }
     }
 
-    /// The view of a node that is its own whole cluster: an application that embeds the library.
+    /// The view of a standalone node.
     ///
     /// # Errors
-    /// If `me` cannot be a member's name: 1 to 253 of `[a-z0-9.-]`.
+    /// If `me` is not a valid member name: 1 to 253 characters of `[a-z0-9.-]`.
     pub fn alone(me: &str) -> Result<Self, Vec<SnapshotError>> {
         let version = Version::new(1, 1);
         let members = vec![Member::active(me, "localhost:1")];
@@ -141,7 +143,7 @@ impl View {
         self.ring.ranked(key, count).into_iter().map(|at| self.place(at)).collect()
     }
 
-    /// The first `count` nodes in the key's ranking, which hold its entry in an Owned group without a loader.
+    /// The key's replicas in an Owned key-value group: the first `count` nodes in its ranking.
     pub(crate) fn holders(&self, key: &[u8], count: usize) -> impl Iterator<Item = &Member> + use<'_> {
         self.nodes.ranked(key, count).into_iter().map(|at| &self.snapshot.members()[at])
     }
@@ -156,8 +158,8 @@ impl View {
         self.snapshot.members().iter().filter(|member| *member.name != *self.me)
     }
 
-    /// The Go processes that own keys beside the nodes. They belong to no membership, so they give no grants, and
-    /// cannot be barred.
+    /// The Go processes that own keys alongside the nodes. They belong to no membership, so they grant no leases and
+    /// cannot be fenced.
     #[must_use]
     pub fn go_processes(&self) -> &[Member] {
         &self.go_processes
@@ -169,7 +171,7 @@ impl View {
         self.fleet.as_deref()
     }
 
-    /// The ring in force.
+    /// The current ring.
     pub(crate) fn ring(&self) -> &Placement {
         &self.ring
     }
@@ -191,7 +193,7 @@ impl View {
         self.my_state
     }
 
-    /// True if this node may keep what it loads or fetches. A node that is joining, or is no member, keeps nothing
+    /// True if this node may cache what it loads or fetches. A node that is joining, or is not a member, caches nothing
     /// (G6).
     #[must_use]
     pub fn may_keep(&self) -> bool {
@@ -208,8 +210,8 @@ impl View {
         self.another_pods
     }
 
-    /// The memberships that bind, from the settled one on, the oldest first and this one last. A membership that binds
-    /// nothing beyond its successor is left out.
+    /// The memberships in effect, from the settled one to this one. A membership that adds no constraint beyond its
+    /// successor is omitted.
     #[must_use]
     pub fn unsettled(&self) -> &[PreviousMembership] {
         &self.binding.previous_memberships
@@ -220,8 +222,8 @@ impl View {
         &self.binding
     }
 
-    /// True if grants under one view also count under the other: the same memberships bind, and this node has the same
-    /// state.
+    /// True if a lease under one view is also valid under the other: the same memberships are in effect, and this node
+    /// has the same state.
     #[must_use]
     pub fn has_same_quorum(&self, other: &View) -> bool {
         self.my_state == other.my_state
@@ -229,7 +231,7 @@ impl View {
             && self.unsettled().iter().zip(other.unsettled()).all(|(one, other)| one.has_same_quorum(other))
     }
 
-    /// Finds a member of any binding membership, with its newest known address.
+    /// Finds a member of any membership in effect, with its newest known address.
     #[must_use]
     pub fn member(&self, name: &str) -> Option<&Member> {
         let in_previous = || {

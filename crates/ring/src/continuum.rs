@@ -1,7 +1,7 @@
-//! The rings of the Go libraries, so that nodes and Go processes compute the same owner for each key.
+//! The consistent-hash rings of the Go libraries, so that nodes and Go processes compute the same owner for each key.
 //!
-//! All of them put 50 points for each peer on a circle of hashes. The owner of a key is the peer of the first point at
-//! or after the key's hash. The libraries use different hashes, and hash a different text for each peer.
+//! All of them put 50 points per peer on a hash ring. A key belongs to the peer of the first point at or after the
+//! key's hash. The libraries differ in the hash function and in the string that they hash for each peer.
 
 use std::cmp::Reverse;
 

@@ -8,7 +8,7 @@ use crate::hash::xxh64;
 /// The digits of an ETag.
 const DIGITS: usize = 16;
 
-/// Stands for a value in a comparison: its XXH64. Equal values have equal tags, whenever they were stored.
+/// The entity tag of a value: its XXH64. Equal values have equal tags, whenever they were stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ETag(u64);
 
@@ -32,7 +32,7 @@ impl fmt::Display for ETag {
     }
 }
 
-/// A text is no ETag.
+/// The error for a string that is not a valid ETag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InvalidETag;
 

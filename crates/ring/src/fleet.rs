@@ -1,4 +1,4 @@
-//! The Go processes that own keys beside the nodes, and the URLs by which they list the nodes.
+//! The Go processes that own keys alongside the nodes, and the URLs by which they list the nodes.
 
 use crate::continuum::Library;
 use crate::member::Member;
@@ -51,8 +51,7 @@ impl SharedRing {
         others.map(|url| Member::go_process(url)).collect()
     }
 
-    /// The reason why these nodes cannot share the ring, if two of them have the same URL. The Go processes would treat
-    /// both as one peer.
+    /// An error message if two of these nodes have the same URL, because the Go processes would treat them as one peer.
     #[must_use]
     pub fn fault(&self, nodes: &[Member]) -> Option<String> {
         if self.library == Library::Galaxycache {

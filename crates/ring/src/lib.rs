@@ -1,12 +1,13 @@
-//! Computes the owners of keys: members, versions, snapshots and ranked owners.
+//! Key placement: members, versions, snapshots and consistent hashing.
 //!
-//! This crate has only values and arithmetic on which every node, client and operator must agree: the same members have
-//! the same owners everywhere, whatever the order of the list.
+//! This crate is internal to the project and has no stable API (see `docs/reference/rust-api.md` for what is public).
 //!
-//! [`rendezvous`] is the ring of a cluster that has only nodes. [`continuum`] has the rings of the Go libraries, for a
-//! [`fleet`] in which nodes and Go processes own keys together. [`etag`] is the hash by which values are compared.
+//! It contains only the values and pure computations that every node, client and operator must agree on: the same
+//! members give the same owners everywhere, in whatever order they are listed.
 //!
-//! It has no sockets, clocks, Kubernetes or cache.
+//! [`rendezvous`] places keys in a cluster that has only nodes. [`continuum`] implements the rings of the Go libraries,
+//! for a [`fleet`] in which nodes and Go processes own keys together. [`etag`] is the hash by which values are
+//! compared.
 
 pub mod continuum;
 pub mod etag;

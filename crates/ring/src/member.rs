@@ -34,12 +34,12 @@ impl fmt::Display for State {
     }
 }
 
-/// A node that a membership names, or a Go process that owns keys beside the nodes.
+/// A node that a membership names, or a Go process that owns keys alongside the nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member {
     /// The pod's name, which identifies the member in the ring and stays the same across restarts.
     pub name: String,
-    /// The pod's uid, which distinguishes a pod from a former one of the same name; empty without Kubernetes.
+    /// The pod's uid, which distinguishes a pod from a previous one of the same name; empty without Kubernetes.
     pub pod_uid: String,
     /// A random number that each process chooses when it starts; 0 if it is not known yet.
     pub boot: u64,
@@ -52,7 +52,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// A Go process that owns keys beside the nodes. Its name and its address are its URL.
+    /// A Go process that owns keys alongside the nodes. Its name and its address are its URL.
     #[must_use]
     pub fn go_process(url: &str) -> Self {
         Member::active(url, url)

@@ -1,42 +1,41 @@
-//! Earlier memberships that still bind, because no newer membership has settled.
+//! Previous memberships that are still in effect because no newer one has settled.
 
 use crate::member::Member;
 use crate::version::Version;
 
-/// The most earlier memberships in a snapshot. With more, no membership has settled for a long time, and the ring must
-/// not change again before one has.
+/// The maximum number of previous memberships in a snapshot. Reaching it means that none has settled for a long time,
+/// and the ring must not change again until one does.
 pub const MAX_PREVIOUS_MEMBERSHIPS: usize = 16;
 
-/// The parts of an earlier membership that still bind.
+/// A previous membership that is still in effect.
 ///
-/// Until a version is settled, a node may still act by an earlier one. So a node that serves copies needs grants from a
-/// majority of the grantors of *every* membership from the settled one on, and a Remove purges the members of all of
-/// them.
+/// Until a version has settled, a node may still act on an earlier one. A read lease therefore needs a majority of the
+/// voters of *every* membership from the settled one on, and a Remove purges the members of all of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreviousMembership {
-    /// Its version. Of several successive versions with the same members and grantors it is the first one.
+    /// Its version. Of several successive versions with the same members and voters it is the first one.
     pub version: Version,
-    /// The names of its grantors.
+    /// The names of its voters.
     pub grantors: Vec<String>,
     /// Its members, with the addresses that they had at that time.
     pub members: Vec<Member>,
 }
 
 impl PreviousMembership {
-    /// The number of grantors that make a majority; 0 without grantors, because then it gives no grants.
+    /// The number of voters that form a majority; 0 without voters, in which case no leases are granted.
     #[must_use]
     pub fn majority(&self) -> usize {
         if self.grantors.is_empty() { 0 } else { self.grantors.len() / 2 + 1 }
     }
 
-    /// The number of grantors that must bar a node to keep it from a majority (the size of a blocking set); 0 without
-    /// grantors.
+    /// The number of voters that must fence a node to deny it a majority (the size of a blocking set); 0 without
+    /// voters.
     #[must_use]
     pub fn blocking(&self) -> usize {
         if self.grantors.is_empty() { 0 } else { self.grantors.len() - self.majority() + 1 }
     }
 
-    /// True if `other` has the same grantors, and members with the same names and states.
+    /// True if `other` has the same voters, and members with the same names and states.
     #[must_use]
     pub fn has_same_quorum(&self, other: &PreviousMembership) -> bool {
         self.grantors == other.grantors && same_members(&self.members, &other.members)

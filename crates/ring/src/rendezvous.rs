@@ -1,8 +1,9 @@
-//! The cluster's own ring, which ranks the owners of a key by rendezvous hashing.
+//! Ranks the owners of a key by rendezvous hashing, a form of consistent hashing.
 //!
 //! Source of the algorithm: D. Thaler and C. Ravishankar, "A name-based mapping scheme for rendezvous" (1996). Every
 //! active member gets a score for the key. The highest score owns the key, the second highest is the second owner, and
-//! so on. A new or leaving member moves only its own keys. The cost is one or two multiplications per member and key.
+//! so on. A member that joins or leaves moves only its own keys. The cost is one or two multiplications per member and
+//! key.
 
 use crate::hash::{avalanche, xxh64};
 use crate::member::{Member, State};

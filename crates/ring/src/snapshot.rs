@@ -1,4 +1,4 @@
-//! A complete membership at one version, checked when it is created.
+//! A complete membership at one version, validated on creation.
 
 use std::collections::HashMap;
 
@@ -8,13 +8,13 @@ use crate::member::{MAX_NAME_BYTES, Member, State};
 use crate::previous::{MAX_PREVIOUS_MEMBERSHIPS, PreviousMembership};
 use crate::version::Version;
 
-/// The most members of a cluster, so that a full snapshot can be sent to every node.
+/// The maximum number of members of a cluster, so that a full snapshot can be sent to every node.
 pub const MAX_MEMBERS: usize = 1024;
 
-/// The most grantors of a snapshot.
+/// The maximum number of voters of a snapshot.
 pub const MAX_VOTERS: usize = 7;
 
-/// A reason why a membership is invalid.
+/// A validation error in a membership.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SnapshotError {
     /// The cluster uid is missing.
@@ -63,24 +63,24 @@ pub enum SnapshotError {
         /// The second member with this address.
         second: String,
     },
-    /// More grantors than allowed.
+    /// More voters than allowed. The variant names say `Grantor` for voter and `Prior` for previous membership.
     #[error("{0} grantors; at most {MAX_VOTERS} are allowed")]
     TooManyGrantors(usize),
-    /// A grantor that is not an Active member.
+    /// A voter that is not an Active member.
     #[error("the grantor {0} is not an Active member")]
     BadGrantor(String),
-    /// A grantor that occurs twice.
+    /// A voter that occurs twice.
     #[error("the grantor {0} is listed twice, and would count twice in a majority")]
     DuplicateGrantor(String),
-    /// More earlier memberships than a snapshot may name.
+    /// More previous memberships than a snapshot may list.
     #[error("{0} earlier memberships; at most {MAX_PREVIOUS_MEMBERSHIPS} are allowed")]
     TooManyPriors(usize),
-    /// Earlier memberships that are not in order between the settled version and this one.
+    /// A previous membership that is out of order, or not between the settled version and this one.
     #[error("the earlier membership {0} is not in order between the settled version and this one")]
     BadPrior(Version),
 }
 
-/// All members of a cluster at one version. Only a valid one can be created.
+/// All members of a cluster at one version. Always valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     cluster_uid: String,
@@ -92,10 +92,10 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Checks a membership and makes a snapshot of it.
+    /// Validates a membership and creates a snapshot of it.
     ///
     /// # Errors
-    /// All faults, not only the first.
+    /// All violations, not only the first.
     pub fn new(
         cluster_uid: impl Into<String>,
         version: Version,
@@ -113,11 +113,11 @@ impl Snapshot {
         if faults.is_empty() { Ok(snapshot) } else { Err(faults) }
     }
 
-    /// Adds the earlier memberships that still bind: those from the settled one on, oldest first. A membership may be
-    /// left out if its successor binds everything that it binds.
+    /// Adds the previous memberships that are still in effect, from the settled one on, oldest first. A membership may
+    /// be omitted if it adds no constraint beyond its successor.
     ///
     /// # Errors
-    /// All faults of the earlier memberships.
+    /// All violations in the previous memberships.
     pub fn with_previous(
         self,
         previous_memberships: Vec<PreviousMembership>,
@@ -209,19 +209,19 @@ impl Snapshot {
         self.settled
     }
 
-    /// The names of the grantors.
+    /// The names of the voters.
     #[must_use]
     pub fn voters(&self) -> &[String] {
         &self.voters
     }
 
-    /// Earlier memberships that still bind, oldest first.
+    /// The previous memberships that are still in effect, oldest first.
     #[must_use]
     pub fn previous_memberships(&self) -> &[PreviousMembership] {
         &self.previous_memberships
     }
 
-    /// This membership in the form in which later snapshots list it among their earlier memberships.
+    /// This membership as later snapshots list it among their previous memberships.
     #[must_use]
     pub fn as_previous(&self) -> PreviousMembership {
         PreviousMembership {
@@ -244,7 +244,7 @@ impl Snapshot {
     }
 }
 
-/// Checks the grantors of a present or an earlier membership.
+/// Validates the voters of a current or previous membership.
 fn check_voters(voters: &[String], faults: &mut Vec<SnapshotError>) {
     if voters.len() > MAX_VOTERS {
         return faults.push(SnapshotError::TooManyGrantors(voters.len()));

@@ -17,7 +17,7 @@ impl Version {
     /// The version before any membership was published.
     pub const PROVISIONAL: Version = Version { epoch: 0, sequence: 0 };
 
-    /// Makes a version of its epoch and its sequence.
+    /// Creates a version from an epoch and a sequence number.
     #[must_use]
     pub const fn new(epoch: u64, sequence: u64) -> Self {
         Version { epoch, sequence }

@@ -1,7 +1,8 @@
-//! The main cache and the hot cache of a group, each within its bytes.
+//! The main cache and the hot cache of a group, each with a memory budget.
 //!
-//! The `Store` decides which entries it evicts. Bytes are counted here, because entries that are about to be inserted
-//! count, too. This module knows nothing of generations: its callers keep and drop entries inside the fence.
+//! The `Store` decides which entries to evict. Memory is accounted for here, because entries that are about to be
+//! inserted also count. This module knows nothing of generations: callers insert and remove entries under the
+//! generation lock.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -33,12 +34,12 @@ const MAX_ENTRY_SHARE: u64 = 8;
 /// An entry that the group's own limits allow may take up to half of its cache.
 const MAX_ALLOWED_ENTRY_SHARE: u64 = 2;
 
-/// A cache may exceed its capacity by an eighth and 1 MiB, which small caches need. Beyond that it refuses entries:
-/// many inserts at the same moment must not push the process over its memory.
+/// A cache may overshoot its capacity by 1/8 plus 1 MiB, which small caches need. Beyond that it rejects entries, so
+/// that a burst of concurrent inserts cannot exhaust the process's memory.
 const OVERSHOOT_SHARE: u64 = 8;
 const OVERSHOOT_BYTES: u64 = 1 << 20;
 
-/// Take-overs from other nodes leave an eighth of a cache free, for keys that are requested here.
+/// Handoff leaves 1/8 of a cache free for keys that are requested on this node.
 const TAKE_OVER_RESERVE_SHARE: u64 = 8;
 
 /// With fewer keys, a second pass over them costs more than it saves.
@@ -72,7 +73,8 @@ impl Cache {
         }
     }
 
-    /// True if keys and values of `largest` bytes together have as much room here as in a new cache of this capacity.
+    /// True if this cache accepts entries of `largest` bytes (key plus value) whenever a new cache of this capacity
+    /// would.
     pub fn accepts_entries_of(&self, largest: usize) -> bool {
         allowed_entry_bytes(largest, self.capacity) <= self.max_entry_bytes
     }
@@ -83,8 +85,8 @@ impl Cache {
         usize::try_from(max_bytes).unwrap_or(usize::MAX)
     }
 
-    /// The key's entry if it is a plain hit: it has not expired, and no refresh is due. `second`: the time of this use.
-    /// `now` is called only for entries that expire.
+    /// The key's entry if it is a fast-path hit: it has not expired, and no refresh is due. `second`: the time of this
+    /// use. `now` is called only for entries that expire.
     #[inline]
     pub fn get(&self, key: &[u8], second: u32, now: impl Fn() -> Timestamp) -> Option<Hit> {
         self.store.read(key, |entry| {
@@ -149,13 +151,13 @@ impl Cache {
         self.store.visit(from, to, visit);
     }
 
-    /// True if take-overs have to leave the remaining space free.
+    /// True if handoffs have to leave the remaining space free.
     pub fn is_nearly_full(&self) -> bool {
         let is_reached = |used: u64, limit: u64| used >= limit - limit / TAKE_OVER_RESERVE_SHARE;
         is_reached(self.bytes(), self.capacity) || is_reached(self.entries(), self.store.max_keys())
     }
 
-    /// Prepares an entry for [`Cache::insert`]; `None` if there is no room for it. Call it outside the fence, because
+    /// Prepares an entry for [`Cache::insert`]; `None` if it does not fit. Call it outside the generation lock, because
     /// it copies the value.
     pub fn prepare(
         &self,
@@ -182,8 +184,8 @@ impl Cache {
         (self.bytes() <= bound).then(|| PreparedEntry { entry: entry(), charge })
     }
 
-    /// Inserts a prepared entry. Call it inside the fence. Returns false if the present entry is newer and still of
-    /// use: of two results that race, the older one may arrive last.
+    /// Inserts a prepared entry. Call it under the generation lock. Returns false if the current entry is newer and
+    /// still of use: of two results that race, the older one may arrive last.
     pub fn insert(&self, PreparedEntry { entry, charge }: PreparedEntry, now: Instant) -> bool {
         let stays =
             |present: &StoredEntry| !present.freshness.is_dead(now) && is_older(entry.age(), present.age());
@@ -201,7 +203,7 @@ impl Cache {
         removed.evicted.iter().for_each(|entry| self.account.evict(entry));
     }
 
-    /// Drops the key's entry unless it is newer than `new`. Call it inside the fence.
+    /// Drops the key's entry unless it is newer than `new`. Call it under the generation lock.
     pub fn remove_older(&self, key: &[u8], new: &Entry) {
         let new_age = (new.source_version, Timestamp::of(new.loaded));
         let is_superseded = |entry: &StoredEntry| !is_older(new_age, entry.age());
@@ -210,7 +212,7 @@ impl Cache {
         }
     }
 
-    /// Drops the key's entry. Call it inside the fence.
+    /// Drops the key's entry. Call it under the generation lock.
     fn remove(&self, key: &[u8]) {
         if let Some(entry) = self.store.remove(key) {
             self.account.remove(&entry);
@@ -227,7 +229,7 @@ impl Cache {
         self.account.entries.load(Ordering::Relaxed)
     }
 
-    /// The number of entries that were evicted to make room.
+    /// The number of evicted entries.
     pub fn evictions(&self) -> u64 {
         self.account.evictions.load(Ordering::Relaxed)
     }
@@ -245,7 +247,7 @@ pub struct PreparedEntry {
     charge: Charge,
 }
 
-/// True if the new entry is older than the present one: by the source's versions, or if one has none, by the start of
+/// True if the new entry is older than the current one: by the source's versions, or if one has none, by the start of
 /// its load.
 fn is_older(new: Age, present: Age) -> bool {
     match (new.0, present.0) {
@@ -286,22 +288,22 @@ impl Caches {
         }
     }
 
-    /// Takes over all entries of main from the caches that these replace. Both hold them for a moment, but the values
-    /// are shared, not copied.
+    /// Moves in all main-cache entries of the caches that these replace. Both hold them briefly, but the values are
+    /// shared, not copied.
     pub fn with_entries_of(mut self, present: &Caches, now: Instant) -> Self {
         self.main.account = present.main.account.clone();
         present.main.for_each(&mut |entry| self.main.put(entry, now));
         self
     }
 
-    /// Makes the next look-ups of these keys quicker. It has no other effect.
+    /// Prefetches the entries of these keys into the CPU cache. It has no other effect.
     pub fn prefetch(&self, keys: &[impl Borrow<[u8]>]) {
         if keys.len() >= MIN_PREFETCHED_KEYS {
             self.both().filter(|cache| cache.entries() > 0).for_each(|cache| cache.store.prefetch(keys));
         }
     }
 
-    /// Drops the key's entries from both caches. Call it inside the fence.
+    /// Drops the key's entries from both caches. Call it under the generation lock.
     pub fn remove(&self, key: &[u8]) {
         self.both().for_each(|cache| cache.remove(key));
     }

@@ -1,10 +1,9 @@
-//! How cached entries age: fresh, due for a refresh, stale but usable, dead. Callers pass the time in; no clock is read
-//! here.
+//! The life cycle of a cached entry: fresh, due for a refresh, stale but usable, dead. Callers pass the time in.
 //!
-//! An early refresh starts at the first use in the last part of a ttl. That moment is fixed when the entry is inserted,
-//! so a hit costs only a comparison. Rejected: to decide at random at every use (XFetch). It costs a random number and
-//! a logarithm for each hit. It prevents many callers from refreshing at once, which cannot happen here, because one
-//! owner runs one refresh at a time. The jitter of the ttl is random enough.
+//! An early refresh starts at the first use in the last part of the TTL. That time is fixed on insert, so a hit costs
+//! only a comparison. Probabilistic early expiration (XFetch) would cost a random number and a logarithm per hit, to
+//! prevent a stampede that cannot happen here, because one owner runs one refresh at a time. TTL jitter adds enough
+//! randomness.
 
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
@@ -41,7 +40,7 @@ pub struct Freshness {
 pub struct AgingPolicy {
     /// For how long an entry is usable after it expired.
     pub stale: Duration,
-    /// The last percent of the ttl in which a use refreshes the entry.
+    /// The last percent of the TTL in which a use refreshes the entry.
     pub early_percent: u32,
 }
 
@@ -130,7 +129,7 @@ impl Clone for Freshness {
     }
 }
 
-/// How long before its expiry an entry is refreshed; at most half of its ttl.
+/// How long before its expiry an entry is refreshed; at most half of its TTL.
 fn refresh_lead(entry: &Entry, expires: Instant, percent: u32, now: Instant) -> Duration {
     if percent == 0 {
         return Duration::ZERO;
@@ -148,7 +147,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// A value whose load took a second and that is kept for a minute from `kept` on.
+    /// A value whose load took a second and that is cached for a minute from `kept` on.
     fn entry(kept: Instant) -> Entry {
         let outcome = Outcome::Value("v".into());
         Entry { outcome, loaded: kept - SECOND, expires: Some(kept + MINUTE), source_version: None }

@@ -1,8 +1,11 @@
-//! The entries of a group in memory: how they age, and which ones are evicted.
+//! In-memory storage for a group's entries: expiry and eviction.
+//!
+//! This crate is internal to the project and has no stable API, except for [`value`], which `groupcache-group`
+//! re-exports (see `docs/reference/rust-api.md` for what is public).
 //!
 //! * [`value`]: keys, values and entries.
-//! * [`cache`]: the main and the hot cache, each within its bytes.
-//! * [`freshness`]: early refreshes and stale entries. [`timestamp`]: the times that an entry holds.
+//! * [`cache`]: the main and the hot cache, each with a memory budget.
+//! * [`freshness`]: early refresh and stale entries. [`timestamp`]: compact times for entries.
 //!
 //! The crate knows nothing of loaders, other nodes or purges, and reads no clock: callers pass the time in.
 

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 /// The moment from which a [`Timestamp`] counts.
 static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// A moment in half the bytes of an [`Instant`]: nanoseconds after the first one of the process.
+/// A point in time in half the size of an [`Instant`]: nanoseconds relative to the first timestamp of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timestamp(i64);
 

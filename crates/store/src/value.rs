@@ -7,7 +7,7 @@ use bytes::Bytes;
 use thiserror::Error;
 use tokio::time::Instant;
 
-/// A key: 1 byte to the group's limit. Any bytes; a text key is its UTF-8.
+/// A key: arbitrary bytes, from 1 byte up to the group's limit. A string key is its UTF-8 encoding.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Key(Bytes);
 
@@ -91,15 +91,15 @@ impl From<&Key> for Key {
     }
 }
 
-/// What a Get looks up: a [`Key`], or a text or other bytes, which are only copied if they are not cached.
+/// A key argument of a Get: a [`Key`], or a string or byte slice, which is copied only on a miss.
 pub trait IntoKey {
     /// The bytes to look up.
     fn bytes(&self) -> &[u8];
 
-    /// The key, for a Get that is no hit.
+    /// Converts to a key, on a miss.
     ///
     /// # Errors
-    /// If a text is no key of at most `limit` bytes.
+    /// If a string or byte slice is empty or longer than `limit`.
     fn into_key(self, limit: usize) -> Result<Key, KeyError>;
 }
 
@@ -136,7 +136,7 @@ impl<T: AsRef<[u8]> + ?Sized> IntoKey for &T {
     }
 }
 
-/// Maps find keys by their bytes.
+/// Lets maps look up keys by their bytes.
 impl Borrow<[u8]> for Key {
     fn borrow(&self) -> &[u8] {
         &self.0
@@ -152,7 +152,7 @@ impl std::fmt::Debug for Key {
     }
 }
 
-/// The source's answer for a key: a value, or "no such key".
+/// The result of a lookup: a value, or "no such key".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// The value; may be empty.
@@ -168,7 +168,7 @@ pub struct Entry {
     pub outcome: Outcome,
     /// When its load started.
     pub loaded: Instant,
-    /// When the entry expires; `None`: never. An expired entry is no hit.
+    /// When the entry expires; `None`: never.
     pub expires: Option<Instant>,
     /// The source's own version of the value, if the loader states one.
     pub source_version: Option<u64>,

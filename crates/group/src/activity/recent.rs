@@ -1,4 +1,4 @@
-//! Counts the events of the most used keys, and the durations of loads, in the present period and the one before.
+//! Counts per-key events and load latencies over the current and the previous period.
 //!
 //! The counts are HeavyKeeper sketches: they have a fixed size, and rare keys do not displace frequent ones.
 
@@ -11,17 +11,17 @@ use tokio::time::Instant;
 
 use crate::activity::sample::{MANY_HITS, SOME_HITS};
 
-/// Rates are those of one to two periods.
+/// Rates are averaged over one to two periods.
 pub(super) const PERIOD: Duration = Duration::from_secs(30);
 
-/// Rates are computed for at least this time, so that the first Get of a group has no absurd rate.
+/// The minimum averaging time, so that a group's first Get does not report an absurd rate.
 const MIN_SPAN: Duration = Duration::from_secs(1);
 
-/// Up to so many Gets in a period, every hit is noted. A person who tries a few keys sees exact counts. As many
-/// notes then stand for some hits each, and all later ones for many.
+/// The first this many Gets of a period are recorded exactly, so that trying a few keys by hand shows exact counts. The
+/// next this many samples represent [`SOME_HITS`] hits each, and all later ones [`MANY_HITS`].
 pub(super) const EXACT_GETS: u64 = 4096;
 
-/// The keys that a sketch names.
+/// The number of top keys that a sketch reports.
 const NAMED_KEYS: usize = 32;
 
 /// The buckets of a sketch, and the keys that each one counts: 16 KiB.
@@ -31,7 +31,7 @@ const KEYS_IN_BUCKET: usize = 4;
 /// A key that finds its bucket full lowers the smallest count `n` there with this probability to the power of `n`.
 const DECAY: f64 = 0.9;
 
-/// Longer keys are counted by their beginning, which bounds the memory of the sketches.
+/// Longer keys are truncated, which bounds the memory of the sketches.
 pub(crate) const MAX_KEY_BYTES: usize = 1024;
 
 /// What is counted of a key. Each has a sketch of its own, because a sketch forgets large increments too slowly.
@@ -50,7 +50,7 @@ pub(crate) enum Event {
 }
 
 impl Event {
-    /// The events as which hits are noted, the most exact first.
+    /// The events that hits are recorded as, from the finest sampling rate to the coarsest.
     pub(super) const OF_HITS: [Event; 3] = [Event::Get, Event::SomeHits, Event::ManyHits];
 
     /// The Gets that it stands for.
@@ -79,15 +79,15 @@ struct Period {
     sketches: [Option<Box<BucketedTopK<Vec<u8>>>>; 5],
     /// Loads by their rounded duration.
     load_times: BTreeMap<Duration, u64>,
-    /// How often each [`Event`] was noted.
+    /// How often each [`Event`] was recorded.
     notes: [u64; 5],
 }
 
 pub(super) struct Recent {
     hasher: RandomState,
-    /// The present period, and the one before.
+    /// The current period, and the one before.
     periods: [Period; 2],
-    /// When the first event that is still counted may have happened, and when the present period ends.
+    /// When the first event that is still counted may have happened, and when the current period ends.
     times: Option<(Instant, Instant)>,
 }
 
@@ -96,7 +96,7 @@ impl Recent {
         Recent { hasher, periods: Default::default(), times: None }
     }
 
-    /// Begins a new period if the present one is over. Without any events, time begins anew.
+    /// Starts a new period if the current one is over. Restarts the averaging time if there are no events.
     pub(super) fn advance(&mut self, now: Instant) {
         let is_empty = self.periods.iter().flat_map(|period| &period.sketches).all(Option::is_none);
         match self.times.filter(|_| !is_empty) {
@@ -109,7 +109,7 @@ impl Recent {
         }
     }
 
-    /// The event as which the next hits are noted: the more there were in this period, the fewer.
+    /// The event to record the next hits as. Sampling gets coarser as the period gets busier.
     pub(super) fn event_of_hits(&self) -> Event {
         let is_open = |event: &Event| self.periods[0].notes[*event as usize] < EXACT_GETS;
         Event::OF_HITS.into_iter().find(is_open).unwrap_or(Event::ManyHits)
@@ -137,7 +137,7 @@ impl Recent {
         *self.periods[0].load_times.entry(rounded(duration)).or_default() += 1;
     }
 
-    /// The rates of every key that a sketch names.
+    /// The rates of every key that a sketch reports.
     pub(super) fn hot_keys(&self, now: Instant) -> Vec<KeyRates> {
         let span =
             self.times.map_or(MIN_SPAN, |(since, _)| now.saturating_duration_since(since).max(MIN_SPAN));

@@ -1,4 +1,4 @@
-//! The rates of keys against their true counts, and the memory that they take.
+//! Tests the accuracy and memory use of the hot-key estimates.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Checks flights under many orders of tasks: the answer of a Get is never older than allowed, whatever other Gets do.
+//! Explores task schedules to check that a Get never returns a result older than its join policy allows.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use crate::generation::{Generations, PurgeEffect};
 
 const HASH: u64 = 42;
 
-/// Random orders per test.
+/// Random schedules per test.
 const SCHEDULES: usize = 3_000;
 
-/// Most faults show with this number of pre-emptions.
+/// Most bugs show with this number of preemptions.
 const DEPTH: usize = 3;
 
 /// The result of a flight: how it was started, and the number that the source gave.
@@ -24,7 +24,7 @@ struct World {
     flights: Arc<Flights<TestResult>>,
     generations: Generations,
     key: Key,
-    /// The present number of the source.
+    /// The current number of the source.
     source: Arc<AtomicU64>,
     /// The number of flights that are asking the source.
     asking: Arc<AtomicUsize>,

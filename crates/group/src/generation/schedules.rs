@@ -1,8 +1,8 @@
-//! Checks the fence under many orders of threads: once a purge has returned, no result of an earlier load is kept.
+//! Explores thread schedules to check that once a purge has returned, no result of an earlier load is cached.
 //!
-//! The source counts its changes. A loader keeps the number that it reads there. A writer changes the source, purges,
-//! and must then find nothing older. Two faulty callers, which step outside the lock, check that the checker finds the
-//! orders that break them.
+//! The source is a counter, and a loader caches the number it reads. A writer increments the source, purges, and must
+//! then find nothing older. Two deliberately broken callers, which act outside the lock, verify that the checker finds
+//! the failing schedules.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -22,25 +22,25 @@ const BOUNDS: PurgeEffect = PurgeEffect {
     store_follows: true,
 };
 
-/// Random orders per test.
+/// Random schedules per test.
 const SCHEDULES: usize = 3_000;
 
-/// More than all orders of one load and one change.
+/// More than all schedules of one load and one change.
 const SEARCHED: usize = 50_000;
 
-/// Most faults show with this number of pre-emptions.
+/// Most bugs show with this number of preemptions.
 const DEPTH: usize = 3;
 
 struct World {
     now: Instant,
     generations: Generations,
-    /// The present number of the source.
+    /// The current number of the source.
     source: AtomicU64,
-    /// The number that is kept.
+    /// The number that is cached.
     held: Mutex<Option<u64>>,
 }
 
-/// How a caller uses the fence.
+/// How a caller uses the generation check.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Caller {
     /// Correctly.
@@ -76,7 +76,7 @@ impl World {
         }
     }
 
-    /// Changes the source and purges. From then on nothing older may be kept.
+    /// Changes the source and purges. From then on nothing older may be cached.
     fn change(&self, caller: Caller) {
         let floor = self.source.fetch_add(1, Ordering::SeqCst) + 1;
         if caller == Caller::DropsFirst {
@@ -88,7 +88,7 @@ impl World {
         self.holds_nothing_before(floor);
     }
 
-    /// A Set: its value is kept unless a later change was purged.
+    /// A Set: its value is cached unless a later change was purged.
     fn set(&self) {
         let generation = self.generations.purge(HASH, self.now, BOUNDS, || self.hold(None));
         let value = self.source.fetch_add(1, Ordering::SeqCst) + 1;
@@ -157,7 +157,7 @@ fn many_at_once() {
     ]);
 }
 
-/// True if the checker finds an order that fails.
+/// True if the checker finds a schedule that fails.
 fn is_broken(scenario: impl Fn() + Send + Sync + 'static) -> bool {
     catch_unwind(AssertUnwindSafe(|| check_random(scenario, SCHEDULES))).is_err()
 }

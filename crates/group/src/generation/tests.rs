@@ -79,7 +79,7 @@ fn a_set_is_stored_however_many_neighbours_are_purged() {
     purge_neighbours(&generations, 10 * MAX_RECORDS, now, BOUNDS);
     assert!(!is_current(&generations, 0, before));
     assert_eq!(generations.store(0, purged, None, now, || ()), Ok(true));
-    // From then on its record is dropped like others, and the value of an older Set is still refused.
+    // From then on its record is dropped like others, and the value of an older Set is still rejected.
     purge_neighbours(&generations, 10 * MAX_RECORDS, now, BOUNDS);
     assert_eq!(generations.store(0, purged, None, now, || ()), Err(TooManyChanges));
 }
@@ -189,7 +189,7 @@ fn a_lower_version_than_a_purge_has_stated_is_not_kept() {
     assert!(!accepts_version(&generations, 7, Some(4), now));
     assert!(accepts_version(&generations, 7, Some(5), now) && accepts_version(&generations, 7, None, now));
     assert!(accepts_version(&generations, 7 + STRIPES as u64, Some(1), now), "other keys are not affected");
-    // The version is still known later, when other purges need room: they replace records without versions.
+    // The version survives later purges of other keys, which evict records without versions first.
     for round in 1..=4u32 {
         for other in 1..=MAX_RECORDS as u64 - 1 {
             generations.purge(7 + other * STRIPES as u64, now + SECOND * (round * 2), BOUNDS, || ());

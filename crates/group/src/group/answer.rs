@@ -1,4 +1,4 @@
-//! Requests and results of Gets.
+//! The origin, result and errors of a Get.
 
 use groupcache_store::value::Entry;
 use thiserror::Error;
@@ -10,7 +10,7 @@ use crate::loader::LoadError;
 pub enum Origin {
     /// An application.
     Client,
-    /// Another node, which takes this one for the key's owner. Its Get is never forwarded.
+    /// A peer that considers this node the key's owner. Its Get is never forwarded.
     Peer,
 }
 
@@ -25,29 +25,28 @@ pub enum Source {
     Peer,
     /// The loader, called by this node.
     Loader,
-    /// A cache of this node or of the owner, with an entry that has expired: it is being refreshed, or the loader
-    /// fails.
+    /// An expired entry on this node or the owner, served during a refresh or because the loader failed.
     Stale,
 }
 
-/// The answer of a Get.
+/// The result of a successful Get.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     /// The entry: a value, or "no such key".
     pub entry: Entry,
     /// Where it was found.
     pub source: Source,
-    /// False if a peer that asked must not keep a copy.
+    /// False if the requesting peer must not cache the entry.
     pub keep: bool,
 }
 
-/// Why a Get has no answer.
+/// Why a Get failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum GetError {
-    /// The node knows no membership yet; or the group has no loader, and no node that can be reached holds all of it.
+    /// The node has no membership yet or, in a key-value group, no reachable node is in sync.
     #[error("this node knows no membership yet, or no node that holds the whole group; try another node")]
     NotReady,
-    /// The loader failed or is overloaded, here or at the owner. Other nodes are not asked.
+    /// The loader failed or is overloaded, here or on the owner. Other nodes are not asked.
     #[error(transparent)]
     Load(#[from] LoadError),
     /// The caller's deadline passed.
@@ -56,7 +55,7 @@ pub enum GetError {
 }
 
 impl GetError {
-    /// A part of the message for a flight that ended without a result, which is a fault of this library.
+    /// Part of the error message for a flight that ended without a result, which indicates a bug in this library.
     pub const LOST: &'static str = "the call failed inside this node";
 
     /// The error for a flight that ended without a result.

@@ -1,4 +1,4 @@
-//! Calls about this group to other nodes, and the answers to fetches of theirs.
+//! Builds this group's calls to peers, and serves their fetches.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ impl Group {
         Call { group: self.named(), version, deadline, request }
     }
 
-    /// Answers another node as the owner of the key: from the main cache or by a load, never by asking another node.
+    /// Serves a peer's fetch as the key's owner: from the main cache or the loader, never from another node.
     pub(crate) async fn answer_fetch(
         self: &Arc<Self>,
         key: Key,
@@ -25,7 +25,7 @@ impl Group {
         fetch_outcome(timeout_at(deadline, get).await.unwrap_or(Err(GetError::DeadlineExceeded)))
     }
 
-    /// Does the same for several keys. The outcomes end before the first key that has none.
+    /// Serves a fetch of several keys. The results stop at the first key that fails.
     pub(crate) async fn answer_fetch_many(
         self: &Arc<Self>,
         keys: Vec<Key>,
@@ -44,7 +44,7 @@ impl Group {
         Ok(outcomes)
     }
 
-    /// Refuses a key of another node that is longer than this group allows.
+    /// Rejects a peer's key that exceeds this group's length limit.
     pub(crate) fn check_key(self: &Arc<Self>, key: &Key) -> Result<&Arc<Self>, PeerError> {
         let checked = key.check_length(self.settings().max_key_bytes);
         checked.map(|()| self).map_err(|error| PeerError::Refused(error.to_string().into()))

@@ -1,4 +1,4 @@
-//! Counts what a group does, for its statistics, and notes the keys, for people who inspect it.
+//! Updates a group's counters and records per-key activity for diagnostics.
 
 use std::time::Duration;
 
@@ -7,27 +7,27 @@ use groupcache_store::value::{Key, Outcome};
 use crate::activity::recent::Event;
 use crate::explanation::{FailedRemove, LastLoad, NotCached};
 use crate::group::miss::KeyRequest;
-use crate::group::{FlightResult, Group, Origin, RemoveError, miss_count};
+use crate::group::{Answer, FlightResult, GetError, Group, Origin, RemoveError, Source};
 use crate::peer::PurgeTarget;
 use crate::stats::{Count, GetInProgress};
 
-/// The longest part of a loader's message that is remembered.
+/// Recorded loader errors are truncated to this length.
 const MAX_FAILURE_CHARS: usize = 200;
 
 impl Group {
-    /// Starts to count a Get that is no plain hit.
+    /// Starts counting a Get that misses the fast path.
     pub(super) fn begin_get(&self, key: &Key, origin: Origin) -> GetInProgress<'_> {
         self.note(Event::Get, key, origin);
         GetInProgress::new(&self.counters, miss_count(origin))
     }
 
-    /// Starts to count a Get that waits for a turn to fill the key in, or for another caller's value.
+    /// Starts counting a Get that waits for a fill lock or for another caller's value.
     pub(super) fn begin_fill(&self, key: &Key) -> GetInProgress<'_> {
         self.note(Event::Wait, key, Origin::Client);
         self.begin_get(key, Origin::Client)
     }
 
-    /// Counts how a Get ended that was no plain hit.
+    /// Counts how a Get ended that missed the fast path.
     pub(super) fn count_result(
         &self,
         get: GetInProgress<'_>,
@@ -41,22 +41,22 @@ impl Group {
         result
     }
 
-    /// Notes an event of a Get. That of a peer is noted by the node that its application has called.
+    /// Records an event of a client's Get. A peer's Get is recorded by the node that the client called.
     pub(super) fn note(&self, event: Event, key: &Key, origin: Origin) {
         if origin == Origin::Client {
             self.activity.note(event, key.as_bytes(), self.leases.clock().now());
         }
     }
 
-    /// Notes a hit that belongs to the sample.
+    /// Records a hit that belongs to the sample.
     #[cold]
     #[inline(never)]
     pub(super) fn note_sampled_hit(&self, key: &[u8]) {
         self.activity.note_sampled_hit(key, self.leases.clock().now());
     }
 
-    /// Notes a load that has ended. `duration`: `None` if the loader was not called. `not_kept`: why its result was not
-    /// kept.
+    /// Records a load that has ended. `duration`: `None` if the loader was not called. `not_kept`: why its result was
+    /// not cached.
     pub(super) fn note_load(
         &self,
         request: &KeyRequest,
@@ -77,7 +77,7 @@ impl Group {
         );
     }
 
-    /// Notes that the key with this hash was purged.
+    /// Records that the key with this hash was purged.
     pub(super) fn note_purge(&self, hash: u64) {
         self.activity.with_notes(|notes| {
             if let Some(load) = notes.last_load(hash).filter(|load| load.fate.is_ok()) {
@@ -86,7 +86,7 @@ impl Group {
         });
     }
 
-    /// Notes that all entries are dropped.
+    /// Records that all entries are dropped.
     pub(super) fn note_emptied(&self) {
         let now = self.leases.clock().now();
         self.activity.with_notes(|notes| notes.emptied = Some(now));
@@ -102,5 +102,30 @@ impl Group {
         };
         let failed = FailedRemove { at: self.leases.clock().now(), key, reason: error.to_string() };
         self.activity.with_notes(|notes| notes.failed_remove = Some(failed));
+    }
+}
+
+pub(super) fn miss_count(origin: Origin) -> Count {
+    if origin == Origin::Peer { Count::PeerMisses } else { Count::Misses }
+}
+
+/// The counter for a Get that was answered neither by the fast path nor by joining another Get's flight.
+pub(super) fn count_for_answer(answer: &Answer) -> Count {
+    match answer.source {
+        Source::Main => Count::LateMainHits,
+        Source::Hot => Count::LateHotHits,
+        Source::Stale => Count::StaleHits,
+        Source::Peer => Count::Fetches,
+        Source::Loader => Count::Loaded,
+    }
+}
+
+/// The counter for a Get that started its flight.
+pub(super) fn count_for_result(result: &FlightResult) -> Count {
+    match result {
+        Ok(answer) => count_for_answer(answer),
+        Err(GetError::NotReady) => Count::NotReady,
+        Err(GetError::Load(_)) => Count::Failed,
+        Err(GetError::DeadlineExceeded) => Count::DeadlineExceeded,
     }
 }

@@ -1,5 +1,4 @@
-//! Fetches from other nodes: a key's owner is asked first, then its second owner, and only then this node loads the
-//! key.
+//! Fetches from peers: asks the key's owner, then its second owner, and only then loads the key locally.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,18 +22,18 @@ use crate::view::{Place, View};
 /// Time for a fetch beyond the owner's load timeout, so that the owner's error about a slow loader still arrives.
 pub(super) const FETCH_MARGIN: Duration = Duration::from_millis(200);
 
-/// How many owners of a key are asked before this node loads it. All nodes share the load of the second owner; asking a
-/// third would only cost time.
+/// How many owners of a key are tried before loading it locally. All nodes share the second owner's load; trying a
+/// third would only add latency.
 pub(super) const OWNERS_ASKED: usize = 2;
 
-/// What fetches need of the group's state, as it was when they started. They do not keep the whole state, because a
-/// fetch may take long, and would keep a cache in memory that was replaced meanwhile.
+/// The parts of the group's state that fetches need, captured when they start. Holding the whole state would let a slow
+/// fetch keep a replaced cache in memory.
 #[derive(Clone)]
 pub(super) struct FetchContext {
     view: Arc<View>,
     serves: bool,
     replicated: bool,
-    /// How long a value, and a "not found", may be kept.
+    /// How long a value, and a "not found", may be cached.
     ttl: [Option<Duration>; 2],
     /// True for refreshes: they bring newer copies of cached entries, and ask the owner alone.
     pub(super) refresh: bool,
@@ -42,7 +41,7 @@ pub(super) struct FetchContext {
 }
 
 impl FetchContext {
-    /// The context of fetches that start now. `serves`: this node may keep copies.
+    /// The context of fetches that start now. `serves`: this node may cache copies.
     pub(super) fn new(state: &State, view: Arc<View>, serves: bool) -> Self {
         let deadline = after(Instant::now(), state.settings.load_timeout.saturating_add(FETCH_MARGIN));
         let ttl = [state.settings.ttl, state.settings.negative_ttl];
@@ -50,8 +49,8 @@ impl FetchContext {
         FetchContext { view, serves, replicated, ttl, refresh: false, deadline }
     }
 
-    /// Applies the group's own ttl to a fetched entry, and decides whether it may be kept. An owner that is a node has
-    /// applied the same ttl; a Go process does not know it.
+    /// Applies the group's own TTL to a fetched entry, and decides whether it may be cached. An owner that is a node
+    /// has applied the same TTL; a Go process does not know it.
     fn limit_ttl(&self, entry: Entry, keep: bool, now: Instant) -> (Entry, bool) {
         let [ttl, negative] = self.ttl;
         let (ttl, keep) = match entry.outcome {
@@ -93,7 +92,7 @@ impl FetchContext {
 
 impl Group {
     /// Joins or starts the key's fetch. No other Get may join a fetch that starts inside the key's window (K2), or at a
-    /// node that may not keep entries (K3).
+    /// node that may not cache entries (K3).
     pub(super) fn join_or_start_fetch(
         &self,
         request: &KeyRequest,
@@ -199,7 +198,7 @@ impl Group {
         Err(PeerError::Refused(format!("{} answers for {keys} keys", outcomes.len()).into()))
     }
 
-    /// Turns an owner's outcome into the result of the flight, and keeps the entry if that is allowed. `None` if the
+    /// Turns an owner's outcome into the result of the flight, and caches the entry if that is allowed. `None` if the
     /// owner does not know the group: one of the two nodes has an older configuration.
     fn accept_outcome(
         &self,
@@ -215,7 +214,7 @@ impl Group {
                 }
                 let now = self.leases.clock().now();
                 let (entry, keep) = context.limit_ttl(entry, keep, now);
-                // An entry that may be kept but has expired is a stale answer of the owner.
+                // An entry that may be cached but has expired is a stale answer of the owner.
                 let stale = keep && entry.is_expired(now);
                 let source = if stale { Source::Stale } else { Source::Peer };
                 let fits = self.fits(entry.value_bytes());
@@ -234,7 +233,7 @@ impl Group {
         }
     }
 
-    /// Keeps a copy of a fetched entry if the key is requested often enough. Returns whether it is kept.
+    /// Caches a copy of a fetched entry if the key is requested often enough. Returns whether it is cached.
     fn keep_hot(&self, request: &KeyRequest, context: &FetchContext, entry: &Entry, now: Instant) -> bool {
         // In a Replicated group every node keeps whatever it was asked for.
         if !context.refresh && !context.replicated && !self.recent_requests.is_hot(request.hash, now) {
@@ -247,7 +246,7 @@ impl Group {
         self.keep(CacheKind::Hot, &request.key, request.hash, entry, request.purge_state.generation)
     }
 
-    /// Loads keys at this node, because no owner could be asked or this node is the second owner. Other Gets can join
+    /// Loads keys on this node, because no owner could be asked or this node is the second owner. Other Gets can join
     /// these loads.
     async fn load_instead(self: &Arc<Self>, misses: Vec<Miss>, context: &FetchContext) {
         let requests = self.key_requests(misses.iter().map(|miss| miss.request.key.clone()));

@@ -1,4 +1,4 @@
-//! Statistics of a group, for status and metrics.
+//! Reads a group's statistics, for status and metrics.
 
 use std::sync::atomic::Ordering;
 
@@ -8,11 +8,10 @@ use crate::group::Group;
 use crate::stats::{Sizes, Stats};
 
 impl Group {
-    /// What the group has done since it was created.
+    /// The group's counters since it was created.
     #[must_use]
     pub fn stats(&self) -> Stats {
-        // The lock ensures that a cache which is being replaced is counted once, as the present or as a former one, so
-        // that counters never go back.
+        // The lock ensures that a cache being replaced is counted exactly once, so that counters stay monotonic.
         let _guard = self.update_lock.lock();
         let state = self.state.load();
         let hot = state.caches.hot.as_ref().map_or(0, Cache::evictions);
@@ -24,7 +23,7 @@ impl Group {
         }
     }
 
-    /// What the group holds now.
+    /// The current sizes of the group's caches.
     #[must_use]
     pub fn sizes(&self) -> Sizes {
         let cache = self.state.load().caches.clone();

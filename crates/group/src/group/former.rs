@@ -1,4 +1,4 @@
-//! The rings before the present one. They tell which members may still hold keys that this node owns now.
+//! Tracks previous rings, to find the members that may still cache keys that this node now owns.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,14 +10,14 @@ use tokio::time::Instant;
 use crate::expiry::after;
 use crate::view::View;
 
-/// How long a former ring is remembered. A pod that leaves lives for about 40 seconds, and keys in use were requested
+/// How long a previous ring is remembered. A pod that leaves lives for about 40 seconds, and keys in use were requested
 /// again by then.
 pub(super) const FORMER_RING_LIFETIME: Duration = Duration::from_secs(60);
 
-/// How many former rings are remembered: replacing a pod changes the ring twice.
+/// How many previous rings are remembered: replacing a pod changes the ring twice.
 const MAX_FORMER_RINGS: usize = 2;
 
-/// The former rings, the latest one first. Cheap to clone.
+/// The previous rings, the latest one first. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct FormerRings(Arc<[FormerRing]>);
 
@@ -30,7 +30,7 @@ struct FormerRing {
 }
 
 impl FormerRings {
-    /// The former rings after `view` comes into force; `None` if the ring does not change, so that no key moves.
+    /// The previous rings after `view` comes into force; `None` if the ring does not change, so that no key moves.
     ///
     /// A process that has just started knows no earlier ring. It uses the newest different membership that the snapshot
     /// names.
@@ -51,12 +51,12 @@ impl FormerRings {
         Some(FormerRings([latest].into_iter().chain(still).take(MAX_FORMER_RINGS).collect()))
     }
 
-    /// True if a former ring is still remembered.
+    /// True if a previous ring is still remembered.
     pub(super) fn any_active(&self, now: Instant) -> bool {
         self.0.iter().any(|former| now < former.until)
     }
 
-    /// The key's former owners, without this node, with their present addresses; the latest one first.
+    /// The key's previous owners, without this node, with their present addresses; the latest one first.
     pub(super) fn owners(&self, key: &Key, view: &View, now: Instant) -> Vec<Member> {
         let mut owners: Vec<Member> = Vec::new();
         for former in self.0.iter().filter(|former| now < former.until) {

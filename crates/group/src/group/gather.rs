@@ -1,4 +1,4 @@
-//! Collects the results of several keys, and bounds the memory that their values take until the call is answered.
+//! Collects the results of a batch of keys within a memory budget.
 
 use futures::future::{AbortHandle, abortable};
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -6,9 +6,9 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use crate::group::FlightResult;
 use crate::stats::Count;
 
-/// Limits the bytes of values of one call, from their arrival until the call is answered.
+/// A memory budget for the values of one call, from their arrival until the response is sent.
 pub trait ValueBudget: Send {
-    /// Reserves room for `bytes` of values in total; false if there is none.
+    /// Reserves a total of `bytes` for values. Returns false if the budget is exhausted.
     fn holds(&mut self, bytes: usize) -> bool;
 }
 
@@ -24,7 +24,7 @@ pub(super) fn value_bytes(result: &FlightResult) -> usize {
     result.as_ref().map_or(0, |answer| answer.entry.value_bytes())
 }
 
-/// The keys of one call that can still be answered: the first ones whose values have room together.
+/// The keys of one call that can still be answered: the longest prefix whose values fit the budget.
 pub(super) struct Batch<'a> {
     /// Bytes of each key's value; 0 until it has arrived.
     bytes: Vec<usize>,
@@ -45,7 +45,7 @@ impl<'a> Batch<'a> {
         self.bytes.len()
     }
 
-    /// Notes the size of a value that has arrived for the keys at these places.
+    /// Records the size of a value that has arrived for the keys at these positions.
     fn set_value_bytes(&mut self, places: &[usize], bytes: usize) {
         for place in places {
             if let Some(known) = self.bytes.get_mut(*place) {
@@ -56,7 +56,7 @@ impl<'a> Batch<'a> {
         self.drop_excess();
     }
 
-    /// Drops the last keys until the values of the others have room. The first key always stays.
+    /// Drops keys from the end until the remaining values fit. The first key always stays.
     fn drop_excess(&mut self) {
         while !self.room.holds(self.total) && self.bytes.len() > 1 {
             let last = self.bytes.iter().rposition(|bytes| *bytes > 0).unwrap_or_default();
@@ -65,9 +65,8 @@ impl<'a> Batch<'a> {
         }
     }
 
-    /// Waits for the flights, each of which answers the keys at its places, and returns their results in the same
-    /// order. Flights for keys that have no room any more are dropped as soon as that is known, so that one slow key
-    /// does not delay all other values.
+    /// Waits for the flights, each of which answers the keys at its positions, and returns their results in order. A
+    /// flight is dropped as soon as its keys no longer fit the budget, so that one slow key does not delay the rest.
     pub(super) async fn collect_results<F>(
         &mut self,
         flights: Vec<(Vec<usize>, F)>,

@@ -1,7 +1,6 @@
-//! What other nodes may read from this node's main cache: entries, and lists of the keys that they own now.
+//! The sending side of handoff: lets peers read entries from the main cache and list the keys that they now own.
 //!
-//! Such a read does not count as a use of an entry: it is not in the statistics, and does not delay the entry's
-//! eviction.
+//! These reads do not count in the statistics and do not affect eviction.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -14,13 +13,14 @@ use crate::group::{Group, Origin};
 use crate::simulation::WORKS_ASIDE;
 use crate::view::{Place, View};
 
-/// Most bytes of values in an answer for several keys; a single value may be larger.
+/// The maximum number of bytes of values in an answer for several keys; a single value may be larger.
 const MAX_VALUE_BYTES: usize = 256 << 10;
 
-/// Most bytes of keys in one list.
+/// The maximum number of bytes of keys in one list.
 const MAX_KEY_BYTES: usize = 4 << 20;
 
-/// Concurrent lists: each visits all entries, and when a node leaves, all others ask for one at once.
+/// The limit on concurrent key listings. Each scans all entries, and when a node leaves, all others request one at the
+/// same time.
 pub(super) const CONCURRENT_LISTS: usize = 1;
 
 impl Group {
@@ -35,8 +35,7 @@ impl Group {
         state.caches.main.peek(key, now)
     }
 
-    /// The entries of the first of these keys, as many as one answer may carry; `None` if this node may serve no copies
-    /// now.
+    /// The entries for as many leading keys as fit into one response; `None` if this node may not serve from its cache.
     #[must_use]
     pub fn held_of(&self, keys: &[Key]) -> Option<Vec<Option<Entry>>> {
         if !self.state.load().may_serve_to(Origin::Peer, self.leases.clock().now()) {
@@ -54,10 +53,10 @@ impl Group {
         Some(entries)
     }
 
-    /// At most `limit` keys of the main cache that `owner` owns, the most recently used ones first; `None` if this node
-    /// may serve no copies now.
+    /// Up to `limit` keys in the main cache that `owner` owns, most recently used first; `None` if this node may not
+    /// serve from its cache.
     ///
-    /// Visits all entries on a thread that may block, while Gets continue.
+    /// Scans all entries on a blocking thread, while Gets continue.
     pub async fn keys_owned_by(self: &Arc<Self>, owner: &str, limit: usize) -> Option<Vec<Key>> {
         let permit = self.list_permits.clone().acquire_owned().await.ok()?;
         let state = self.state.load_full();

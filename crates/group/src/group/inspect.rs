@@ -1,4 +1,4 @@
-//! Answers the questions of people: which keys are used most, and what this node knows of one key.
+//! Diagnostics: reports the hottest keys and explains the state of a single key.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::group::{Group, is_mine};
 use crate::view::{Place, View};
 
 impl Group {
-    /// The keys that were asked for, waited for and loaded most at this node in the last 30 to 60 seconds, in no order:
-    /// at least the first 32 by each of these rates.
+    /// The keys with the most Gets, waits and loads on this node in the last 30 to 60 seconds, unordered. Includes at
+    /// least the top 32 by each rate.
     #[must_use]
     pub fn hot_keys(&self) -> Vec<HotKey> {
         let describe = |KeyRates { key, gets, waits, loads }| {
@@ -32,7 +32,7 @@ impl Group {
         self.activity.hot_keys(self.leases.clock().now()).into_iter().map(describe).collect()
     }
 
-    /// What this node knows of a key. This is no use of the key, and does not load it.
+    /// What this node knows about a key. Does not load the key or count as a use of it.
     #[must_use]
     pub fn explain(&self, key: &Key) -> Explanation {
         let (state, now, hash) = (self.state.load(), self.leases.clock().now(), self.hasher.hash_one(key));
@@ -48,7 +48,7 @@ impl Group {
             (Some(entry), _) if !entry.is_expired(now) => None,
             _ if self.is_held_elsewhere(key) => Some(NotCached::NotOwner),
             _ if self.is_key_value() => Some(NotCached::NotSet),
-            // A key that is never kept is loaded most of the time, and the reason matters more than that.
+            // A key that is never cached is loaded most of the time, and the reason matters more than that.
             (_, Some(LastLoad { fate: Err(reason), .. })) if *reason != NotCached::Removed => Some(*reason),
             _ if flights.iter().any(Option::is_some) => Some(NotCached::Loading),
             (Some(_), _) => Some(NotCached::Expired),
@@ -67,8 +67,8 @@ impl Group {
         }
     }
 
-    /// How many loads of the last 30 to 60 seconds took each duration, the shortest first. Durations are rounded up by
-    /// at most an eighth.
+    /// A histogram of load latencies over the last 30 to 60 seconds, shortest first. Durations are rounded up by at
+    /// most 1/8.
     #[must_use]
     pub fn load_times(&self) -> Vec<(Duration, u64)> {
         self.activity.load_times(self.leases.clock().now())

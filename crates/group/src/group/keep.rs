@@ -1,6 +1,6 @@
-//! Keeps entries inside the fence: the last step of every load, fetch, peek and take-over.
+//! Caches entries under the generation check: the last step of every load, fetch, peek and handoff.
 //!
-//! An older entry of the key is dropped in any case, even if the new one is not kept.
+//! An older entry for the key is always dropped, even if the new one is not cached.
 
 use std::sync::Arc;
 
@@ -17,8 +17,8 @@ impl Group {
         value_bytes <= self.state.load().settings.max_value_bytes
     }
 
-    /// Keeps an entry if the key was not purged since `generation`, nothing newer is known, and this node may still
-    /// keep entries (K1, K3). Returns whether the entry is kept.
+    /// Caches an entry if the key has not been purged since `generation`, nothing newer is known, and this node may
+    /// still cache entries (K1, K3). Returns whether it was cached.
     pub(super) fn keep(
         &self,
         kind: CacheKind,
@@ -30,7 +30,7 @@ impl Group {
         self.keep_if(kind, key, hash, entry, generation, || true)
     }
 
-    /// Like [`Group::keep`], but only if `is_wanted` returns true inside the fence.
+    /// Like [`Group::keep`], but only if `is_wanted` returns true under the generation lock.
     pub(super) fn keep_if(
         &self,
         kind: CacheKind,
@@ -49,8 +49,8 @@ impl Group {
             return false;
         };
         let insert = || {
-            // The state is read inside the fence: a view or a budget that comes into force at this moment is either
-            // seen here, or it finds and drops the entry.
+            // The state is read under the generation lock, so a concurrent view or budget change is either seen here,
+            // or finds and drops the entry.
             let (present, now) = (self.state.load(), self.leases.clock().now());
             let may_keep = present.serves(now) && Arc::ptr_eq(&present.caches, &state.caches);
             let is_wanted = may_keep && is_wanted();
@@ -58,7 +58,7 @@ impl Group {
             if let Some(other) = other_cache(&state.caches, kind).filter(|_| kept) {
                 other.remove_older(key.as_bytes(), entry);
             }
-            // An entry that the source calls older than the present one counts as fenced, too.
+            // An entry with an older source version than the cached one also counts as superseded.
             (may_keep && (kept || !is_wanted), kept)
         };
         let (unfenced, kept) =
@@ -69,13 +69,13 @@ impl Group {
         kept
     }
 
-    /// Drops an older entry of a key whose new entry is not kept here. Otherwise the older one could still be answered
-    /// as a stale value, or when a load fails.
+    /// Drops an older entry of a key whose new entry is not cached here. Otherwise the older one could still be
+    /// answered as a stale value, or when a load fails.
     pub(super) fn remove_older(&self, key: &Key, hash: u64, entry: &Entry, generation: Generation) {
         let drop_older = || {
             let state = self.state.load();
-            // A node that may keep nothing now can use its entry again once it has grants, provided that the source
-            // still returns the same.
+            // A node without a lease can use its entry again once it regains one, provided that the source still
+            // returns the same value.
             let is_confirmed = !state.serves(self.leases.clock().now())
                 && state.caches.holds_outcome(key.as_bytes(), &entry.outcome);
             if !is_confirmed {

@@ -1,4 +1,4 @@
-//! Loads by this node. Keys that are missed together share calls of the loader; each result is kept or not by itself.
+//! Local loads. Keys that miss together are batched into loader calls; each result is cached independently.
 
 use std::future::ready;
 use std::panic::AssertUnwindSafe;
@@ -25,27 +25,25 @@ use crate::trace;
 /// The gRPC status code DEADLINE_EXCEEDED.
 const DEADLINE_EXCEEDED: i32 = 4;
 
-/// Most concurrent calls of the loader for keys that were missed together: what a caller with as many single Gets would
-/// cause.
+/// The limit on concurrent loader calls for one batch of misses: what a caller with as many single Gets would cause.
 const CONCURRENT_CALLS: usize = 64;
 
-/// Most bytes of keys in one call of the loader: enough for a thousand of the longest keys, and far below the limit of
-/// gRPC servers.
+/// The maximum number of bytes of keys in one call of the loader: enough for a thousand of the longest keys, and far
+/// below the limit of gRPC servers.
 const MAX_KEY_BYTES_PER_CALL: usize = 1 << 20;
 
-/// The state at the moment when a load is sent. It decides whether the result may be kept.
+/// The state at the moment when a load is sent. It decides whether the result may be cached.
 struct LoadConditions {
     purge_state: PurgeState,
     sent_at: Instant,
-    /// False if this node may not keep entries (K3).
+    /// False if this node may not cache entries (K3).
     serves: bool,
     /// See [`is_asked_by_peers`].
     is_asked: bool,
 }
 
 impl Group {
-    /// Joins or starts the key's load. A load that a node starts while it may not keep entries can be joined only until
-    /// it is sent (K3).
+    /// Joins or starts the key's load. A load started without a lease can be joined only until it is sent (K3).
     pub(super) fn join_or_start_load(
         &self,
         request: &KeyRequest,
@@ -56,14 +54,14 @@ impl Group {
         let now = self.leases.clock().now();
         let policy = state.join_policy(origin, now);
         let lookup_origin = state.lookup_origin(policy == JoinPolicy::Shared, now);
-        // Even a node that may not serve copies calls the loader for one Get at a time: a Get that joins a load before
-        // it is sent gets an answer that is newer than its own call.
+        // Even a node without a lease coalesces loads: a Get that joins a load before it is sent gets a result that is
+        // newer than the Get itself.
         let policy = if rules::joins_loads() { policy } else { JoinPolicy::Exclusive };
         let table = if rules::has_separate_tables() { &self.loads } else { &self.fetches };
         self.join_or_start(table, request, policy, lookup_origin, older)
     }
 
-    /// Starts loading in the background. Soon after a change of the ring, former owners are asked before the loader.
+    /// Starts loading in the background. Soon after a ring change, previous owners are asked before the loader.
     pub(super) fn spawn_loads(self: &Arc<Self>, misses: Vec<Miss>) {
         if !misses.is_empty() {
             let group = self.clone();
@@ -138,7 +136,7 @@ impl Group {
         let answers: Vec<_> =
             answers.unwrap_or_else(|error| misses.iter().map(|_| Err(error.clone())).collect());
         answers.iter().for_each(|answer| span.note_result(answer));
-        // Before the Gets are answered, so that it lies within their spans.
+        // Ended before the Gets are answered, so that it nests within their spans.
         drop(span);
         for ((miss, sent), answer) in misses.into_iter().zip(sent).zip(answers) {
             self.finish_load(miss, took, answer.map(|loaded| (sent, loaded)));
@@ -195,7 +193,7 @@ impl Group {
         self.finish_miss(miss, result);
     }
 
-    /// Notes the state as a load is sent. The generation is read before the view: if a view that forbids keeping
+    /// Records the state as a load is sent. The generation is read before the view: if a view that forbids keeping
     /// entries is adopted in between, either it is seen here, or it has already raised the generation (K1, K3).
     fn load_conditions(&self, request: &KeyRequest) -> LoadConditions {
         let sent_at = self.leases.clock().now();
@@ -209,8 +207,8 @@ impl Group {
         }
     }
 
-    /// Makes an entry of the loaded value, and keeps it in the main cache if that is allowed. Also returns why it
-    /// is not kept.
+    /// Builds an entry from the loaded value, and inserts it into the main cache if allowed. Also returns the reason if
+    /// it is not cached.
     fn keep_loaded(
         &self,
         KeyRequest { key, hash, .. }: &KeyRequest,
@@ -257,12 +255,12 @@ impl Group {
             Some(NotCached::Overtaken)
         };
         let kept = not_kept.is_none();
-        // A source that lags may return something older than the present entry, for instance an earlier value than one
+        // A source that lags may return something older than the current entry, for instance an earlier value than one
         // that was Set since.
         if !kept && !conditions.purge_state.in_lag {
             self.remove_older(key, hash, &entry, conditions.purge_state.generation);
         }
-        // An entry that is kept while this node is cut off must not be copied to other nodes.
+        // An entry cached while this node is partitioned must not be copied to other nodes.
         let keep = kept && self.leases.serves(conditions.sent_at);
         (Answer { entry, source: Source::Loader, keep }, not_kept)
     }

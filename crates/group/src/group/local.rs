@@ -1,4 +1,4 @@
-//! Sets and Removes at this node alone, for Go processes, which call every node themselves.
+//! Node-local Set and Remove, for Go processes, which call every node themselves.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,15 +10,15 @@ use crate::group::{Group, is_mine};
 use crate::peer::PurgeTarget;
 
 impl Group {
-    /// Drops keys at this node, and fences results that are under way: like a Remove, but for one node.
+    /// Purges keys on this node only, including results that are still in flight.
     pub fn remove_here(self: &Arc<Self>, keys: Vec<Key>) {
         self.purge(&PurgeTarget::Keys(keys.into()), self.settings().purge_timeout, None, false);
     }
 
-    /// Stores a value at this node in place of the former one. Returns whether it is kept. `ttl`: the group's ttl
-    /// applies if it is shorter.
+    /// Replaces a value on this node only. Returns whether it is cached. The group's TTL applies if it is shorter than
+    /// `ttl`.
     ///
-    /// A node that does not own the key only drops it: other nodes would not ask this one for it, nor purge it here.
+    /// A node that does not own the key only drops it, because peers would neither fetch nor purge it here.
     pub fn set_here(self: &Arc<Self>, key: &Key, value: Bytes, ttl: Option<Duration>) -> bool {
         let what = PurgeTarget::Keys(Arc::from([key.clone()]));
         let generation = self.purge(&what, self.settings().purge_timeout, None, true);

@@ -1,4 +1,4 @@
-//! Gets of several keys at once: missing keys are loaded or fetched together, and each key has a result of its own.
+//! GetMany: missing keys are loaded or fetched in batches, and each key has its own result.
 
 use std::borrow::Borrow;
 use std::collections::hash_map::Entry as Slot;
@@ -15,14 +15,14 @@ use crate::group::{Answer, FlightResult, GetError, Group, Origin, count_for_answ
 use crate::loader::LoadError;
 use crate::stats::{Count, GetInProgress};
 
-/// Concurrent Gets of one call in a group without a loader.
+/// Concurrent Gets of one call in a key-value group.
 const CONCURRENT_GETS: usize = 64;
 
 /// One key of a GetMany.
 enum BatchKey<'a> {
     /// It was cached, or is invalid.
     Answered(FlightResult),
-    /// A flight is to answer it.
+    /// It needs a load or fetch.
     Missing(GetInProgress<'a>),
     /// The same key comes earlier in the call, at this index.
     Repeated(usize, GetInProgress<'a>),
@@ -38,7 +38,7 @@ impl BatchKey<'_> {
     }
 }
 
-/// For each missing key, all its places in the call.
+/// For each missing key, all its positions in the call.
 fn places_by_flight(keys: &[BatchKey<'_>]) -> Vec<Vec<usize>> {
     let mut places = BTreeMap::<usize, Vec<usize>>::new();
     for (at, key) in keys.iter().enumerate() {
@@ -51,7 +51,7 @@ fn places_by_flight(keys: &[BatchKey<'_>]) -> Vec<Vec<usize>> {
     places.into_values().collect()
 }
 
-/// Discards Gets whose values have no room in the answer: the caller asks for these keys again.
+/// Discards Gets whose values exceed the budget. The caller requests these keys again.
 fn discard_all(keys: Vec<BatchKey<'_>>) {
     for key in keys {
         if let BatchKey::Missing(get) | BatchKey::Repeated(_, get) = key {
@@ -60,7 +60,7 @@ fn discard_all(keys: Vec<BatchKey<'_>>) {
     }
 }
 
-/// The results of the first keys of a call, as far as their values have room.
+/// The results for the leading keys of a call, as many as fit the budget.
 struct FirstResults<R> {
     results: Vec<FlightResult>,
     bytes: usize,
@@ -69,7 +69,7 @@ struct FirstResults<R> {
 }
 
 impl<R: ValueBudget> FirstResults<R> {
-    /// Adds the next result, if it has room or is the first. Returns whether more may follow.
+    /// Adds the next result if it fits or is the first. Returns whether more may follow.
     fn add(&mut self, result: FlightResult) -> bool {
         self.bytes += value_bytes(&result);
         self.is_full = !self.room.holds(self.bytes) && !self.results.is_empty();
@@ -81,10 +81,11 @@ impl<R: ValueBudget> FirstResults<R> {
 }
 
 impl Group {
-    /// Answers several keys by `deadline`, in their order. Each key counts as a Get, and joins or starts a flight like
-    /// one. As in [`Group::get`], keys may be texts. Those before the first miss are not copied.
+    /// Gets several keys by `deadline`, and returns the results in order. Each key counts as a Get and is coalesced
+    /// like one. `keys` is a slice, an array or a `Vec` of [`Key`]s or byte strings. Keys before the first miss are not
+    /// copied.
     ///
-    /// If there is no `room` for all values together, only the first keys have a result. The first key always has one.
+    /// If the values together exceed `budget`, only the leading keys have a result. The first key always has one.
     pub async fn get_many<K: Borrow<[u8]> + Sync>(
         self: &Arc<Self>,
         keys: &[K],
@@ -111,7 +112,7 @@ impl Group {
         }
     }
 
-    /// Answers the `rest` of the keys in a group without a loader, where they share no flights.
+    /// Answers the `rest` of the keys in a key-value group, where they share no flights.
     async fn get_each<K: Borrow<[u8]> + Sync>(
         self: &Arc<Self>,
         mut first: FirstResults<impl ValueBudget>,
@@ -128,7 +129,7 @@ impl Group {
         first.results
     }
 
-    /// Answers the `rest` of the keys in a group with a loader.
+    /// Answers the `rest` of the keys in a read-through group.
     async fn get_together<K: Borrow<[u8]> + Sync>(
         self: &Arc<Self>,
         FirstResults { results, mut room, .. }: FirstResults<impl ValueBudget>,
@@ -142,12 +143,12 @@ impl Group {
         let limit = self.settings().max_key_bytes;
         let keys: Vec<_> = rest.iter().map(|key| key.into_key(limit)).collect();
         for key in keys.iter().flatten() {
-            // Only the first of these calls can wait: afterwards the grants are there, or are no longer waited for.
+            // Only the first of these calls can wait: after it, the lease has arrived or the wait has timed out.
             self.wait_for_new_leases(key, origin, deadline).await;
         }
         let (mut batch_keys, mut misses) = self.look_up_all(results, keys, origin);
         let mut batch = Batch::new(batch_keys.iter().map(BatchKey::bytes).collect(), &mut room);
-        // If the cached values already fill the room, the keys behind them are not loaded.
+        // If the cached values already exhaust the budget, the keys after them are not loaded.
         discard_all(batch_keys.split_off(batch.len()));
         misses.truncate(batch_keys.iter().filter(|key| matches!(key, BatchKey::Missing(_))).count());
         let late = deadline <= Instant::now();
@@ -173,8 +174,11 @@ impl Group {
         results
     }
 
-    /// Answers keys as [`Group::cached`] does, up to the first one that is no plain hit. `see` returns whether to
-    /// continue. Call [`Group::get_many`] for the remaining keys; if none remain, this was the whole GetMany.
+    /// Looks up keys like [`Group::cached`], and passes each hit to `see`, which returns whether to continue. Stops at
+    /// the first key that is not a fast-path hit. Call [`Group::get_many`] for the remaining keys; if none remain, this
+    /// call counts as the GetMany.
+    ///
+    /// `keys` is a slice of keys or an iterator of byte slices. A slice is faster, because its entries are prefetched.
     pub fn cached_first(&self, keys: &[impl Borrow<[u8]>], origin: Origin, see: impl FnMut(Answer) -> bool) {
         if self.see_first_hits(keys, origin, see) == keys.len() && origin == Origin::Client {
             self.counters.add(Count::GetManys);
@@ -239,7 +243,7 @@ impl Group {
         (batch_keys, misses)
     }
 
-    /// The result of a key that the call names a second time: it counts as joined.
+    /// The result for a repeated key in the call, which counts as joined.
     fn repeat_result(&self, first: &FlightResult, get: GetInProgress<'_>) -> FlightResult {
         let end = match first {
             Err(GetError::NotReady) => Count::NotReady,

@@ -1,4 +1,4 @@
-//! Misses: each missing key joins its flight or starts one.
+//! Cache misses: each missing key joins its flight or starts one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::group::{FlightResult, GetError, Group, MAX_FLIGHTS, Origin};
 use crate::loader::LoadError;
 use crate::stats::Count;
 
-/// When a caller may retry that was refused because of too many flights.
+/// The retry delay for callers that were rejected because of too many flights.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// A key that a Get asks for, and the state of its purges at that moment.
@@ -42,7 +42,7 @@ pub(super) fn flights(misses: &[Miss]) -> impl ExactSizeIterator<Item = &FlightL
 }
 
 impl Group {
-    /// Notes the state of the keys' purges for flights that start now.
+    /// Records the state of the keys' purges for flights that start now.
     pub(super) fn key_requests(&self, keys: impl IntoIterator<Item = Key>) -> Vec<KeyRequest> {
         let now = self.leases.clock().now();
         let request = |key: Key| {
@@ -52,8 +52,8 @@ impl Group {
         keys.into_iter().map(request).collect()
     }
 
-    /// Joins the key's flight or starts one. `older`: for a refresh, when the load of the present entry started; only a
-    /// newer entry answers the flight at once.
+    /// Joins the key's flight or starts one. `older`: for a refresh, when the load of the current entry started; only a
+    /// newer entry answers the flight immediately.
     pub(super) fn join_or_start(
         &self,
         flights: &Arc<Flights<FlightResult>>,

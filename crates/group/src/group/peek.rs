@@ -1,4 +1,4 @@
-//! Peeks: soon after a change of the ring, a key's former owners are asked for their copy before the loader is called.
+//! Peeks: shortly after a ring change, a key's previous owners are asked for their copy before the loader is called.
 
 use std::collections::BTreeMap;
 use std::iter;
@@ -18,20 +18,20 @@ use crate::rules;
 use crate::stats::Count;
 use crate::view::View;
 
-/// The longest time that peeks may delay a load: as long as an owner may stay silent before it counts as unreachable.
+/// The longest that peeks may delay a load: the time after which an unresponsive owner counts as unreachable.
 const MAX_PEEK_TIME: Duration = Duration::from_millis(50);
 
 /// Keys in one call.
 const KEYS_PER_CALL: usize = 128;
 
-/// Concurrent calls to one former owner: enough for all keys of a GetMany, because all calls share the time of one.
+/// Concurrent calls to one previous owner: enough for all keys of a GetMany, because all calls share the time of one.
 /// Each answer has at most 256 KiB.
 const CONCURRENT_CALLS: usize = 8;
 
-/// A miss whose key former owners may hold.
+/// A miss whose key previous owners may hold.
 struct PendingPeek {
     miss: Miss,
-    /// The key's former owners that were not asked yet, the latest one last.
+    /// The key's previous owners that were not asked yet, the latest one last.
     owners: Vec<Member>,
     /// True once an owner was asked.
     was_asked: bool,
@@ -44,11 +44,11 @@ struct PeekContext {
 }
 
 impl Group {
-    /// Answers misses with entries of former owners, which are kept here as if they were loaded. Returns the misses for
-    /// which the loader has to be called.
+    /// Resolves misses with entries from previous owners, which are cached as if they had been loaded. Returns the
+    /// misses that still need the loader.
     ///
-    /// A peek counts as a fetch. So none is made inside the key's window, because its result could be neither kept nor
-    /// shared (K2), nor without grants (K3).
+    /// A peek counts as a fetch, so there is none within the key's window, where its result could be neither cached nor
+    /// shared (K2), and none without a lease (K3).
     pub(super) async fn peek(&self, misses: Vec<Miss>) -> Vec<Miss> {
         let (mut peeks, mut unanswered, context) = self.plan_peeks(misses);
         while !peeks.is_empty() {
@@ -80,7 +80,7 @@ impl Group {
         unanswered
     }
 
-    /// Splits the misses into those whose keys former owners may hold and those that need the loader.
+    /// Splits the misses into those whose keys previous owners may hold and those that need the loader.
     fn plan_peeks(&self, misses: Vec<Miss>) -> (Vec<PendingPeek>, Vec<Miss>, PeekContext) {
         let now = self.leases.clock().now();
         let state = self.state.load();
@@ -122,7 +122,7 @@ impl Group {
         stream::iter(calls).buffer_unordered(CONCURRENT_CALLS).concat().await
     }
 
-    /// Peeks for the keys of one call, and calls again as long as the answer had no room for all of them.
+    /// Peeks for one batch of keys, and repeats the call for those that did not fit into the response.
     async fn peek_keys(
         &self,
         owner: &Member,
@@ -153,7 +153,7 @@ impl Group {
         missing
     }
 
-    /// Calls a former owner. It returns entries for the first keys.
+    /// Calls a previous owner. It returns entries for the first keys.
     async fn request_entries(
         &self,
         owner: &Member,
@@ -170,7 +170,7 @@ impl Group {
         Ok(self.peers.ask(owner, call).await?.answer)
     }
 
-    /// Answers a miss with the entry that was found, and keeps the entry if the key was not purged since the flight
+    /// Answers a miss with the entry that was found, and caches the entry if the key was not purged since the flight
     /// started (K1). Returns the peek if there is no usable entry.
     fn finish_peek(&self, peek: PendingPeek, entry: Option<Entry>) -> Option<PendingPeek> {
         let now = self.leases.clock().now();

@@ -1,4 +1,4 @@
-//! Remembers which former owners do not answer peeks, so that they are not asked for a while.
+//! A failure detector for peeks: previous owners that do not respond are skipped for a while.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use crate::peer::PeerError;
 /// peer would slow every load down.
 const MEMORY: Duration = Duration::from_secs(1);
 
-/// The last observation of each peer. There are at most as many as members of the former rings.
+/// The last observation of each peer. There are at most as many as members of the previous rings.
 #[derive(Debug, Default)]
 pub(super) struct PeerHealth(Mutex<Vec<Observation>>);
 
 #[derive(Debug)]
 struct Observation {
     peer: String,
-    /// True if the peer answered; false if it was silent.
+    /// True if the peer responded.
     is_alive: bool,
     at: Instant,
 }
 
 impl PeerHealth {
-    /// False if the peer was silent less than a second ago.
+    /// False if the peer failed to respond within the last second.
     pub(super) fn may_ask(&self, peer: &str, now: Instant) -> bool {
         let silent = |seen: &Observation| seen.peer == peer && !seen.is_alive && now < after(seen.at, MEMORY);
         !self.0.lock().iter().any(silent)
@@ -33,8 +33,8 @@ impl PeerHealth {
 
     /// Records the result of a peek.
     pub(super) fn record<T>(&self, peer: &str, result: &Result<T, PeerError>, now: Instant) {
-        // A refusal counts as an answer: it comes at once, and a moment later the peer may serve copies. If no process
-        // accepts the connection, the peer is gone.
+        // A rejection counts as a response: it is immediate, and the peer may be able to serve a moment later. If the
+        // connection is refused, the peer is gone.
         let is_alive = matches!(result, Ok(_) | Err(PeerError::Refused(_)));
         let mut observations = self.0.lock();
         observations.retain(|seen| now < after(seen.at, MEMORY));
@@ -78,7 +78,7 @@ mod tests {
         assert!(health.may_ask("a", now + MEMORY), "the answer to an earlier peek");
     }
 
-    /// Fails if a refusal counts as silence.
+    /// Fails if a rejection marks the peer as unresponsive.
     #[test]
     fn a_peer_that_refuses_is_alive() {
         let (health, now) = (PeerHealth::default(), Instant::now());

@@ -1,4 +1,4 @@
-//! A purge at one node: it raises generations, drops copies, opens windows and forgets flights.
+//! The per-node step of an invalidation: increments generations, drops copies, opens windows and detaches flights.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,11 @@ use crate::rules;
 use crate::stats::Count;
 
 impl Group {
-    /// Drops keys at this node and opens their windows, for a purge of this or another node (K1, K2).
+    /// Drops keys on this node and opens their windows, for a purge of this or another node (K1, K2).
     ///
     /// Returns the key's new generation, for [`Group::store`], if a single key was purged. Returns 0 for several keys,
-    /// and if an earlier purge of the key has stated a higher version: then a value of this version must not be stored.
+    /// and if an earlier purge of the key has specified a higher version: then a value of this version must not be
+    /// stored.
     ///
     /// `store_follows`: the purge belongs to a Set.
     pub fn purge(
@@ -95,7 +96,7 @@ impl Group {
     }
 
     /// The mistake that [`rules::raises_generation_first`] prevents, for the simulation: a result that arrives between
-    /// the drop and the late raise is kept.
+    /// the drop and the late raise is cached.
     fn raise_generation_late(self: &Arc<Self>, key: &Key, now: Instant, effect: PurgeEffect) -> Generation {
         let (group, key) = (self.clone(), key.clone());
         tokio::spawn(async move {
@@ -115,14 +116,14 @@ impl Group {
         self.counters.add(Count::Flushes);
     }
 
-    /// Stores a value that a client Set in the main cache. Returns false if the key was purged since `generation`: then
-    /// a later Remove or Set counts.
+    /// Stores the value of a client's Set in the main cache. Returns false if the key has been purged since
+    /// `generation`, in which case the later Remove or Set wins.
     ///
-    /// Earlier loads are fenced. If this node has no grants or is joining, it keeps nothing. That is no failure,
-    /// because the source has the value.
+    /// Earlier loads can no longer be cached. A node that has no lease or is joining stores nothing, which is not an
+    /// error, because the source has the value.
     ///
     /// # Errors
-    /// If it is unknown whether the key was purged since.
+    /// If it is unknown whether the key has been purged since.
     pub fn store(&self, key: &Key, entry: &Entry, generation: u64) -> Result<bool, TooManyChanges> {
         let hash = self.hasher.hash_one(key);
         let now = self.leases.clock().now();
@@ -133,7 +134,7 @@ impl Group {
             return Ok(true);
         };
         let put = || {
-            // The present entry is dropped in any case, because it is older.
+            // The current entry is dropped in any case, because it is older.
             let present = self.state.load();
             present.caches.remove(key.as_bytes());
             if present.serves(now) && Arc::ptr_eq(&present.caches, &state.caches) {

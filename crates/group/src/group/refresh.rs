@@ -1,8 +1,8 @@
-//! Refreshes cached entries in the background: from the source if this node owns the key, else from the owner.
+//! Refreshes cached entries in the background: from the source if this node owns the key, otherwise from the owner.
 //!
-//! Each entry has one refresh at a time. From the source it is the key's ordinary load, with the same fence, and Gets
-//! may join it. From the owner it is a separate fetch that asks only the owner: a node that does not own the key never
-//! calls the loader for a refresh, not even if the owner is gone.
+//! Each entry has at most one refresh at a time. A refresh from the source is an ordinary load, with the same
+//! generation check, and Gets may join it. A refresh from the owner is a separate fetch without fallback: a node never
+//! calls the loader to refresh a key that it does not own, even if the owner is gone.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,14 +19,14 @@ use crate::group::state::State;
 use crate::group::{FlightResult, Group, Origin, Source, is_mine};
 use crate::stats::Count;
 
-/// Concurrent refreshes of one group at this node: half of the calls that a loader allows by default, so that loads for
-/// which callers wait have room.
+/// The limit on concurrent refreshes per group and node: half of a loader's default concurrency, which leaves capacity
+/// for loads that callers are waiting for.
 pub(super) const MAX_REFRESHES: usize = 32;
 
-/// The pause after a refresh from the source that failed or found no permit.
+/// The delay after a refresh from the source that failed or found no permit.
 const SOURCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The pause before the owner is asked again if it had nothing newer. It is short, because asking costs no load.
+/// The delay before the owner is asked again if it had nothing newer. It is short, because asking costs no load.
 const OWNER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Group {
@@ -59,7 +59,7 @@ impl Group {
         tokio::spawn(async move {
             let result = waiter.wait(after(Instant::now(), time)).await;
             let failed = match &result {
-                // A stale answer of the owner is no failure: the owner is refreshing the entry itself.
+                // A stale answer of the owner is not a failure: the owner is refreshing the entry itself.
                 Ok(Ok(answer)) => mine && answer.source == Source::Stale,
                 Ok(Err(_)) | Err(_) => true,
             };
@@ -93,7 +93,7 @@ impl Group {
         let older = Some(found.entry.freshness.loaded().instant());
         if mine {
             let (waiter, miss) = self.join_or_start_load(&request, &state, Origin::Client, older).ok()?;
-            // Former owners are not asked, because their copies may be older than this node's own.
+            // Previous owners are not asked, because their copies may be older than this node's own.
             miss.into_iter().for_each(|miss| spawn_flights(self.clone().load(vec![miss])));
             return Some(waiter);
         }

@@ -1,7 +1,7 @@
-//! Remove: purges keys at every node, and succeeds only when no node can serve an old copy any more (R1 to R5).
+//! Invalidation: Remove purges keys on every node, and succeeds only when no node can serve an old copy (R1 to R5).
 //!
-//! Usually all members acknowledge within one window, which takes one round trip. Otherwise the unreachable members are
-//! barred, the Remove waits until their grants have run out, and all other members are purged once more.
+//! Normally all members acknowledge within one window, in one round trip. Otherwise the unreachable members are fenced,
+//! the Remove waits for their leases to expire, and all other members are purged again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,8 +31,8 @@ mod round;
 /// deadline.
 const MAX_REMOVES: usize = 1024;
 
-/// The same in a group without a loader, whose applications write far more. With more at a time, nodes that are short
-/// of processor time answer each other so late that they lose their grants.
+/// The same limit for key-value groups, which see far more writes. With more concurrency, CPU-starved nodes respond to
+/// each other so late that they lose their leases.
 const MAX_CHANGES: usize = 256;
 
 /// How many Removes, Sets and Flushes of a group this node coordinates at a time.
@@ -41,14 +41,14 @@ pub(super) fn most_at_a_time(is_key_value: bool) -> usize {
 }
 
 impl Group {
-    /// Purges keys from every node by `deadline`. Values that are loaded later with a lower version of the source than
-    /// `source_version` are not kept.
+    /// Invalidates keys on every node by `deadline`. Values loaded later with a source version below `source_version`
+    /// are not cached.
     ///
-    /// It continues if the caller goes away. Concurrent Removes of a key are never merged, because the source may have
-    /// changed between them.
+    /// The Remove continues if the caller cancels. Concurrent Removes of a key are never merged, because the source may
+    /// have changed between them.
     ///
     /// # Errors
-    /// See [`RemoveError`]: it names every node that may still serve a copy.
+    /// See [`RemoveError`], which lists every node that may still serve a copy.
     pub async fn remove(
         self: &Arc<Self>,
         keys: Vec<Key>,
@@ -62,7 +62,7 @@ impl Group {
         self.run_in_task(self.new_removal(what, source_version, deadline)?).await
     }
 
-    /// Purges all keys of the group from every node; see [`Group::remove`].
+    /// Invalidates all keys of the group on every node; see [`Group::remove`].
     ///
     /// # Errors
     /// See [`RemoveError`].
@@ -73,7 +73,7 @@ impl Group {
         self.run_in_task(self.new_removal(PurgeTarget::Group, None, deadline)?).await
     }
 
-    /// Runs a Remove in a task of its own, so that it continues if the caller goes away.
+    /// Runs a Remove in a task of its own, so that it continues if the caller cancels.
     async fn run_in_task(self: &Arc<Self>, mut removal: Removal) -> Result<(), RemoveError> {
         let group = self.clone();
         let task = trace::spawn(async move {
@@ -109,7 +109,7 @@ impl Group {
 }
 
 impl Removal {
-    /// Waits for a permit, runs the Remove, and lifts the bars that it has set.
+    /// Waits for a permit, runs the Remove, and unfences the nodes that it fenced.
     pub(super) async fn coordinate(&mut self) -> Result<(), RemoveError> {
         self.wait_for_permit().await?;
         let result = self.run_everywhere().await;
@@ -117,11 +117,11 @@ impl Removal {
         result.map_err(RemoveError::Partial)
     }
 
-    /// Announces a change of a group without a loader: afterwards every member knows its number, or is barred and has
-    /// lost its grants (W2). Nothing has changed yet. [`Removal::coordinate`] makes the change.
+    /// Announces a write to a key-value group. Afterwards every member either knows its version, or is fenced and has
+    /// lost its lease (W2). Nothing is applied yet: [`Removal::coordinate`] does that.
     ///
-    /// The caller must be waiting for this. If it leaves earlier, and repeats the call at another node, no node makes
-    /// this change any more; if it leaves later, the repeated call gets a higher number.
+    /// The caller must await this. If it cancels earlier and retries on another node, no node applies this write; if it
+    /// cancels later, the retry gets a higher version.
     pub(super) async fn announce(&mut self) -> Result<(), RemoveError> {
         self.wait_for_permit().await?;
         self.restart();
@@ -157,8 +157,8 @@ impl Removal {
         Ok(())
     }
 
-    /// Runs the Remove, and starts again while there is time if its second round fails: a Remove that starts later
-    /// promises no less.
+    /// Runs the Remove, and restarts it while there is time if its second round fails. A Remove that starts later gives
+    /// at least the same guarantee.
     async fn run(&mut self) -> Result<(), Vec<NodeFailure>> {
         loop {
             match self.attempt().await {
@@ -170,11 +170,11 @@ impl Removal {
         }
     }
 
-    /// Succeeds if all members acknowledge the first round (R1). Otherwise it bars the missing ones, waits until their
-    /// grants have run out (R2), and purges all other members once more (R3).
+    /// Succeeds if all members acknowledge the first round (R1). Otherwise fences the missing ones, waits for their
+    /// leases to expire (R2), and purges all other members again (R3).
     ///
-    /// A change of a group without a loader is made in the second round, so it always needs that. The first attempt
-    /// goes on from the announcement, and from the bars that it has set.
+    /// A write to a key-value group is applied in the second round, so it always needs one. Its first attempt continues
+    /// from the announcement and the fences that the announcement set.
     async fn attempt(&mut self) -> Result<(), AttemptError> {
         let first = match self.announced.take() {
             Some(announced) => announced,
@@ -201,7 +201,7 @@ impl Removal {
             self.check_leases().await?;
             self.store_at_holders(&unreachable).await?;
             let second = self.round(2, &unreachable).await;
-            // A node that acknowledges the second round is no longer barred (R4).
+            // A node that acknowledges the second round is no longer fenced (R4).
             let acknowledged: Vec<String> = unreachable.intersection(&second.acknowledged).cloned().collect();
             unreachable.retain(|node| !second.acknowledged.contains(node));
             self.unfence(&acknowledged);
@@ -218,8 +218,8 @@ impl Removal {
                 self.group.counters.add_many(Count::RemovesBarred, u64::from(!unreachable.is_empty()));
                 return Ok(());
             }
-            // Either a grantor has lost its bar, or newer memberships bind. In the second case more grantors are
-            // needed: bar the nodes again.
+            // Either a voter has lost its fence, or newer memberships are in effect. The latter needs more voters, so
+            // fence the nodes again.
             if self.has_blocked(&unreachable) {
                 return Err(AttemptError::Retry(second.failures(&reasons)));
             }
@@ -227,7 +227,7 @@ impl Removal {
         }
     }
 
-    /// Fails if this node may not make a change any more: other changes may have succeeded without it.
+    /// Fails if this node may no longer apply a write, because other writes may have succeeded without it.
     async fn check_leases(&self) -> Result<(), AttemptError> {
         if !self.is_change() {
             return Ok(());
@@ -241,7 +241,7 @@ impl Removal {
     }
 }
 
-/// A Remove whose caller has left before it was complete lifts its bars, too.
+/// A Remove that is cancelled also unfences the nodes that it fenced.
 impl Drop for Removal {
     fn drop(&mut self) {
         if Handle::try_current().is_ok() {

@@ -1,4 +1,4 @@
-//! Lists and counts the keys of a group without a loader.
+//! Lists and counts the keys of a key-value group.
 
 use std::collections::BinaryHeap;
 use std::future::ready;
@@ -17,12 +17,12 @@ use crate::simulation::WORKS_ASIDE;
 /// The values that are read at the same time while keys are counted may have this size together.
 const COUNTING_BYTES: usize = 8 << 20;
 
-/// Most keys that are read at the same time for that.
+/// The maximum number of keys that are read at the same time for that.
 const COUNTING_KEYS: usize = 32;
 
 impl Group {
-    /// How many of these keys have a value; `None` if the group has a loader, whose keys nodes do not know. A key whose
-    /// holders have not answered by `deadline` is not counted. These reads are no Gets in the statistics.
+    /// How many of these keys have a value; `None` in a read-through group, where nodes do not know all keys. A key
+    /// whose replicas have not responded by `deadline` is not counted. These reads do not count as Gets.
     pub async fn count_present(&self, keys: Vec<Key>, deadline: Instant) -> Option<usize> {
         let whole = self.whole.as_ref()?;
         let (held, others): (Vec<Key>, Vec<Key>) =
@@ -39,11 +39,11 @@ impl Group {
         Some(answers.fold(held.len(), |count, is_present| ready(count + usize::from(is_present))).await)
     }
 
-    /// At most `limit` keys that `is_wanted` accepts, in the order of their hashes, beginning with the hash `from`. The
-    /// order is the same at every node, and does not change, so that a list can be continued anywhere.
-    /// Each wanted key begins with one of the `prefixes`, so that other nodes need not send the rest.
+    /// Lists up to `limit` keys that `is_wanted` accepts, in hash order, starting at the hash `from`. The order is
+    /// stable and the same on every node, so a scan can resume on any node. Every wanted key must start with one of
+    /// `prefixes`, which lets peers filter before sending.
     ///
-    /// `None` if this node cannot learn of all keys now, or if the group has a loader.
+    /// Returns `None` in a read-through group, or if this node cannot currently list all keys.
     pub async fn keys(
         self: &Arc<Self>,
         from: u64,
@@ -57,7 +57,7 @@ impl Group {
         }
     }
 
-    /// The same for the keys at this node. Visits all entries on a thread that may block, while Gets continue.
+    /// Like [`Group::keys`], for this node's keys. Scans all entries on a blocking thread, while Gets continue.
     pub(super) async fn own_keys(
         self: &Arc<Self>,
         from: u64,

@@ -1,4 +1,4 @@
-//! Checks a whole group under many orders of tasks: no Get after a purge returns what was loaded before it.
+//! Explores task schedules of a complete group to check that no Get after a purge returns a value loaded before it.
 
 use std::mem::ManuallyDrop;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use crate::clock::Clock;
 use crate::loader::{FnLoader, Loaded};
 use crate::peer::PurgeTarget;
 
-/// Random orders per test.
+/// Random schedules per test.
 const SCHEDULES: usize = 1_000;
 
-/// Orders with few pre-emptions, in which one thread runs far while another one stands still: a flush needs them
+/// Schedules with few preemptions, in which one thread runs far while another one stands still: a flush needs them
 /// between its steps.
 const FEW: usize = 1_000;
 
-/// The number of pre-emptions in such an order, plus one.
+/// The number of preemptions in such a schedule, plus one.
 const DEPTH: usize = 3;
 
 type Part = Box<dyn FnOnce(&World) + Send>;
@@ -65,7 +65,7 @@ impl World {
         assert!(value >= floor, "{value} is answered after the purge of change {floor}");
     }
 
-    /// A Get whose caller goes away, perhaps before anything is sent.
+    /// A Get whose caller cancels, perhaps before anything is sent.
     fn leave(&self) {
         let pending = self.group.join_flights([key()], Origin::Client);
         thread::yield_now();
@@ -95,8 +95,8 @@ impl World {
     }
 }
 
-/// Grants that never run out, because their clock stands still. Whenever it is read, other threads may run first, also
-/// inside the fence.
+/// A lease that never expires, because its clock is stopped. Every clock read lets other threads run, even under the
+/// generation lock.
 fn granted() -> Arc<Leases> {
     let epoch = Instant::now();
     let leases = Leases::new(Clock::new(move || {

@@ -1,10 +1,10 @@
-//! Set: purges the key everywhere like a Remove, then stores the value at the key's owner.
+//! Set: invalidates the key everywhere like a Remove, then stores the value on the key's owner.
 //!
-//! If that takes longer than one window, the value is not stored at all: a writer may have changed the source and
-//! removed the key meanwhile, and must not get the old value again.
+//! If that takes longer than one window, the value is not stored: a writer may have updated the source and removed the
+//! key in the meantime, and must not see the old value again.
 //!
-//! The purge at the owner returns the key's new generation. The value is stored only if that is still current: a Remove
-//! or Set that came in between is later, and wins. So a delayed value never replaces the result of a newer purge.
+//! The purge on the owner returns the key's new generation, and the value is stored only if that is still current. An
+//! intervening Remove or Set wins, so a delayed value never overwrites the result of a newer purge.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub enum SetError {
         /// The group's limit.
         limit: usize,
     },
-    /// The value is outdated: a Remove or Set has stated a higher version of the source.
+    /// The value is outdated: a Remove or Set has specified a higher version of the source.
     #[error(
         "version {version} is older than what a Remove or Set of this key has stated; if the source counts anew, remove the key without a version first"
     )]
@@ -57,14 +57,14 @@ pub enum SetError {
 }
 
 impl Group {
-    /// Stores a value in the cache in place of the former one, at all nodes, by `deadline`. `ttl`: the group's ttl
-    /// applies if it is shorter.
+    /// Replaces a cached value on all nodes by `deadline`. The group's TTL applies if it is shorter than `ttl`.
     ///
-    /// The source is not changed: after an eviction a Get loads the key again. If the caller goes away before the
-    /// former value is removed everywhere, this one is not stored: the caller may have Set a newer one at another node.
+    /// The source is not updated, so after an eviction a Get loads the key again. If the caller cancels before the old
+    /// value is invalidated everywhere, the new one is not stored, because the caller may have Set a newer one through
+    /// another node.
     ///
-    /// In a group without a loader its holders have the value when this succeeds, and `source_version` is
-    /// ignored. A Set that fails may still take effect later, unless another Set or Remove of the key is called first.
+    /// In a key-value group, success means that the key's replicas have the value, and `source_version` is ignored. A
+    /// failed Set may still take effect later, unless another Set or Remove of the key is called first.
     ///
     /// # Errors
     /// See [`SetError`].
@@ -102,7 +102,7 @@ impl Group {
         source_version: Option<u64>,
     ) -> Entry {
         let now = self.leases.clock().now();
-        // Without a loader, nothing is loaded when many keys expire together.
+        // No jitter in a key-value group: without a loader, simultaneous expiry causes no stampede.
         let hash = if self.whole.is_some() { 0 } else { self.hasher.hash_one(key) };
         let expires = expiry_time(now, [self.settings().ttl, ttl, None], hash);
         Entry { outcome: Outcome::Value(value), loaded: now, expires, source_version }
@@ -131,9 +131,8 @@ impl Group {
         {
             return Err(SetError::NeverStored { owner: owner.name.clone() });
         }
-        // More than a window has passed since the call, because of a barred node, a wait for a permit or a sleeping
-        // machine. A Remove that was called meanwhile may have purged the key before this Set did, so the value may be
-        // outdated.
+        // More than a window has passed since the call, because of fencing, a wait for a permit or a suspended host. A
+        // Remove called in the meantime may have purged the key before this Set did, so the value may be outdated.
         if self.leases.clock().now() >= after(called, self.settings().purge_timeout) {
             let reason = "this node took longer than the purge timeout; set it again";
             return if removal.has_fenced() { Ok(()) } else { not_stored(view.me(), reason) };
@@ -142,7 +141,7 @@ impl Group {
         let Some(owner) = owner else { return Ok(()) };
         let name = if let Place::Peer(owner) = owner { &owner.name } else { view.me() };
         let Some(generation) = removal.generation_at(name) else {
-            // A barred owner holds no value that could be served.
+            // A fenced owner holds no value that could be served.
             return if removal.has_fenced() { Ok(()) } else { not_stored(name, "it was not purged") };
         };
         // `Group::purge` returns 0 if the version is outdated.

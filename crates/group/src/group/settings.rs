@@ -21,51 +21,51 @@ const REPLICATED_HOT_PERCENT: u32 = 50;
 pub struct Settings {
     /// 1 to 63 of `[A-Za-z0-9._-]`.
     pub name: Arc<str>,
-    /// Other names of the group for clients; any text.
+    /// Other names that clients may use for the group; any string.
     pub aliases: Vec<String>,
     /// Which nodes hold an entry. The mode of a group never changes.
     pub mode: Mode,
-    /// How many nodes hold an entry of an Owned group without a loader. It never changes.
+    /// The replica count of an Owned key-value group. Immutable.
     pub copies: usize,
-    /// Memory for the group's entries at this node, main and hot together. An entry may take an eighth of its cache, or
-    /// half if the limits below allow it.
+    /// The memory budget for the group's entries on this node, main and hot cache together. An entry may take 1/8 of
+    /// its cache, or half if the limits below allow it.
     pub max_bytes: u64,
-    /// Most entries at this node; `None`: only `max_bytes` limits them.
+    /// The maximum number of entries on this node; `None`: only `max_bytes` limits them.
     pub max_keys: Option<u64>,
-    /// Percent of `max_bytes` for copies of keys that other nodes own, 0 to 50; 0: no copies are kept.
+    /// Percent of `max_bytes` for copies of keys that other nodes own, 0 to 50; 0: no copies are cached.
     pub hot_percent: u32,
-    /// How long a value may be used; `None`: it does not expire. Jitter shortens this by up to a tenth, different for
-    /// each key.
+    /// The TTL of values; `None`: they do not expire. Per-key jitter shortens it by up to 10 %.
     pub ttl: Option<Duration>,
-    /// How long "no such key" is kept; `None`: it is not kept.
+    /// The TTL of "no such key" results; `None` disables negative caching.
     pub negative_ttl: Option<Duration>,
-    /// How long an expired value is still answered while the owner refreshes it; zero: not at all.
+    /// How long an expired value is still served while the owner refreshes it; zero disables this.
     pub stale_while_revalidate: Duration,
-    /// How long an expired value is still answered if the loader fails; zero: not at all.
+    /// How long an expired value is still served if the loader fails; zero disables this.
     pub stale_if_error: Duration,
-    /// The last percent of a ttl, 0 to 50, in which a hit at the owner refreshes the entry; 0: no early refresh.
+    /// A hit on the owner within this last percentage of the TTL, 0 to 50, refreshes the entry; 0 disables early
+    /// refresh.
     pub early_refresh_percent: u32,
-    /// How long loaded values are answered but not kept after a purge, and after the process has started: for sources
-    /// that read from replicas.
+    /// The source's replication lag: for this long after a purge or process start, loaded values are served but not
+    /// cached.
     pub source_lag: Duration,
-    /// What happens to a load that was sent if no caller waits for it any more.
+    /// What happens to a running load when its last caller cancels.
     pub abandoned_loads: AbandonedLoads,
     /// The longest allowed key.
     pub max_key_bytes: usize,
-    /// The largest value that is kept.
+    /// The largest value that is cached.
     pub max_value_bytes: usize,
     /// The timeout of a load.
     pub load_timeout: Duration,
     /// How long a purge may take, and how long it keeps a key's window open.
     pub purge_timeout: Duration,
-    /// What a node does while it has no grants.
+    /// What a node does while it has no read lease.
     pub on_quorum_loss: QuorumLoss,
 }
 
 impl Settings {
-    /// Settings with this name and memory, and defaults for the rest: values up to 1 MiB that do not expire, "no such
-    /// key" not kept, no stale answers, no early refresh, a ninth of the memory for hot copies, 5 s for a load, 1 s for
-    /// a purge.
+    /// Settings with this name and memory budget, and defaults for the rest: values up to 1 MiB, no TTL, no negative
+    /// caching, no stale serving, no early refresh, 1/9 of the memory for hot copies, a load timeout of 5 s and a purge
+    /// timeout of 1 s.
     #[must_use]
     pub fn new(name: &str, max_bytes: u64) -> Self {
         Settings {
@@ -139,12 +139,12 @@ impl Settings {
         self.mode == Mode::Replicated
     }
 
-    /// Creates empty caches. `whole`: the group has no loader.
+    /// Creates empty caches.
     pub(super) fn new_caches(&self, whole: bool) -> Caches {
         let hot = match self.mode {
             // Every entry is in main.
             Mode::Replicated if whole => 0,
-            // Most keys belong to other nodes, and copies of them are as useful as entries in main.
+            // The maximum number of keys belong to other nodes, and copies of them are as useful as entries in main.
             Mode::Replicated => REPLICATED_HOT_PERCENT,
             Mode::Owned => self.hot_percent,
         };

@@ -1,6 +1,6 @@
-//! Cached entries that are no plain hits but can still answer: those that are due for a refresh, and stale ones.
+//! Serves entries that the fast path skips: those that are due for a refresh, and stale ones.
 //!
-//! A purge drops stale entries, too (P1).
+//! A purge also drops stale entries (P1).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl State {
         if found.source == Source::Hot { self.caches.hot.as_ref() } else { Some(&self.caches.main) }
     }
 
-    /// The policy for an entry that is kept now. A node that is not asked for the key by others keeps what it loads
+    /// The policy for an entry that is cached now. A node that is not asked for the key by others keeps what it loads
     /// only for a short time, and never uses it as stale.
     pub(super) fn aging_policy(&self, kind: CacheKind, key: &Key) -> AgingPolicy {
         let policy = AgingPolicy {
@@ -105,7 +105,7 @@ impl Group {
             if main && is_mine {
                 self.refresh(key, &found, now);
             } else if let Some(cache) = state.cache_of(&found) {
-                // Another node refreshes this entry. Until it expires, its hits are answered as plain ones.
+                // Another node refreshes this entry. Until it expires, its hits are answered on the fast path.
                 let time_left = found
                     .entry
                     .freshness

@@ -1,4 +1,4 @@
-//! The parts of a group that may change while it serves: view, settings, loader and caches.
+//! The mutable state of a group: view, settings, loader and caches.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -35,17 +35,17 @@ pub(super) struct State {
     pub(super) view: Option<Arc<View>>,
     pub(super) caches: Arc<Caches>,
     pub(super) leases: Arc<Leases>,
-    /// The rings before that of the present view.
+    /// The rings before that of the current view.
     pub(super) former_rings: FormerRings,
-    /// True after the grants have run out, if the copies stay to be served as stale ones. Removes may have missed them.
-    /// False again once there are grants.
+    /// True from lease expiry until the lease is regained, if the entries are retained to be served stale. Removes may
+    /// have missed them.
     pub(super) cut_off: bool,
 }
 
 /// The time at which keys are looked up.
 #[derive(Clone, Copy)]
 pub(super) struct LookupTime {
-    /// `None` in a process that is its own whole cluster: it reads the clock only for entries that expire.
+    /// `None` in a standalone process, which reads the clock only for entries with a TTL.
     now: Option<Timestamp>,
     second: u32,
 }
@@ -60,14 +60,14 @@ impl State {
         self.may_serve_to(Origin::Client, now)
     }
 
-    /// Like [`State::serves`], for Gets of this origin. A node that is cut off serves stale copies only to its own
-    /// clients: a peer that is not cut off would pass them on as fresh.
+    /// Like [`State::serves`], for Gets of this origin. A node that is partitioned serves stale copies only to its own
+    /// clients: a peer that is not partitioned would pass them on as fresh.
     pub(super) fn may_serve_to(&self, origin: Origin, now: Instant) -> bool {
         (self.leases.serves(now) || (origin == Origin::Client && self.serves_stale()))
             && self.view.as_ref().is_some_and(|view| view.may_keep())
     }
 
-    /// Which flights a Get of this origin may join. At a node that is cut off, peers do not join the loads of its
+    /// Which flights a Get of this origin may join. At a node that is partitioned, peers do not join the loads of its
     /// clients, which may be answered with stale copies.
     pub(super) fn join_policy(&self, origin: Origin, now: Instant) -> JoinPolicy {
         if self.may_serve_to(origin, now) { JoinPolicy::Shared } else { JoinPolicy::UntilSent }
@@ -93,7 +93,7 @@ impl State {
             .then(|| LookupTime { now: Some(Timestamp::of(now)), second: self.leases.second(now) })
     }
 
-    /// The key's entry if it is a plain hit, and where it was found. The hot cache answers only clients (K6).
+    /// The key's entry if it is a fast-path hit, and where it was found. The hot cache answers only clients (K6).
     #[inline]
     pub(super) fn look_up(&self, key: &[u8], origin: Origin, at: LookupTime) -> Option<(Hit, Source)> {
         let now = || at.now.unwrap_or_else(|| Timestamp::of(self.leases.clock().now()));
@@ -107,9 +107,9 @@ impl State {
 }
 
 impl Group {
-    /// Puts a view in force. Ignores one that is older than the present view.
+    /// Adopts a view, unless it is older than the current one.
     ///
-    /// If this node is Joining or no member in the new view, it drops all its copies (G2).
+    /// If this node is Joining or not a member in the new view, it drops all its copies (G2).
     pub fn adopt(self: &Arc<Self>, view: Arc<View>) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
@@ -138,11 +138,10 @@ impl Group {
         self.adopted.send_replace(version);
     }
 
-    /// Waits briefly for grants under a new view, if this node would have to load the key without them. Returns true if
-    /// they have arrived.
+    /// Waits briefly for the lease after a view change, if this node would otherwise have to load the key without one.
+    /// Returns true if the lease has arrived.
     ///
-    /// This has the same effect as a later call of the Get: all lookups come after the wait, and read the clock then
-    /// (G1).
+    /// This is equivalent to the Get starting later: all lookups happen after the wait, and read the clock then (G1).
     pub(super) async fn wait_for_new_leases(&self, key: &Key, origin: Origin, deadline: Instant) -> bool {
         let would_load = || {
             let state = self.state.load();
@@ -152,18 +151,18 @@ impl Group {
         self.leases.are_awaited() && would_load() && self.leases.wait_after_change(deadline).await
     }
 
-    /// True while this node is cut off and answers its own clients with stale copies, which Removes may have missed.
+    /// True while this node has no lease and serves its own clients stale copies, which Removes may have missed.
     #[must_use]
     pub fn serves_stale(&self) -> bool {
         let state = self.state.load();
         state.serves_stale() && state.view().is_some_and(View::may_keep)
     }
 
-    /// Drops all copies because the grants have run out, and fences loads that are under way (K5). A group that serves
-    /// stale copies while it is cut off keeps them until it [regains](Group::regain) grants.
+    /// Drops all copies and invalidates running loads because the lease has expired (K5). A group that serves stale
+    /// copies on quorum loss retains them until it [regains](Group::regain) the lease.
     ///
-    /// In a group without a loader the entries exist nowhere else. So they stay, but answer no Get until it is certain
-    /// that none is missing (W5). `distrust`: this node cannot tell when its grants ended.
+    /// A key-value group retains its entries because they exist nowhere else, but serves no Get until it is in sync
+    /// again (W5). `distrust`: this node cannot tell when its lease ended.
     pub(crate) fn on_lease_expiry(&self, distrust: bool) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
@@ -184,15 +183,15 @@ impl Group {
         self.notify_listeners(&PurgeTarget::Group, Duration::ZERO);
     }
 
-    /// Ends the service of stale copies, just before new grants count: drops them, and fences loads that began
-    /// meanwhile (K5, P2). The setting may have changed since, which makes no difference.
+    /// Stops serving stale copies just before a new lease takes effect: drops them, and invalidates loads that started
+    /// in the meantime (K5, P2). This applies even if the setting has changed since.
     pub(crate) fn regain(&self) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
         if !state.cut_off {
             return;
         }
-        // This comes first, so that nothing is kept in between.
+        // This comes first, so that nothing is cached in between.
         self.replace(state, |state| State { cut_off: false, ..state });
         if self.whole.is_none() && rules::regain_drops_copies() {
             self.drop_everything(Generations::raise_all);
@@ -200,7 +199,7 @@ impl Group {
         }
     }
 
-    /// Drops all entries. The generations are raised first: then no older result can be kept, and whatever is kept
+    /// Drops all entries. The generations are raised first: then no older result can be cached, and whatever is cached
     /// after the caches are replaced is newer. The caller holds `update_lock`.
     pub(super) fn drop_everything(&self, raise: impl FnOnce(&Generations)) {
         raise(&self.generations);
@@ -211,12 +210,12 @@ impl Group {
         self.fetches.forget_all();
     }
 
-    /// Changes the settings and the loader. The next Get and the next load use them. The group's name and mode stay.
+    /// Replaces the settings and the loader, effective from the next Get and load. The group's name and mode do not
+    /// change.
     ///
-    /// Entries stay and keep their expiry, unless the budget changes or the cache is too small for the values that are
-    /// allowed now. Then the group starts with empty caches: a cache cannot be resized, and copying its entries to a
-    /// new one would take both budgets at once. A group without a loader does copy them, because they exist nowhere
-    /// else.
+    /// Entries are retained with their expiry, unless the budget changes or the cache is too small for the new value
+    /// limit. The group then starts with empty caches: a cache cannot be resized, and copying its entries would need
+    /// both budgets at the same time. A key-value group does copy them, because they exist nowhere else.
     pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
@@ -238,8 +237,8 @@ impl Group {
         self.replace(state, |state| State { named, settings, loader, caches, ..state });
     }
 
-    /// Empties a group that was removed from the configuration, and keeps nothing from then on. Its memory is freed at
-    /// once, although a call that hangs may hold the group itself for long.
+    /// Empties a group that was removed from the configuration, and stops caching. Its memory is freed immediately,
+    /// even if a stuck call keeps the group itself alive.
     pub(crate) fn retire(&self) {
         let _guard = self.update_lock.lock();
         *self.take_over.lock() = None;
@@ -249,7 +248,7 @@ impl Group {
         self.drop_everything(Generations::raise_all);
     }
 
-    /// Replaces the state. Freeing a full cache takes long, so a thread that may block does it if there is a runtime.
+    /// Replaces the state. Freeing a full cache is slow, so it runs on a blocking thread if there is a runtime.
     fn replace(&self, former: Arc<State>, change: impl FnOnce(State) -> State) {
         let new = change(State::clone(&former));
         let replaces_caches = !Arc::ptr_eq(&former.caches, &new.caches);

@@ -1,9 +1,9 @@
-//! Take-overs: after a change of the ring this node copies the entries that it owns now from their former owners, the
-//! most recently used ones first.
+//! Handoff: after a ring change, this node copies the entries that it now owns from their previous owners, most
+//! recently used first.
 //!
-//! This node pulls the entries. If others pushed them, a purge could overtake a value on its way. Pulled entries have a
-//! fence like fetched ones: they are kept only if no purge came since they were requested (K1), and not inside a window
-//! (K2).
+//! The new owner pulls, because a pushed value could be overtaken by a purge in transit. Pulled entries are checked
+//! like fetched ones: they are cached only if no purge has happened since they were requested (K1), and never within a
+//! window (K2).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -26,14 +26,14 @@ use crate::rules;
 use crate::stats::Count;
 use crate::view::View;
 
-/// Most keys in the list of one member; it also holds at most 4 MiB of keys. Keys beyond that are peeked when they are
-/// requested.
+/// The maximum number of keys in the list of one member; it also holds at most 4 MiB of keys. Keys beyond that are
+/// peeked when they are requested.
 const MAX_KEYS: usize = 200_000;
 
 /// Keys in one call.
 const KEYS_PER_CALL: usize = 256;
 
-/// Concurrent calls to one member. With busy processors answers take long, and a member that leaves has little time.
+/// Concurrent calls to one member. Responses are slow when CPUs are busy, and a departing member has little time.
 const CONCURRENT_CALLS: usize = 4;
 
 /// Bytes of values per second for one group: a quarter of a gigabit link, which leaves the rest to Gets.
@@ -45,7 +45,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a member may take to answer one call.
 const PULL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause between tries, while this node or the member may not serve copies yet, or the member has not adopted the
+/// The delay between tries, while this node or the member may not serve copies yet, or the member has not adopted the
 /// new view.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -53,7 +53,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// member is gone.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The running take-over. The next one replaces it, and it ends with its group.
+/// The running handoff. The next one replaces it, and it ends with its group.
 pub(super) type TakeOverTask = Mutex<Option<AbortOnDropHandle<()>>>;
 
 /// The outcome of one call.
@@ -73,19 +73,19 @@ struct PullRequest {
     purge_states: Vec<(u64, PurgeState)>,
 }
 
-/// How a take-over continues.
+/// How a handoff continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum NextStep {
-    /// With the next keys of this holder.
+    /// With the next keys of this previous owner.
     NextKeys,
-    /// With the next holder, because this one has no more keys or does not answer.
+    /// With the next previous owner, because this one has no more keys or does not respond.
     NextHolder,
-    /// The take-over ends.
+    /// The handoff ends.
     Stop,
 }
 
 impl Group {
-    /// Starts to take over the keys that this node owns by the present view. Ends the take-over for the previous view.
+    /// Starts the handoff for the current view, and cancels the one for the previous view.
     pub(super) fn start_take_over(self: &Arc<Self>) {
         let state = self.state.load();
         let owner = state.view().filter(|view| view.my_state() == Some(State::Active));
@@ -97,8 +97,8 @@ impl Group {
         *self.take_over.lock() = task;
     }
 
-    /// True while this node takes over entries, which takes a minute at most. The entries of a group without a
-    /// loader are all copied, however long that takes.
+    /// True during a handoff to this node, which takes at most a minute. A key-value group copies all its entries,
+    /// however long that takes.
     #[must_use]
     pub fn is_taking_over(&self) -> bool {
         self.waiting_for().is_some()
@@ -106,7 +106,7 @@ impl Group {
             || self.take_over.lock().as_ref().is_some_and(|task| !task.is_finished())
     }
 
-    /// Lists the keys in `holder`'s main cache that this node owns.
+    /// Lists the keys in `donor`'s main cache that this node owns.
     async fn list_keys(&self, holder: &str) -> Result<Vec<Key>, PullOutcome> {
         let (view, serves) = self.view_and_serves().ok_or(PullOutcome::NoMember)?;
         let member = view.member(holder).ok_or(PullOutcome::NoMember)?;
@@ -121,13 +121,13 @@ impl Group {
                 self.counters.add_many(Count::Offered, listed.answer.len() as u64);
                 Ok(listed.answer)
             }
-            // The holder has an older view, by which this node does not own the keys yet.
+            // The previous owner has an older view, in which this node does not own the keys yet.
             Ok(_) => Err(PullOutcome::Later),
             Err(error) => Err(self.retry_later(holder, &error)),
         }
     }
 
-    /// Copies the first entries of `keys` from `holder`, as many as one call may return.
+    /// Copies as many leading entries of `keys` from `donor` as fit into one response.
     async fn pull(&self, holder: &str, keys: &[Key]) -> PullOutcome {
         let keys = &keys[..keys.len().min(KEYS_PER_CALL)];
         let now = self.leases.clock().now();
@@ -166,7 +166,7 @@ impl Group {
         }
     }
 
-    /// The present view, and whether this node may serve copies under it.
+    /// The current view, and whether this node may serve copies under it.
     fn view_and_serves(&self) -> Option<(Arc<View>, bool)> {
         let state = self.state.load();
         let serves = state.serves(self.leases.clock().now());
@@ -195,7 +195,7 @@ impl Group {
         (0..keys.len()).filter(is_useful).collect()
     }
 
-    /// Keeps the entries of an answer. Returns the bytes of their values, and how many entries were kept.
+    /// Caches the entries of an answer. Returns the bytes of their values, and how many entries were kept.
     fn keep_all(&self, pull: &PullRequest, entries: Vec<Option<Entry>>) -> (u64, u64) {
         let (mut bytes, mut taken) = (0, 0);
         for ((key, (hash, purge_state)), entry) in pull.keys.iter().zip(&pull.purge_states).zip(entries) {
@@ -203,7 +203,7 @@ impl Group {
             bytes += entry.value_bytes() as u64;
             let is_useful = self.fits(entry.value_bytes()) && !entry.is_expired(self.leases.clock().now());
             let has_room = !self.state.load().caches.main.is_nearly_full();
-            // A load or Set in the meantime is newer, even if its entry was not kept.
+            // A load or Set in the meantime is newer, even if its entry was not cached.
             let absent = || {
                 let now = self.leases.clock().now();
                 let present = self.state.load().caches.main.peek(key.as_bytes(), now);
@@ -226,7 +226,7 @@ impl Group {
     }
 }
 
-/// Takes entries over from one holder after the other, because the lists of all holders together would be too large.
+/// Pulls from one previous owner at a time, because all their key lists together would be too large.
 async fn take_over(group: &Weak<Group>, holders: &[String]) {
     let (began, taken) = (Instant::now(), AtomicU64::new(0));
     let all = async {
@@ -236,7 +236,7 @@ async fn take_over(group: &Weak<Group>, holders: &[String]) {
             }
         }
     };
-    // Entries are useless once the former ring is forgotten.
+    // Entries are useless once the previous ring is forgotten.
     let in_time = timeout(FORMER_RING_LIFETIME, all).await.is_ok();
     let (taken, seconds) = (taken.into_inner(), began.elapsed().as_secs_f64());
     if let Some(group) = group.upgrade().filter(|_| taken > 0) {
@@ -294,7 +294,7 @@ async fn pull_batch(group: &Weak<Group>, holder: &str, mut keys: &[Key], taken: 
     NextStep::NextKeys
 }
 
-/// True inside the key's window: then nothing may be taken over (K2).
+/// True within the key's window, when it must not be handed off (K2).
 fn is_fenced(purge_state: &PurgeState) -> bool {
     !rules::may_peek(purge_state.in_window)
 }

@@ -1,5 +1,5 @@
-//! Compares caches and fence with a model: a map of the expected entries, and for each running load whether its key was
-//! purged.
+//! Checks the caches and the generation check against a model: a map of the expected entries, and for each running load
+//! whether its key was purged.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -42,7 +42,7 @@ struct RunningLoad {
     key: u8,
     purge_state: PurgeState,
     value: u32,
-    /// True if the key was purged since: the result must not be kept.
+    /// True if the key was purged since: the result must not be cached.
     overtaken: bool,
 }
 
@@ -214,7 +214,7 @@ async fn a_time_that_the_clock_cannot_count_is_no_limit() {
     let in_a_second = Instant::now() + Duration::from_secs(1);
     assert!(group.get(key(0), Origin::Client, in_a_second).await.is_ok());
     assert_eq!(group.remove(vec![key(0)], None, in_a_second).await, Ok(()));
-    // A node that is no member fetches all keys.
+    // A node that is not a member fetches all keys.
     group.adopt(view(2, "stranger"));
     assert!(group.get(key(0), Origin::Client, in_a_second).await.is_ok());
 }

@@ -1,13 +1,17 @@
-//! A group without a loader: all nodes change its entries together. A node is *whole* while it has missed no change. In
-//! a Replicated group it then holds all entries, and answers Gets by itself. In an Owned group it holds a `share`.
+//! The key-value engine, for groups without a loader. All nodes apply each write together.
 //!
-//! * `changes`: the order of changes. `change`: a Set, Remove or Flush at its coordinator. `apply`: the same at every
-//!   node. `finish`: completes the changes of coordinators that died.
-//! * `answer`: Gets, answered by this node or by another one that holds the whole group.
-//! * `keeper`: makes sure that this node holds the whole group. `copy`: copies the group from another node.
-//! * `turns`: an owner lets one caller in the cluster fill a missing key in, or update it. `filling`: how callers get
-//!   that turn.
-//! * `update`: atomic changes, which depend on the present value. `key_queues`: their callers wait for each other.
+//! A node is *in sync* while it has missed no write. In a Replicated group it then has all entries and serves Gets
+//! locally. In an Owned group it has a partition (`share`).
+//!
+//! * `changes`: the order of writes. `change`: a Set, Remove or Flush on its coordinator. `apply`: the same on every
+//!   node. `finish`: completes the writes of failed coordinators.
+//! * `answer`: Gets, served locally or by a node that is in sync.
+//! * `keeper`: resyncs this node. `copy`: copies the group from another node.
+//! * `turns`: the fill and update locks that an owner grants to one caller in the cluster. `filling`: how callers
+//!   acquire a fill lock.
+//! * `update`: atomic read-modify-write operations. `key_queues`: queues their callers per key.
+//!
+//! Names in these modules say `whole` for in sync, `change` for write and `turn` for lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -48,14 +52,14 @@ mod update;
 pub use filling::{FillError, FillLock, GetOrLock};
 pub use update::{Expiry, Update, UpdateError};
 
-/// The state of such a group beside its entries.
+/// The state of a key-value group apart from its entries.
 #[derive(Default)]
 pub(super) struct WholeGroup {
     /// Only in an Owned group.
     share: Option<Share>,
-    /// True while this node is whole. Counts only while it has grants.
+    /// True while this node is in sync. Valid only while it holds a lease.
     is_whole: AtomicBool,
-    /// How often the grants have run out. A copy that was in progress then is not complete.
+    /// The number of lease expiries. A copy that spans one is incomplete.
     lapses: AtomicU64,
     memory: Mutex<Memory>,
     /// Locked while entries change, so that the log and the entries agree. Only a store's lock is taken inside it.
@@ -64,23 +68,23 @@ pub(super) struct WholeGroup {
     outgoing_copies: OutgoingCopies,
     turns: GivenTurns,
     update_turns: GivenTurns,
-    /// The callers at this node that update keys.
+    /// The callers on this node that update keys.
     updates: KeyQueues,
-    /// The nodes that wait for an update turn of this owner. Without an order, its own callers would always be first.
+    /// The nodes waiting for an update lock from this owner. Without a queue, local callers would always win.
     update_turn_waiters: KeyQueues,
     turn_flights: TurnFlights,
-    /// The task that keeps the group whole. It ends with the group.
+    /// The resync task. It ends with the group.
     keeper: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
-/// What this node knows of its own past.
+/// What this node knows about when it was last in sync.
 #[derive(Debug, Default)]
 struct Memory {
-    /// When this node last held the whole group for certain; `None`: never, or it cannot tell.
+    /// When this node was last known to be in sync; `None`: never, or unknown.
     complete_at: Option<Instant>,
     /// The version of its membership at that time, or of an earlier one.
     version: Version,
-    /// True if it has held the whole group since its process began.
+    /// True if it has been in sync at some time since the process started.
     remembers: bool,
     /// What it waits for, as shown to users.
     waits_for: String,
@@ -93,7 +97,7 @@ impl WholeGroup {
         (!loader.knows_values()).then(|| WholeGroup { share, ..Self::default() })
     }
 
-    /// True if this node may answer by itself, provided that it has grants (W4).
+    /// True if this node may serve Gets locally, provided that it holds a lease (W4).
     #[inline]
     pub(super) fn may_answer(&self) -> bool {
         rules::may_answer_whole(self.is_whole.load(Ordering::Acquire))
@@ -112,9 +116,9 @@ impl WholeGroup {
     }
 
     fn lapse(&self) {
-        // This lock is also held when the node is marked as whole.
+        // This lock is also held when the node is marked as in sync.
         let mut memory = self.memory.lock();
-        // In this order, so that no copy is requested as if this node were whole after the lapse.
+        // In this order, so that no copy is requested as if this node were still in sync after the expiry.
         self.is_whole.store(false, Ordering::Release);
         self.lapses.fetch_add(1, Ordering::AcqRel);
         "the grants of the other nodes".clone_into(&mut memory.waits_for);
@@ -122,8 +126,8 @@ impl WholeGroup {
 }
 
 impl Group {
-    /// What this node waits for before it has its entries of the group, as shown to users; `None` if it has them, or if
-    /// the group has a loader.
+    /// What this node is waiting for in order to get in sync, as shown to users; `None` if it is in sync, or in a
+    /// read-through group.
     #[must_use]
     pub fn waiting_for(&self) -> Option<String> {
         let whole = self.whole.as_ref()?;
@@ -134,14 +138,14 @@ impl Group {
         Some(if waits_for.is_empty() { "the other nodes".to_owned() } else { waits_for })
     }
 
-    /// True if the group has no loader.
+    /// True for a key-value group, which has no loader.
     #[must_use]
     pub fn is_key_value(&self) -> bool {
         self.whole.is_some()
     }
 
-    /// Notes that the grants have run out. The entries stay, and are checked once there are grants again. `distrust`:
-    /// this node cannot tell when its grants ended.
+    /// Records a lease expiry. The entries are retained, and verified once the lease is regained. `distrust`: this node
+    /// cannot tell when its lease ended.
     pub(super) fn lapse_whole(&self, whole: &WholeGroup, distrust: bool) {
         whole.lapse();
         if distrust {
@@ -149,18 +153,18 @@ impl Group {
         }
     }
 
-    /// Forgets the whole group, because this node may keep nothing in the present view.
+    /// Resets the engine, because this node may cache nothing in the current view.
     pub(super) fn forget_whole(&self, whole: &WholeGroup) {
         whole.lapse();
         whole.forget();
         whole.changes.lock().forget();
     }
 
-    /// Starts the task that keeps the group whole, unless it is running.
+    /// Starts the resync task, unless it is running.
     pub(super) fn keep_whole(self: &Arc<Self>) {
         let Some(whole) = &self.whole else { return };
         if self.leases.is_standalone() {
-            // A process that is its own whole cluster cannot miss a change.
+            // A standalone process cannot miss a write.
             whole.is_whole.store(true, Ordering::Release);
             whole.share.iter().for_each(Share::complete_alone);
             return;
@@ -184,7 +188,7 @@ impl Group {
             && self.whole.is_none() == loader.knows_values()
     }
 
-    /// Answers another node's question about this group.
+    /// Handles a peer's request about this key-value group.
     pub(crate) async fn answer_question(
         self: &Arc<Self>,
         asker: &str,
@@ -220,7 +224,7 @@ impl Group {
         }
     }
 
-    /// The longest time that a purge of this group may take at one node.
+    /// The longest time that a purge of this group may take on one node.
     fn window(&self) -> Duration {
         self.state.load().settings.purge_timeout
     }

@@ -1,5 +1,6 @@
-//! Sends heartbeats that ask the grantors for grants, for as long as the node lives, and drops copies when the grants
-//! run out.
+//! Sends the heartbeats that renew this node's lease, and drops its copies when the lease expires.
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use crate::rules;
 /// Heartbeats in one staleness bound. Copies are dropped only if almost that many are lost in a row.
 const HEARTBEATS_PER_BOUND: u32 = 6;
 
-/// The interval while this node may not serve copies, and so needs grants urgently.
+/// The interval while this node has no lease.
 const EAGER_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The shortest interval, however small the bound is.
@@ -33,7 +34,7 @@ pub async fn renew_forever(groups: Arc<Groups>) {
         let serves = leases.serves(leases.clock().now());
         let regular = (leases.bound() / HEARTBEATS_PER_BOUND).max(MIN_INTERVAL);
         let wait = if serves { regular } else { regular.min(EAGER_INTERVAL) };
-        // Wakes up as soon as the grants run out: a group that serves stale copies begins to do so then.
+        // Wakes up as soon as the lease expires, which is when a group starts serving stale copies.
         let time_left =
             leases.covered_until().map(|until| until.saturating_duration_since(leases.clock().now()));
         let wait = time_left.map_or(wait, |time_left| wait.min(time_left));
@@ -49,7 +50,7 @@ pub async fn renew_forever(groups: Arc<Groups>) {
     }
 }
 
-/// The heartbeats that have no answer yet, by grantor, with their terms. Each grantor gets one at a time.
+/// The heartbeats that have no answer yet, by voter, with their terms. Each voter gets one at a time.
 type PendingHeartbeats = BTreeMap<String, (u64, AbortOnDropHandle<()>)>;
 
 fn send_heartbeats(groups: &Arc<Groups>, pending: &mut PendingHeartbeats) {
@@ -73,7 +74,7 @@ fn send_heartbeats(groups: &Arc<Groups>, pending: &mut PendingHeartbeats) {
     }
 }
 
-/// Sends one heartbeat. The grant runs from the moment of sending (G3), so the clock is read first.
+/// Sends one heartbeat. The renewal counts from the time of sending (G3), so the clock is read first.
 async fn send_heartbeat(groups: Arc<Groups>, voter: Member, term: u64, version: Version) {
     let leases = groups.leases();
     let bound = leases.bound();

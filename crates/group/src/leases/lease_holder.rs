@@ -1,4 +1,6 @@
-//! The grants that this node has: how long it may serve copies, and when it has to drop them (G1, G2, K5).
+//! This node's read lease: how long it may serve from its cache, and when it must drop it (G1, G2, K5).
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,35 +13,34 @@ use crate::expiry::after;
 use crate::rules;
 use crate::view::View;
 
-/// Which grantors to ask for grants, and under which view.
+/// The voters to request renewals from, and the view to request them under.
 #[derive(Clone, Debug)]
 pub struct HeartbeatPlan {
     /// The term to pass to [`LeaseHolder::add_lease`] with the answers.
     pub term: u64,
     /// The version of the view.
     pub version: Version,
-    /// The grantors, without duplicates.
+    /// The voters, without duplicates.
     pub grantors: Vec<Member>,
 }
 
-/// The grants that a node has. It reads no clock: callers pass the time in.
+/// The renewals that a node has received. It reads no clock: callers pass the time in.
 #[derive(Debug)]
 pub struct LeaseHolder {
     bound: Duration,
     /// True if the bound was lowered since the view was adopted.
     lowered: bool,
     view: Option<Arc<View>>,
-    /// Counts views whose binding memberships differ. Grants from an earlier term do not count (G1).
+    /// Incremented when the memberships in effect change. Renewals from an earlier term do not count (G1).
     term: u64,
-    /// When each grantor's grant runs out.
+    /// When each voter's renewal expires.
     leases: HashMap<String, Instant>,
-    /// When the copies have to be dropped: the latest moment until which the grants since the last lapse allowed this
-    /// node to serve.
+    /// When the copies must be dropped: the latest time that any lease since the last expiry has covered.
     covered_until: Option<Instant>,
 }
 
 impl LeaseHolder {
-    /// No grants, and no view yet.
+    /// Starts without a lease or a view.
     #[must_use]
     pub fn new(bound: Duration) -> Self {
         LeaseHolder {
@@ -52,24 +53,25 @@ impl LeaseHolder {
         }
     }
 
-    /// Sets the bound of new grants. If it is lower, the present grants end with the next view: see [`LeaseHolder::adopt`].
+    /// Sets the bound for new renewals. If it is lower, existing renewals end with the next view: see
+    /// [`LeaseHolder::adopt`].
     pub fn set_bound(&mut self, bound: Duration) {
         self.lowered |= bound < self.bound;
         self.bound = bound;
     }
 
-    /// The bound in force.
+    /// The current bound.
     #[must_use]
     pub fn bound(&self) -> Duration {
         self.bound
     }
 
-    /// Adopts a view. If other memberships bind than before, serving is suspended until there are grants under the new
-    /// view (G2). Returns true if this node may keep nothing under it, and so has to drop its copies.
+    /// Adopts a view. If the memberships in effect change, serving is suspended until the lease is renewed under the
+    /// new view (G2). Returns true if this node may cache nothing under it, and so must drop its copies.
     ///
-    /// The grants stay if a version changes only the configuration, addresses or processes. But they end if the bound
-    /// was lowered: this node may have missed the version that lowered it. A grantor that granted by the former bound,
-    /// and has restarted since, knows only the lower one.
+    /// Renewals stay valid if a version changes only the configuration, addresses or processes. They end if the bound
+    /// was lowered, because this node may have missed the version that lowered it, and a voter that granted the old
+    /// bound and has since restarted knows only the lower one.
     pub fn adopt(&mut self, view: &Arc<View>) -> bool {
         let lowered = std::mem::take(&mut self.lowered);
         let same = !lowered && self.view.as_ref().is_some_and(|before| before.has_same_quorum(view));
@@ -86,7 +88,7 @@ impl LeaseHolder {
         expire
     }
 
-    /// Adds a grant for a heartbeat that was sent at `sent`, from where it runs (G3). Call [`LeaseHolder::expire_if_due`]
+    /// Records a renewal that counts from `sent`, when the heartbeat was sent (G3). Call [`LeaseHolder::expire_if_due`]
     /// first.
     pub fn add_lease(&mut self, voter: &str, term: u64, sent: Instant, length: Duration) {
         if term != self.term {
@@ -101,33 +103,33 @@ impl LeaseHolder {
         }
     }
 
-    /// Removes the grant of a grantor that bars this node.
+    /// Discards the renewal from a voter that has fenced this node.
     pub fn revoke(&mut self, voter: &str) {
         self.leases.remove(voter);
     }
 
-    /// Drops all grants, including those for heartbeats that are still under way.
+    /// Discards all renewals, including those for heartbeats still in flight.
     pub fn expire(&mut self) {
         self.term += 1;
         self.covered_until = None;
         self.leases.clear();
     }
 
-    /// Returns until when copies may be served, and extends [`LeaseHolder::covered_until`] to that moment. `None` without
-    /// enough grants.
+    /// Returns when the lease ends, and extends [`LeaseHolder::covered_until`] to that time. `None` without enough
+    /// renewals.
     pub fn update_coverage(&mut self) -> Option<Instant> {
         let view = self.view.as_ref().filter(|view| view.may_keep())?;
         let counts = |previous: &&PreviousMembership| {
             binds(previous) && rules::needs_majority_of(previous.version == view.version())
         };
         let until = view.unsettled().iter().filter(counts).map(|previous| self.majority_until(previous));
-        // If no membership binds, there is no grantor that could give the right to serve.
+        // With no membership in effect, there is no voter to grant a lease.
         let until = until.min()??;
         self.covered_until = Some(self.covered_until.map_or(until, |covered_until| covered_until.max(until)));
         Some(until)
     }
 
-    /// Returns true if the coverage has run out. Then the caller has to drop all copies before it adds another grant
+    /// Returns true if the lease has expired. The caller must then drop all copies before it records another renewal
     /// (K5).
     pub fn expire_if_due(&mut self, now: Instant) -> bool {
         let due = self.covered_until.is_some_and(|covered_until| covered_until <= now);
@@ -138,13 +140,13 @@ impl LeaseHolder {
         due
     }
 
-    /// When the copies have to be dropped, unless more grants arrive.
+    /// When the copies must be dropped, unless the lease is renewed.
     #[must_use]
     pub fn covered_until(&self) -> Option<Instant> {
         self.covered_until
     }
 
-    /// The grantors of every membership that binds, without duplicates; `None` while no grant would help.
+    /// The voters of every membership in effect, without duplicates; `None` while no renewal would help.
     #[must_use]
     pub fn heartbeat_plan(&self) -> Option<HeartbeatPlan> {
         let view = self.view.as_ref().filter(|view| view.may_keep())?;
@@ -156,17 +158,17 @@ impl LeaseHolder {
         Some(HeartbeatPlan { term: self.term, version: view.version(), grantors: voters })
     }
 
-    /// Until when this node has grants from a majority of the membership's grantors.
+    /// Until when this node has renewals from a majority of the membership's voters.
     fn majority_until(&self, previous: &PreviousMembership) -> Option<Instant> {
         let mut expiries: Vec<Instant> =
             previous.grantors.iter().filter_map(|voter| self.leases.get(voter)).copied().collect();
         expiries.sort_by(|one, other| other.cmp(one));
-        // A membership without grantors gives no node the right to serve, even if its members may keep entries.
+        // A membership without voters grants no leases, even if its members may cache entries.
         expiries.get(previous.majority().checked_sub(1)?).copied()
     }
 }
 
-/// A membership in which no member may keep anything does not bind, because no node serves by it.
+/// A membership in which no member may cache anything is ignored, because no node serves under it.
 fn binds(previous: &PreviousMembership) -> bool {
     previous.members.iter().any(|member| matches!(member.state, State::Active | State::Draining))
 }

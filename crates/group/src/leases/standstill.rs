@@ -1,8 +1,8 @@
-//! Detects that this node's clock stood still: a virtual machine does not notice when its host pauses or moves it.
+//! Detects clock pauses: a virtual machine does not notice when its host pauses or migrates it.
 //!
-//! After a pause the node's grants still look valid by its own clock, while Removes have already waited until they ran
-//! out. So grantors report how long they have been running. If a grantor's time has advanced by more than this node's
-//! since the last answer, this node's clock stood still.
+//! After a pause, the lease still looks valid by the node's own clock, although Removes have already waited for it to
+//! expire. Voters therefore report their uptime. If a voter's clock has advanced more than this node's since the last
+//! reply, this node's clock was paused.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,22 +10,22 @@ use std::time::Duration;
 /// Clocks may run at speeds that differ by 1 in 32.
 const DRIFT_SHARE: u32 = 32;
 
-/// How long a grantor and this node had been running at the grantor's last answer.
+/// How long a voter and this node had been running at the voter's last answer.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
     voter_uptime: Duration,
-    /// When the heartbeat was sent, which is before the grantor read its clock.
+    /// When the heartbeat was sent, which is before the voter read its clock.
     own_uptime: Duration,
 }
 
-/// The last reading for each grantor.
+/// The last reading for each voter.
 #[derive(Debug, Default)]
 pub(super) struct ClockReadings(HashMap<String, Reading>);
 
 impl ClockReadings {
-    /// True if this node's clock has stood still for longer than `least` since the grantor's last answer. The grantor
-    /// had been running for `voter_uptime` when it answered a heartbeat. This node had been running for `sent` and
-    /// `answered` when it sent that heartbeat and got the answer.
+    /// True if this node's clock was paused for longer than `least` since the voter's last reply. `voter_uptime` is the
+    /// uptime in the voter's reply; `sent` and `answered` are this node's uptimes when it sent the heartbeat and
+    /// received the reply.
     pub(super) fn detect_standstill(
         &mut self,
         voter: &str,
@@ -35,13 +35,13 @@ impl ClockReadings {
     ) -> bool {
         let reading = Reading { voter_uptime, own_uptime: sent };
         let Some(last) = self.0.insert(voter.to_owned(), reading) else { return false };
-        // The time that passed at the grantor is at least this, and the time here at most this. A grantor that has
+        // The time that passed at the voter is at least this, and the time here at most this. A voter that has
         // restarted has a lower uptime than before, which gives zero.
         let voter_elapsed = voter_uptime.saturating_sub(last.voter_uptime);
         let own_elapsed = answered.saturating_sub(last.own_uptime);
         let stood_still = voter_elapsed.saturating_sub(own_elapsed) > least.max(own_elapsed / DRIFT_SHARE);
         if stood_still {
-            // The other grantors' readings would report the same standstill again.
+            // The other voters' readings would report the same pause again.
             self.0 = HashMap::from([(voter.to_owned(), reading)]);
         }
         stood_still

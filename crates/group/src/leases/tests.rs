@@ -1,7 +1,7 @@
-//! Tests grants by their purpose: once a Remove has waited for the time that the grantors reported, a barred node
-//! serves nothing.
+//! Tests the lease guarantee: once a Remove has waited for the time that the voters reported, a fenced node serves
+//! nothing.
 //!
-//! Messages are delayed, processes restart, the bound changes, and clocks run at speeds that differ by up to 1 in 64.
+//! Messages are delayed, processes restart, the bound changes, and clock rates differ by up to 1/64.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::peer::HeartbeatOutcome;
 
-/// The node that asks for grants. It gives none itself.
+/// The node that requests a lease. It is not a voter.
 const LEASE_HOLDER: &str = "x";
 
 /// Clocks run at this speed, or faster by one or two of these parts.
@@ -22,22 +22,22 @@ const FIRST_BOUND: Duration = Duration::from_secs(1);
 /// The largest error from calculating in whole nanoseconds.
 const ROUNDING: Duration = Duration::from_micros(1);
 
-/// Most messages that are under way at the same time.
+/// The maximum number of messages that are in flight at the same time.
 const MAX_MESSAGES: usize = 32;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// The node asks a grantor for a grant.
+    /// The node asks a voter for a renewal.
     SendHeartbeat(usize),
     /// The message that was sent this many messages before the last one arrives.
     DeliverMessage(usize),
-    /// A Remove bars the node at the grantors whose bits are set.
+    /// A Remove fences the node on the voters whose bits are set.
     Bar(u8),
-    /// A Remove lifts its bars.
+    /// A Remove unfences the node.
     Unfence(usize),
-    /// A grantor restarts.
+    /// A voter restarts.
     RestartVoter(usize),
-    /// A grantor, or the node itself if the index is the last one, gets another bound.
+    /// A voter, or the node itself if the index is the last one, gets another bound.
     ChangeBound(usize, u64),
     WaitMillis(u64),
 }
@@ -85,7 +85,7 @@ enum Message {
 struct Remove {
     id: RemoveId,
     fenced_by: BTreeSet<usize>,
-    /// When the time that the grantors reported has passed by the coordinator's clock.
+    /// When the time that the voters reported has passed by the coordinator's clock.
     due: Duration,
 }
 
@@ -94,7 +94,7 @@ struct World {
     view: Arc<View>,
     names: Vec<String>,
     voters: Vec<(TestClock, Voter)>,
-    /// By grantor, the bounds that its process gets: the present one, and the longest one that it ever had.
+    /// By voter, the bounds that its process gets: the current one, and the longest one that it ever had.
     bounds: Vec<(Duration, Duration)>,
     lease_holder: (TestClock, LeaseHolder),
     coordinator: TestClock,
@@ -121,7 +121,7 @@ impl World {
         let mut lease_holder = LeaseHolder::new(FIRST_BOUND);
         lease_holder.adopt(&view(LEASE_HOLDER, &names));
         World {
-            // Grants of a predecessor have run out.
+            // A predecessor's renewals have expired.
             time: FIRST_BOUND * 2,
             view: view("g0", &names),
             names,
@@ -275,7 +275,7 @@ proptest! {
     }
 }
 
-/// Under a lower bound the next grant is shorter, but the previous one continues, and a Remove has to wait for it.
+/// Under a lower bound the next renewal is shorter, but the previous one is still valid, and a Remove must wait for it.
 #[test]
 fn a_remove_waits_for_an_earlier_grant_with_a_longer_bound() {
     let steps = [
@@ -293,7 +293,7 @@ fn a_remove_waits_for_an_earlier_grant_with_a_longer_bound() {
     assert_eq!(run(1, &[TRUE_SPEED; 7], &steps), 1);
 }
 
-/// Fails if a grantor that has restarted refuses grants only for its present bound.
+/// Fails if a restarted voter withholds renewals only for its current bound.
 #[test]
 fn a_remove_waits_for_a_longer_grant_of_a_previous_process() {
     let steps = [
@@ -308,8 +308,8 @@ fn a_remove_waits_for_a_longer_grant_of_a_previous_process() {
     assert_eq!(run(1, &[TRUE_SPEED; 7], &steps), 1);
 }
 
-/// Fails if a grantor refuses grants only for the latest bound that it got. The ledger may have been lost, and with it
-/// an earlier, longer bound.
+/// Fails if a voter withholds renewals only for the latest bound that it received. The ledger may have been lost, and
+/// with it an earlier, longer bound.
 #[test]
 fn a_restarted_voter_waits_for_the_longest_bound_it_ever_had() {
     let (started_at, second) = (Instant::now(), Duration::from_secs(1));
@@ -321,7 +321,7 @@ fn a_restarted_voter_waits_for_the_longest_bound_it_ever_had() {
     assert_eq!(voter.fence(RemoveId(1), &names, started_at + 61 * second), Duration::ZERO);
 }
 
-/// Fails if a bar lasts for a few of the present bounds, although an earlier grant runs longer.
+/// Fails if a fence lasts for a few of the current bounds, although an earlier renewal is valid for longer.
 #[test]
 fn a_bar_lasts_until_the_last_grant_has_run_out() {
     let (names, fenced) = (vec!["g0".to_owned()], vec![LEASE_HOLDER.to_owned()]);
@@ -354,13 +354,13 @@ async fn a_short_bound_replaces_the_default_for_silence_and_bars() {
     assert_eq!(leases.fenced(), 0, "the bar has ended");
 }
 
-/// Fails if a node that missed the version with the lower bound keeps a longer grant: its grantor may have restarted,
-/// and know only the lower bound.
+/// Fails if a node that missed the version with the lower bound keeps a longer lease: its voter may have restarted, and
+/// know only the lower bound.
 #[test]
 fn a_grant_with_a_longer_bound_ends_with_the_next_view() {
     let names: Vec<_> = (0..3).map(|n| format!("g{n}")).collect();
     let (view, now, second) = (view(LEASE_HOLDER, &names), Instant::now(), Duration::from_secs(1));
-    // Until when two grants, one from each view, allow the node to serve. `next`: the bound of the second view.
+    // Until when two renewals, one from each view, allow the node to serve. `next`: the bound of the second view.
     let covered = |next: Duration| {
         let mut lease_holder = LeaseHolder::new(60 * second);
         lease_holder.adopt(&view);
@@ -375,7 +375,7 @@ fn a_grant_with_a_longer_bound_ends_with_the_next_view() {
     assert_eq!(covered(90 * second), Some(now + 60 * second));
 }
 
-/// A node that knows a higher bound before its grantor does must not serve for longer than the grantor assumes.
+/// A node that knows a higher bound before its voter does must not serve for longer than the voter assumes.
 #[test]
 fn a_grant_lasts_no_longer_than_its_voter_assumes() {
     let steps = [

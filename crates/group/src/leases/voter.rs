@@ -1,4 +1,6 @@
-//! The grants that this node gives, and the nodes that it bars from getting any (G3, G4, R2 to R4).
+//! The voter role: grants lease renewals, and withholds them from fenced nodes (G3, G4, R2 to R4).
+//!
+//! Internal: shared between this project's crates, with no stable API.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,31 +13,32 @@ use crate::peer::{HeartbeatOutcome, RemoveId};
 use crate::rules;
 use crate::view::View;
 
-/// A bar ends three of the longest staleness bounds after it was requested or confirmed, so that a coordinator that
-/// died does not bar a node forever. A Remove needs one bound and a window; the rest allows for slow answers.
+/// A fence expires this many (longest) staleness bounds after it was requested or confirmed, so that a failed
+/// coordinator does not fence a node forever. A Remove needs one bound and a window; the rest allows for slow
+/// responses.
 const FENCE_BOUNDS: u32 = 3;
 
-/// Clocks may run at speeds that differ by 1 in 64, so this node assumes that its grants run longer by that share.
+/// Clock rates may differ by 1/64, so this node assumes that its renewals last that much longer.
 pub(super) const DRIFT_SHARE: u32 = 64;
 
-/// Most Removes that may bar one node at a time. Beyond that a Remove gets no bar, and fails.
+/// The most Removes that may fence one node at a time. Further Removes get no fence, and fail.
 const MAX_FENCES: usize = 4096;
 
-/// The grants that a node has given, and the nodes that it bars. It reads no clock: callers pass the time in.
+/// The renewals that a node has granted, and the nodes that it fences. It reads no clock: callers pass the time in.
 #[derive(Debug)]
 pub struct Voter {
     bound: Duration,
-    /// The longest bound of grants that may still run, also of those that a predecessor gave. Never below `bound`, but
-    /// zero until the first [`Voter::set_bounds`].
+    /// The longest bound of renewals that may still be valid, including a predecessor's. Never below `bound`, but zero
+    /// until the first [`Voter::set_bounds`].
     longest: Duration,
     /// The highest value that `longest` ever had. The operator that sends it now may have forgotten an earlier one.
     longest_ever: Duration,
     started_at: Instant,
-    /// By node, when its last grant runs out.
+    /// When each node's last renewal expires.
     granted_until: HashMap<String, Instant>,
-    /// By node, the Removes that bar it, and when each bar ends. A bar belongs to one Remove (R4).
+    /// For each node, the Removes that fence it and when each fence expires. A fence belongs to one Remove (R4).
     fences: HashMap<String, HashMap<RemoveId, Instant>>,
-    /// By node, when its last bar ended.
+    /// When each node's last fence ended.
     unfenced_at: HashMap<String, Instant>,
 }
 
@@ -56,7 +59,7 @@ impl Voter {
         }
     }
 
-    /// Sets the bound of new grants, and the longest bound of grants that may still run.
+    /// Sets the bound for new renewals, and the longest bound of renewals that may still be valid.
     pub fn set_bounds(&mut self, bound: Duration, longest: Duration) {
         self.bound = bound;
         self.longest = longest.max(bound);
@@ -74,7 +77,7 @@ impl Voter {
         let outcome = self.decide(lease_holder, version, mine, now);
         if matches!(outcome, HeartbeatOutcome::Granted(_)) {
             let expires = after(now, with_drift(self.bound));
-            // An earlier grant with a longer bound may still run.
+            // An earlier renewal with a longer bound may still be valid.
             let last = self.granted_until.entry(lease_holder.to_owned()).or_insert(expires);
             *last = expires.max(*last);
         }
@@ -91,8 +94,8 @@ impl Voter {
         if version < mine.version() {
             return HeartbeatOutcome::Behind;
         }
-        // The asker's view is newer than the one that this node could adopt; or this process took the name of another
-        // pod, whose views and grants it does not know (K4).
+        // Either the sender's view is newer than this node could adopt, or this process has replaced another pod, whose
+        // views and renewals it does not know (K4).
         if version > mine.version() || mine.is_other_pod() {
             return HeartbeatOutcome::NotYet(Duration::ZERO);
         }
@@ -108,13 +111,13 @@ impl Voter {
         }
     }
 
-    /// Bars nodes for a Remove. Returns how long the last grant of any of them may still run (R2).
+    /// Fences nodes for a Remove. Returns how long the last renewal to any of them may still be valid (R2).
     pub fn fence(&mut self, id: RemoveId, nodes: &[String], now: Instant) -> Duration {
         let runs = |node: &String| {
             self.granted_until.get(node).map(|expires| expires.saturating_duration_since(now))
         };
         let remaining = nodes.iter().filter_map(runs).fold(self.remaining_silence(now), Duration::max);
-        // A grant with a longer bound, which no membership names any more, may still run.
+        // A renewal with a longer bound, which no membership mentions any more, may still be valid.
         let lapses =
             self.fence_expiry(now).max(after(now, remaining.saturating_add(self.bound.saturating_mul(2))));
         for node in nodes {
@@ -127,7 +130,7 @@ impl Voter {
         remaining
     }
 
-    /// Lifts the bars of this Remove on nodes, not those of other Removes (R4).
+    /// Removes this Remove's fences on the nodes, but not those of other Removes (R4).
     pub fn unfence(&mut self, id: RemoveId, nodes: &[String], now: Instant) {
         for node in nodes {
             if let Some(fences) = self.fences.get_mut(node) {
@@ -143,7 +146,7 @@ impl Voter {
         }
     }
 
-    /// Renews the bars of a Remove, and returns the nodes that are still barred for it (R3, R5).
+    /// Renews the fences of a Remove, and returns the nodes that are still fenced for it (R3, R5).
     pub fn confirm(&mut self, id: RemoveId, now: Instant) -> Vec<String> {
         let lapses = self.fence_expiry(now);
         let mut fenced = Vec::new();
@@ -156,7 +159,7 @@ impl Voter {
         fenced
     }
 
-    /// How long ago the node was last barred; zero if it is barred now (W5).
+    /// How long ago the node was last fenced; zero if it is fenced now (W5).
     pub fn last_fenced(&mut self, node: &str, now: Instant) -> Option<Duration> {
         self.forget_lapsed(node, now);
         if self.fences.contains_key(node) {
@@ -165,7 +168,7 @@ impl Voter {
         self.unfenced_at.get(node).map(|unfenced_at| now.saturating_duration_since(*unfenced_at))
     }
 
-    /// The number of nodes that are barred now.
+    /// The number of nodes that are fenced now.
     pub fn count_fenced(&mut self, now: Instant) -> usize {
         let nodes: Vec<String> = self.fences.keys().cloned().collect();
         for node in nodes {
@@ -174,12 +177,12 @@ impl Voter {
         self.fences.len()
     }
 
-    /// How long this process still has to refuse grants, because grants of its predecessor may still run (G4).
+    /// How long this process must still withhold renewals, because its predecessor's may still be valid (G4).
     fn remaining_silence(&self, now: Instant) -> Duration {
         after(self.started_at, with_drift(self.longest_ever.max(self.bound))).saturating_duration_since(now)
     }
 
-    /// When a bar that is requested or confirmed now ends: after the longest grants have run out.
+    /// When a fence that is requested or confirmed now expires: after the longest renewals have.
     fn fence_expiry(&self, now: Instant) -> Instant {
         after(now, self.longest.max(self.bound).saturating_mul(FENCE_BOUNDS))
     }
@@ -199,7 +202,7 @@ impl Voter {
     }
 }
 
-/// How long a grant with this bound may run by this node's clock.
+/// How long a renewal with this bound may be valid by this node's clock.
 fn with_drift(bound: Duration) -> Duration {
     bound.saturating_add(bound / DRIFT_SHARE)
 }

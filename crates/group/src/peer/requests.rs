@@ -1,4 +1,4 @@
-//! The parts of requests between nodes, and of their answers.
+//! The payloads of peer requests and responses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,10 @@ pub struct FetchRequest {
     pub key: Key,
 }
 
-/// The outcome of a fetch. The asker tries the second owner only after `UnknownGroup`.
+/// The outcome of a fetch. The sender tries the second owner only after `UnknownGroup`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FetchOutcome {
-    /// An entry: a value, or "no such key". The asker must keep no copy if [`Answer::keep`] is false, because the
+    /// An entry: a value, or "no such key". The sender must keep no copy if [`Answer::keep`] is false, because the
     /// value is too large or the owner did not keep it.
     Found(Answer),
     /// The loader failed, or was not called because it is overloaded.
@@ -57,15 +57,15 @@ pub struct PurgeRequest {
     pub what: PurgeTarget,
     /// How long the keys' windows stay open at the receiver.
     pub window: Duration,
-    /// Results with a lower version of the source are not kept.
+    /// Results with a lower version of the source are not cached.
     pub source_version: Option<u64>,
     /// The Remove that this purge belongs to.
     pub id: RemoveId,
-    /// The round of the Remove, 1 or 2. In round 2 a grantor also confirms which nodes it bars for the Remove.
+    /// The round of the Remove, 1 or 2. In round 2 a voter also confirms which nodes it fences for the Remove.
     pub round: u32,
     /// True if the purge belongs to a Set, so that a [`StoreRequest`] may follow.
     pub store_follows: bool,
-    /// The change to make, in a group without a loader. It replaces the purge.
+    /// In a key-value group, the write to apply instead of the purge.
     pub change: Option<Change>,
 }
 
@@ -76,19 +76,19 @@ pub struct RemoveId(pub u64);
 /// The acknowledgement of a purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PurgeAck {
-    /// In round 2: the nodes that the peer, as a grantor, still bars for this Remove.
+    /// In round 2: the nodes that the peer, as a voter, still fences for this Remove.
     pub barred: Vec<String>,
     /// The key's new generation, if a single key was purged; see [`StoreRequest::generation`].
     pub generation: u64,
-    /// For a [`Change`]: the highest number of a change that the peer knows; 0 if it did not make the change.
+    /// For a write ([`Change`]): the highest version that the peer knows; 0 if it did not apply the write.
     pub highest: u64,
-    /// True if the peer knows the group by other names. Then it has purged nothing, and this is no acknowledgement.
+    /// True if the peer rejected the purge because it knows the group by other names. This is not an acknowledgement.
     pub refused: bool,
-    /// True if the peer's release knows atomic changes.
+    /// True if the peer's release supports atomic operations.
     pub checks_basis: bool,
-    /// For a value in an Owned group without a loader: true if the peer counts as one of its holders.
+    /// For a value in an Owned key-value group: true if the peer counts as one of its replicas.
     pub holds: bool,
-    /// True if the peer has made the change as the latest one of its keys (W9).
+    /// True if the peer applied the write as the latest one for its keys (W9).
     pub is_latest: bool,
 }
 
@@ -120,7 +120,7 @@ pub struct PeekManyRequest {
 /// See [`crate::peer::Request::Keys`].
 #[derive(Clone, Copy, Debug)]
 pub struct KeysRequest {
-    /// The most keys to return.
+    /// The maximum number of keys to return.
     pub limit: usize,
 }
 
@@ -128,36 +128,36 @@ pub struct KeysRequest {
 #[derive(Clone, Copy, Debug)]
 pub struct HeartbeatRequest;
 
-/// A grantor's answer to a heartbeat.
+/// A voter's answer to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeartbeatReply {
-    /// Whether it gives a grant.
+    /// Whether the lease is renewed.
     pub outcome: HeartbeatOutcome,
-    /// How long its process has been running, by its own clock; `None`: it does not say.
+    /// The voter's uptime by its own clock; `None` if it does not report one.
     pub uptime: Option<Duration>,
 }
 
-/// Whether a grantor gives a grant.
+/// A voter's decision on a lease renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeartbeatOutcome {
-    /// The grant runs for this time from the *sending* of the heartbeat: the grantor's staleness bound.
+    /// Renewed for this long, the voter's staleness bound, counted from when the heartbeat was *sent*.
     Granted(Duration),
-    /// A Remove that could not reach the sender bars it. The grantor's earlier grant no longer counts.
+    /// The sender is fenced by a Remove that could not reach it. The voter's earlier renewal no longer counts.
     Barred,
-    /// The sender's view is older than the grantor's: it must adopt the newer one first.
+    /// The sender's view is older than the voter's: it must adopt the newer one first.
     Behind,
-    /// The grantor grants nothing yet, at least for this time: it has just started, or could not adopt the sender's
-    /// newer view.
+    /// The voter grants no renewal for at least this long: it has just started, or could not adopt the sender's newer
+    /// view.
     NotYet(Duration),
 }
 
-/// See [`crate::peer::Request::Bar`].
+/// A request to fence or unfence nodes; see [`crate::peer::Request::Bar`].
 #[derive(Clone, Debug)]
 pub struct BarRequest {
-    /// The Remove that bars the nodes.
+    /// The Remove that fences the nodes.
     pub id: RemoveId,
     /// The nodes' names.
     pub nodes: Arc<[String]>,
-    /// True to lift this Remove's bars on these nodes.
+    /// True to unfence the nodes, for this Remove only.
     pub lift: bool,
 }

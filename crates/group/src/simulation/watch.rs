@@ -1,6 +1,8 @@
 //! A `watch` channel like the runtime's, but its receivers are woken in the order in which they began to wait.
 //!
 //! The runtime's version wakes them in random order, which no seed can reproduce.
+//!
+//! Internal: for this project's tests, with no stable API.
 
 use std::sync::Arc;
 
@@ -92,7 +94,7 @@ impl<T> Drop for Sender<T> {
 }
 
 impl<T: Clone> Receiver<T> {
-    /// Returns the present value, and marks it as seen.
+    /// Returns the current value, and marks it as seen.
     pub fn borrow_and_update(&mut self) -> T {
         let present = self.shared.value.lock();
         self.last_seen = present.changes;

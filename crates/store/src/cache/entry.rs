@@ -1,4 +1,4 @@
-//! Entries as a store holds them, and the account of the memory that they take.
+//! The in-memory layout of entries, and memory accounting.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use crate::freshness::Freshness;
 use crate::timestamp::Timestamp;
 use crate::value::{Entry, Key, Outcome};
 
-/// Bytes that an entry takes beside its key and value: its place in the store, and its buffer's header. Measured: 139
-/// to 181, including the evicted keys that a store remembers. `cargo xtask bench --only memory` measures it again.
+/// The bytes that an entry takes in addition to its key and value: its slot in the store and its buffer's header.
+/// Measured as 139 to 181, including ghost entries, by `cargo xtask bench --only memory`.
 pub(super) const ENTRY_OVERHEAD: u64 = 192;
 
 /// The source's version of an entry, and when its load started: they decide which of two entries is the older one.
@@ -33,13 +33,13 @@ pub struct StoredEntry {
     key: u32,
 }
 
-/// Bytes that a processor fetches from memory at a time.
+/// Bytes that a CPU fetches from memory at a time.
 const CACHE_LINE: usize = 64;
 
-/// The processor fetches the rest of a longer entry ahead by itself.
+/// The CPU fetches the rest of a longer entry ahead by itself.
 const PREFETCHED_LINES: usize = 4;
 
-/// The most uses that are counted, in as many bits. More would keep an entry for long that is not used any more.
+/// The cap on the use count, and its width in bits. A higher cap would retain entries long after their last use.
 const MAX_USES: u32 = 3;
 const USES_BITS: u32 = 2;
 
@@ -113,7 +113,7 @@ impl StoredEntry {
         Hit { outcome, loaded, expires, source_version: self.source_version() }
     }
 
-    /// Reads the beginning of key and value, so that they are in the processor's cache.
+    /// Reads the beginning of key and value, so that they are in the CPU's cache.
     #[inline]
     pub(super) fn prefetch(&self) {
         let lines = self.bytes.iter().step_by(CACHE_LINE).take(PREFETCHED_LINES);
@@ -122,7 +122,7 @@ impl StoredEntry {
         black_box(lines.chain(self.bytes.last()).fold(0, |all, byte| all | byte));
     }
 
-    /// Notes a use. It is written only for the first uses and once a second, so that concurrent readers of one key do
+    /// Records a use. It is written only for the first uses and once a second, so that concurrent readers of one key do
     /// not invalidate each other's cache line.
     #[inline]
     pub(super) fn note_use(&self, second: u32) {
@@ -133,7 +133,7 @@ impl StoredEntry {
         }
     }
 
-    /// Counts one use less, or none if `all` are forgotten. Returns false if there was none.
+    /// Decrements the use count, or resets it if `all` is set. Returns false if it was already zero.
     pub(super) fn forget_use(&self, all: bool) -> bool {
         let noted = self.used.load(Ordering::Relaxed);
         let uses = noted & MAX_USES;
@@ -143,7 +143,7 @@ impl StoredEntry {
         uses > 0
     }
 
-    /// Continues the count of the key's former entry: that the key was loaded or Set again is a use.
+    /// Continues the count of the key's previous entry: that the key was loaded or Set again is a use.
     pub(super) fn inherit_uses(&mut self, former: &StoredEntry) {
         let uses = (former.used.load(Ordering::Relaxed) & MAX_USES).saturating_add(1).min(MAX_USES);
         *self.used.get_mut() |= uses;
@@ -237,7 +237,7 @@ impl Drop for Charge {
 pub(super) struct Account {
     pub(super) bytes: AtomicU64,
     pub(super) entries: AtomicU64,
-    /// Entries that were evicted to make room.
+    /// The number of evicted entries.
     pub(super) evictions: AtomicU64,
 }
 
@@ -248,7 +248,7 @@ impl Account {
         self.entries.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Subtracts an entry that was evicted to make room.
+    /// Subtracts an evicted entry.
     pub(super) fn evict(&self, entry: &StoredEntry) {
         self.remove(entry);
         self.evictions.fetch_add(1, Ordering::Relaxed);

@@ -1,6 +1,6 @@
-//! Remembers which entries were evicted lately, by 31 bits of their hashes: four bytes an entry.
+//! Ghost entries: recently evicted keys, remembered by 31 bits of their hashes in four bytes each.
 //!
-//! A key that is mistaken for another one gets the wrong place in a queue, which does no harm.
+//! A collision only puts a key into the wrong queue, which is harmless.
 
 /// Hashes that share a cache line. The newest replaces the oldest.
 const BUCKET: usize = 16;
@@ -11,7 +11,7 @@ const PER_ENTRY: usize = 2;
 /// One of the two queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Queue {
-    /// Entries that have not been used since they were inserted, or only lately.
+    /// Entries that have not been used since they were inserted, or only recently.
     New,
     /// Entries that were used while they were new.
     Used,
@@ -35,7 +35,7 @@ impl Ghosts {
         bucket[0] = word(hash, queue);
     }
 
-    /// The queue from which the key was evicted, if that was lately. Forgets the key.
+    /// The queue from which the key was evicted, if that was recently. Forgets the key.
     pub(super) fn take(&mut self, hash: u64) -> Option<Queue> {
         if self.buckets.is_empty() {
             return None;

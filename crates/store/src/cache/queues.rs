@@ -1,14 +1,13 @@
-//! The order in which a store evicts its entries: expired ones first, then by S3-FIFO.
+//! The eviction policy: expired entries first, then S3-FIFO.
 //!
-//! New entries enter a short queue. Those that were used when they reach its end move on to a long queue, and the
-//! others are evicted: so a scan does not push out what is in use. At the end of the long queue an entry gets another
-//! round for each of its last uses.
+//! New entries enter a small queue. Those that have been used when they reach its end are promoted to the main queue,
+//! and the others are evicted, which makes the cache scan-resistant. At the end of the main queue, an entry is
+//! reinserted once for each of its recent uses.
 //!
-//! How long the short queue has to be depends on the load: keys that are asked for again after a while need a longer
-//! one than a tenth, at which S3-FIFO fixes it. So an evicted key that returns makes the queue longer that it was
-//! evicted from, as in ARC.
+//! The best size of the small queue depends on the workload: keys with a long reuse distance need more than the 10 % at
+//! which S3-FIFO fixes it. So, as in ARC, a ghost hit grows the queue that the key was evicted from.
 //!
-//! This file knows entries only by their places. The [`Store`](crate::cache::store::Store) decides by their uses.
+//! This module knows entries only by their slots. The [`Store`](crate::cache::store::Store) tracks their uses.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -94,7 +93,7 @@ impl Queues {
     pub(super) fn push(&mut self, place: Place, queue: Queue, bytes: u64) {
         let (at, end) = (place as usize + ENDS, queue as usize);
         if at >= self.links.len() {
-            // Not twice as many at a time, because each entry is charged only for its own.
+            // Grows by less than doubling, because each entry is charged only for its own link.
             self.links.reserve_exact(at + 1 + at / 8 - self.links.len());
             self.links.resize(at + 1, self.links[end]);
         }
@@ -134,7 +133,7 @@ impl Queues {
         first(one).or_else(|| first(other))
     }
 
-    /// Notes when an entry expires. `is_current` tells whether an entry noted earlier still expires at that time.
+    /// Records when an entry expires. `is_current` tells whether an entry noted earlier still expires at that time.
     pub(super) fn expires(
         &mut self,
         place: Place,

@@ -1,4 +1,4 @@
-//! A part of a store's map: entries in slots that do not move, and a table that finds them by their keys.
+//! One shard of the store: entries in stable slots, and a hash table that indexes them.
 
 use std::ops::Range;
 
@@ -50,7 +50,7 @@ impl Shard {
         (slots.start..slots.end.min(self.entries.capacity())).filter_map(|slot| self.entries.get(slot))
     }
 
-    /// Inserts an entry. Returns its slot, and the key's former entry, which was there.
+    /// Inserts an entry. Returns its slot, and the key's previous entry, which was there.
     pub(super) fn insert(
         &mut self,
         hash: u64,
@@ -63,7 +63,7 @@ impl Shard {
             return (slot, Some(former));
         }
         if self.entries.len() == self.entries.capacity() {
-            // Not twice as many at a time, because each entry is charged only for its own slot.
+            // Grows by less than doubling, because each entry is charged only for its own slot.
             self.entries.reserve_exact(self.entries.len() / 8 + 1);
         }
         let slot = self.entries.insert(entry);

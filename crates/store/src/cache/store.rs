@@ -1,8 +1,8 @@
-//! A map of entries with one bound for all of them, the sum of [`StoredEntry::charge`].
+//! A concurrent map of entries, bounded by the sum of [`StoredEntry::charge`].
 //!
-//! The bound is exact: an insert evicts at once, and evicted entries are freed at once. For concurrent Gets the map is
-//! cut into shards, each with its own lock. The bound and the order of eviction are common to all shards, or one that
-//! is full would evict entries while others have room. They have a lock that only changes take.
+//! The bound is exact: an insert evicts synchronously, and evicted entries are freed immediately. The map is sharded
+//! for concurrent reads. The bound and the eviction order are global, or a full shard would evict entries while others
+//! had space. They are behind a lock that only writes take.
 //!
 //! `cargo run --release -p groupcache-bench -- trace` compares the policy with others.
 
@@ -25,7 +25,7 @@ const SHARDS: usize = 64;
 /// whose entries are all in use would visit each of them.
 const MAX_PASSED: usize = 64;
 
-/// So many keys are prefetched together: about as many reads as a processor has under way at a time.
+/// The prefetch batch size: about as many memory reads as a CPU can have in flight.
 const PREFETCHED_KEYS: usize = 16;
 
 pub(super) struct Store {
@@ -52,9 +52,9 @@ pub struct Position {
 /// The entries that left the store because of an insert. The caller frees them, outside the store's locks.
 #[derive(Default)]
 pub(super) struct Removed {
-    /// The key's former entry.
+    /// The key's previous entry.
     pub(super) replaced: Option<StoredEntry>,
-    /// Those that made room.
+    /// The evicted entries.
     pub(super) evicted: Vec<StoredEntry>,
 }
 
@@ -70,7 +70,7 @@ impl Store {
         }
     }
 
-    /// The most entries that the store holds.
+    /// The maximum number of entries that the store holds.
     pub(super) fn max_keys(&self) -> u64 {
         self.max_keys
     }
@@ -83,8 +83,8 @@ impl Store {
         visit(shard.find(hash, key)?)
     }
 
-    /// Brings the entries of these keys into the processor's cache. A read waits for memory three times in a row: for
-    /// the table, the entry and its bytes. Here each step is taken for several keys, whose waits then overlap.
+    /// Brings the entries of these keys into the CPU's cache. A read waits for memory three times in a row: for the
+    /// table, the entry and its bytes. Here each step is taken for several keys, whose waits then overlap.
     pub(super) fn prefetch(&self, keys: &[impl Borrow<[u8]>]) {
         for keys in keys.chunks(PREFETCHED_KEYS) {
             // Locking waits for all earlier reads, so it comes first. It must not block, because other locks are held.
@@ -122,7 +122,7 @@ impl Store {
         Removed { replaced, evicted: self.evict_beyond(self.bound, &mut queues, Some(newest), now) }
     }
 
-    /// Evicts entries until others with `bytes` have room. Returns them.
+    /// Evicts entries until `bytes` more fit, and returns them.
     pub(super) fn make_room(&self, bytes: u64, now: Timestamp) -> Vec<StoredEntry> {
         self.evict_beyond(self.bound.saturating_sub(bytes), &mut self.queues.lock(), None, now)
     }
@@ -142,7 +142,7 @@ impl Store {
         evicted
     }
 
-    /// Chooses the entry to evict: one that has expired, or else one that was not used lately.
+    /// Chooses the entry to evict: one that has expired, or else one that was not used recently.
     fn choose(&self, queues: &mut Queues, newest: Option<Place>, now: Timestamp) -> Option<Place> {
         if let Some(expired) = queues.expired(now, |place, at| self.expires_at(place, at)) {
             return Some(expired);

@@ -107,13 +107,13 @@ fn big_values_from_many_writers_stay_within_their_bound() {
     });
     let (peak, kept) = (peak.into_inner(), kept.into_inner());
     println!("peak {:.2} of the capacity, {kept} of 1600 kept", peak as f64 / (64 * MIB) as f64);
-    // Each of the eight writers may have charged one value more before it found no room.
+    // Each of the eight writers may have charged one more value before it found the cache full.
     assert!(peak <= 64 * MIB * 9 / 8 + OVERSHOOT_BYTES + 8 * (MIB + 1024), "{peak}");
     assert!(cache.bytes() <= 64 * MIB);
     assert!(cache.entries() >= 40, "{} entries", cache.entries());
 }
 
-/// A mix of inserts and removals with reused keys once stopped all evictions.
+/// Guards against a mix of inserts and removals with reused keys stopping all evictions.
 #[test]
 fn removed_and_reused_keys_do_not_stop_evictions() {
     let cache = Cache::new(4 * MIB, 0, None, RandomState::new());

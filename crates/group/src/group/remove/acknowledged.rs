@@ -8,11 +8,11 @@ use crate::group::remove::failure::NodeFailure;
 pub(super) struct Round {
     /// The nodes that acknowledged in time.
     pub(super) acknowledged: BTreeSet<String>,
-    /// The nodes that answered, and did not make the change.
+    /// The nodes that responded but rejected the write.
     pub(super) refusing: BTreeSet<String>,
     /// Why the other nodes did not acknowledge.
     pub(super) reasons: BTreeMap<String, String>,
-    /// By grantor, the nodes that it bars.
+    /// The nodes that each voter has fenced.
     pub(super) confirmed: BTreeMap<String, Vec<String>>,
     /// The members that must acknowledge.
     pub(super) required: BTreeSet<String>,
@@ -31,7 +31,7 @@ impl Round {
         self.required.difference(&self.acknowledged).cloned().collect()
     }
 
-    /// True if the grantor has confirmed that it bars all these nodes.
+    /// True if the voter has confirmed that all these nodes are fenced.
     pub(super) fn confirms(&self, voter: &str, unreachable: &BTreeSet<String>) -> bool {
         self.confirmed.get(voter).is_some_and(|fenced| unreachable.iter().all(|node| fenced.contains(node)))
     }

@@ -1,20 +1,20 @@
-//! Callers that give up while a call runs, and repeat it at another node: the late call must not undo the repeated one.
+//! Detects cancellation, so that a call that its caller gave up on cannot overwrite the retry on another node.
 //!
-//! So a change gets its place in the order of changes while its caller waits. A caller that leaves closes its
-//! connection or resets its call, and the future of the call is dropped.
+//! A write is therefore ordered while its caller is still waiting. A caller that gives up closes its connection or
+//! resets the stream, which drops the call's future.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-/// Calls that take longer may have been suspended, together with the whole process.
+/// If a call takes longer than this, the whole process may have been suspended.
 const PROMPT: Duration = Duration::from_millis(100);
 
-/// How long connections need to report that a caller has left.
+/// How long connections need to report a cancellation.
 const NOTICE_TIME: Duration = Duration::from_millis(5);
 
-/// Waits until the departure of the caller is noticed, if it has left while this process was suspended. Then this does
-/// not return, because its future is dropped.
+/// After a possible suspension, gives the transport time to report that the caller has cancelled. If it has, this
+/// future is dropped and never returns.
 pub(in crate::group) async fn notice_departure(called: Instant) {
     if called.elapsed() > PROMPT {
         sleep(NOTICE_TIME).await;

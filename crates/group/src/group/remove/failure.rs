@@ -5,8 +5,7 @@ use thiserror::Error;
 /// Why a Remove failed. Entries that it has purged stay purged.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RemoveError {
-    /// The node knows no membership yet or is in none; or the group has no loader, and the node does not hold all of
-    /// it.
+    /// The node is not a member yet or, in a key-value group, is not in sync.
     #[error("this node is in no membership yet, or does not hold the whole group; try another node")]
     NotReady,
     /// Some nodes could not be reached and may still serve copies. Each is listed with the reason.
@@ -14,10 +13,10 @@ pub enum RemoveError {
     Partial(Vec<NodeFailure>),
 }
 
-/// The reason of a node that has not made a change.
+/// The failure reason for a node that rejected a write.
 pub(super) const TOO_LATE: &str = "another change of the key was made meanwhile; try again";
 
-/// The reason of a node that does not know atomic changes.
+/// The failure reason for a node whose release lacks atomic operations.
 pub(super) const OLD_RELEASE: &str =
     "its release does not know atomic operations: they work once all nodes are upgraded";
 
@@ -26,6 +25,6 @@ pub(super) const OLD_RELEASE: &str =
 pub struct NodeFailure {
     /// The node's name.
     pub node: String,
-    /// Why it did not.
+    /// The reason.
     pub reason: String,
 }

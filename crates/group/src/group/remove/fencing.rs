@@ -1,5 +1,5 @@
-//! Between the rounds of a Remove: grantors bar the unreachable nodes, and the Remove waits until the grants of these
-//! nodes have run out (R2).
+//! Between the rounds of a Remove: voters fence the unreachable nodes, and the Remove waits for their leases to expire
+//! (R2).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use crate::group::remove::removal::{AttemptError, Removal};
 use crate::peer::{BarRequest, PeerError, Reply};
 use crate::rules;
 
-/// The pause before an unreachable grantor is tried again.
+/// The delay before an unreachable voter is tried again.
 const PAUSE: Duration = Duration::from_millis(50);
 
 type PendingFence = BoxFuture<'static, (String, Result<Reply<Duration>, PeerError>)>;
 
 impl Removal {
-    /// Returns once enough grantors of every binding membership bar the unreachable nodes, and the last grants that
-    /// they gave have run out.
+    /// Returns once enough voters of every membership in effect have fenced the unreachable nodes, and their last
+    /// renewals have expired.
     pub(super) async fn fence(
         &mut self,
         unreachable: &BTreeSet<String>,
@@ -67,8 +67,7 @@ impl Removal {
         if after(Instant::now(), remaining) >= self.deadline {
             return Err(AttemptError::Failed(deadline_failures(unreachable, reasons, remaining)));
         }
-        // Usually the first sleep is enough. It takes more if the machine sleeps, because the runtime's clock then
-        // stands still.
+        // One sleep is usually enough. More are needed if the host is suspended, which stops the runtime's clock.
         while rules::must_wait_for_leases(clock.now() < leases_end) {
             sleep(leases_end.saturating_duration_since(clock.now()).max(Duration::from_millis(1))).await;
         }
@@ -76,8 +75,7 @@ impl Removal {
         Ok(())
     }
 
-    /// The grantors that can bar the unreachable nodes and were not asked yet. Grantors that are unreachable themselves
-    /// do not count.
+    /// The reachable voters that have not been asked to fence the nodes yet.
     fn voters_to_ask(&self, unreachable: &BTreeSet<String>, contacted: &BTreeSet<String>) -> Vec<Member> {
         let names: BTreeSet<&String> =
             self.binding.previous_memberships.iter().flat_map(|previous| &previous.grantors).collect();

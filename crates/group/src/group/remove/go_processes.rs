@@ -1,7 +1,8 @@
-//! Go processes that own keys beside the nodes: a Remove purges them, too, as far as their library can do that.
+//! Extends a Remove to the Go processes that share the ring, as far as their library supports it.
 //!
-//! Go processes have no fence, so the order matters. The owner of a key comes first: what nodes fetch from it after
-//! their own purge is then new. The other Go processes come last, because they refill their copies from owners.
+//! Go processes have no generation check, so the order matters. The key's owner is purged first, so that what nodes
+//! fetch from it after their own purge is new. The other Go processes come last, because they refill their copies from
+//! owners.
 
 use std::sync::Arc;
 
@@ -17,14 +18,14 @@ use crate::peer::{PeerError, PurgeTarget};
 use crate::view::Place;
 
 /// Stands for the generation of a key at a Go process, which has none. It is not 0, which would mean that the value is
-/// refused.
+/// rejected.
 const NO_GENERATION: u64 = 1;
 
 impl Removal {
-    /// Runs the Remove at all processes: first at the Go processes that own the keys, then at the nodes, then at the
+    /// Runs the Remove at all processes: first at the Go processes that own the keys, then on the nodes, then at the
     /// other Go processes.
     pub(super) async fn run_everywhere(&mut self) -> Result<(), Vec<NodeFailure>> {
-        // Go processes do not take part in groups without a loader.
+        // Go processes do not take part in key-value groups.
         if self.view.go_processes().is_empty() || self.proposal.is_some() {
             return self.run().await;
         }

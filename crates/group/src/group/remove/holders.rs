@@ -1,7 +1,7 @@
-//! Between the rounds of a Set in an Owned group without a loader: the key's holders store the value (S1).
+//! Between the rounds of a Set in an Owned key-value group: stores the value on the key's replicas (S1).
 //!
-//! Rejected: to send the value in the second round. If the coordinator died then, some nodes would have dropped the
-//! former value while no other one had the new.
+//! The value is not sent in the second round, because a coordinator crash could then leave some nodes without the old
+//! value before any node had the new one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::peer::{PeerError, PurgeAck, PurgeTarget};
 use crate::replica::Step;
 use crate::rules;
 
-/// The pause before the next attempt if no node can hold the value.
+/// The delay before the next attempt if no node can hold the value.
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Removal {
-    /// Stores the value of a Set at the first nodes of the key's ranking that can hold it. Does nothing for other
-    /// changes, and in other groups.
+    /// Stores the value of a Set on the highest-ranked nodes that can hold it. Does nothing for other writes or other
+    /// kinds of groups.
     pub(super) async fn store_at_holders(
         &mut self,
         unreachable: &BTreeSet<String>,
@@ -45,7 +45,7 @@ impl Removal {
                 break;
             }
             let answers = join_all(next.iter().map(|member| self.store_at(member))).await;
-            // All answers are noted before one of them ends the attempt.
+            // All answers are recorded before one of them ends the attempt.
             let note = |(member, answer)| self.note_stored(member, answer);
             for holds in next.into_iter().zip(answers).map(note).collect::<Vec<_>>() {
                 stored += usize::from(holds?);
@@ -70,7 +70,7 @@ impl Removal {
         ack.map(|ack| ack.answer)
     }
 
-    /// Returns whether the node holds the value. A node that does not answer is barred by the next attempt.
+    /// Returns whether the node holds the value. A node that does not answer is fenced by the next attempt.
     fn note_stored(
         &mut self,
         member: &Member,

@@ -18,14 +18,14 @@ use crate::rules;
 use crate::simulation::random_state;
 use crate::view::{Binding, View};
 
-/// The timeout for lifting bars. It may fail, because a bar ends by itself soon after.
+/// The timeout for unfencing. A failure is harmless, because a fence soon expires by itself.
 const UNFENCE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why an attempt failed.
 pub(super) enum AttemptError {
     /// A new attempt may succeed.
     Retry(Vec<NodeFailure>),
-    /// The deadline has passed, or too few grantors can be reached.
+    /// The deadline has passed, or too few voters can be reached.
     Failed(Vec<NodeFailure>),
 }
 
@@ -48,20 +48,20 @@ pub(in crate::group) struct Removal {
     /// The caller's deadline.
     pub(super) deadline: Instant,
     pub(super) view: Arc<View>,
-    /// Every binding membership, from the one that was settled at the call to the newest known one (R1, R2).
+    /// Every membership in effect, from the one that was settled at the call to the newest known one (R1, R2).
     pub(super) binding: Arc<Binding>,
     /// The newest version of a membership in an answer, and the node that sent it.
     pub(super) newest: Option<(Version, String)>,
-    /// The grantors that were asked to bar nodes.
+    /// The voters that were asked to fence nodes.
     pub(super) fencing_voters: BTreeSet<String>,
     pub(super) fenced_nodes: BTreeSet<String>,
-    /// The nodes that enough grantors have barred in this attempt, and the memberships that bound then.
+    /// The nodes that enough voters have fenced in this attempt, and the memberships in effect at that time.
     pub(super) blocked: Option<(BTreeSet<String>, Vec<Version>)>,
     /// The generations that the purges of the last round returned, by node.
     pub(super) generations: HashMap<String, u64>,
-    /// The change to make, in a group without a loader.
+    /// The write to apply, in a key-value group.
     pub(super) proposal: Option<Proposal>,
-    /// The first round, if it has announced a change that is not made yet.
+    /// The first round, if it announced a write that has not been applied yet.
     pub(super) announced: Option<Round>,
     /// See [`super::most_at_a_time`].
     pub(super) permit: Option<OwnedSemaphorePermit>,
@@ -97,7 +97,7 @@ impl Removal {
         }
     }
 
-    /// Starts an attempt from the present view.
+    /// Starts an attempt from the current view.
     pub(super) fn restart(&mut self) {
         self.newest = None;
         self.blocked = None;
@@ -105,7 +105,7 @@ impl Removal {
         self.binding = Arc::clone(self.view.binding());
     }
 
-    /// Makes this a change of a group without a loader.
+    /// Turns this into a write to a key-value group.
     pub(in crate::group) fn set_proposal(&mut self, proposal: Proposal) {
         self.proposal = Some(proposal);
     }
@@ -114,17 +114,17 @@ impl Removal {
         self.proposal.is_some()
     }
 
-    /// The change's number; 0 if this is no change.
+    /// The write's version; 0 if this is not a write.
     pub(in crate::group) fn number(&self) -> u64 {
         self.proposal.as_ref().map_or(0, |proposal| proposal.number)
     }
 
-    /// Why a member has refused the change, if one has.
+    /// Why a member rejected the write, if one did.
     pub(super) fn refusal(&self) -> Option<Refusal> {
         self.proposal.as_ref().and_then(|proposal| proposal.refusal)
     }
 
-    /// True if the change was refused, and may succeed with a higher number.
+    /// True if the write was rejected but may succeed with a higher version.
     pub(in crate::group) fn may_be_made_anew(&self) -> bool {
         self.refusal() == Some(Refusal::Order)
     }
@@ -138,13 +138,13 @@ impl Removal {
         self.id.0
     }
 
-    /// True if it had to bar nodes.
+    /// True if it had to fence nodes.
     pub(in crate::group) fn has_fenced(&self) -> bool {
         !self.fencing_voters.is_empty()
     }
 
-    /// Gives the change a higher number if a member knows a higher one. Then the members must learn the new number, and
-    /// this returns true (W2).
+    /// Raises the write's version if a member knows a higher one. Returns true if so, and the new version must then be
+    /// announced (W2).
     pub(super) fn renumber(&mut self) -> bool {
         let random = self.id.0;
         self.proposal.as_mut().is_some_and(|proposal| proposal.renumber(random))
@@ -155,7 +155,7 @@ impl Removal {
         self.proposal.as_mut().is_some_and(Proposal::insist)
     }
 
-    /// From now on the change keeps its number, whatever the members know.
+    /// Makes the write's version final.
     pub(super) fn fix_number(&mut self) {
         if let Some(proposal) = &mut self.proposal {
             proposal.fixed = true;
@@ -189,7 +189,7 @@ impl Removal {
         }
     }
 
-    /// Notes the version of the membership in a node's answer.
+    /// Records the version of the membership in a node's answer.
     pub(super) fn note_version(&mut self, node: &str, version: Version) {
         if self.newest.as_ref().is_none_or(|(newest, _)| version > *newest) {
             self.newest = Some((version, node.to_owned()));
@@ -207,20 +207,20 @@ impl Removal {
         Some(NodeFailure { node: node.clone(), reason })
     }
 
-    /// Notes that enough grantors of every binding membership have barred these nodes.
+    /// Records that enough voters of every membership in effect have fenced these nodes.
     pub(super) fn note_blocked(&mut self, nodes: &BTreeSet<String>) {
         self.blocked = Some((nodes.clone(), self.binding.versions().collect()));
     }
 
-    /// True if that was noted for all these nodes, and no newer membership binds since.
+    /// True if that was recorded for all these nodes, and no newer membership has taken effect since.
     pub(super) fn has_blocked(&self, nodes: &BTreeSet<String>) -> bool {
         self.blocked.as_ref().is_some_and(|(blocked, versions)| {
             nodes.is_subset(blocked) && self.binding.versions().eq(versions.iter().copied())
         })
     }
 
-    /// True if enough grantors bar the unreachable nodes, so that these cannot get a majority in any binding membership
-    /// (R2). `holds`: whether a grantor has a bar.
+    /// True if enough voters fence the unreachable nodes to deny them a majority in every membership in effect (R2).
+    /// `holds` tells whether a voter has fenced them.
     pub(super) fn are_blocked(&self, unreachable: &BTreeSet<String>, holds: impl Fn(&str) -> bool) -> bool {
         unreachable.is_empty()
             || self.binding.previous_memberships.iter().filter(|previous| self.binds(previous)).all(
@@ -234,14 +234,14 @@ impl Removal {
             )
     }
 
-    /// A membership in which no member may keep entries does not bind, because no node can serve by it. The newest one
-    /// always counts: unknown later memberships may follow it.
+    /// A membership in which no member may cache entries is ignored, because no node can serve under it. The newest one
+    /// always counts, because unknown memberships may follow it.
     fn binds(&self, previous: &PreviousMembership) -> bool {
         previous.version == self.view.version()
             || previous.members.iter().any(|member| matches!(member.state, State::Active | State::Draining))
     }
 
-    /// Lifts this Remove's bars on nodes that have acknowledged (R4), without waiting for the grantors.
+    /// Removes this Remove's fences on nodes that have acknowledged (R4), without waiting for the voters.
     pub(super) fn unfence(&mut self, nodes: &[String]) {
         if nodes.is_empty() || self.fencing_voters.is_empty() {
             return;
@@ -261,12 +261,12 @@ impl Removal {
                 continue;
             }
             let (group, call) = (group.clone(), call.clone());
-            // A bar that is not lifted ends by itself.
+            // If this fails, the fence expires by itself.
             tokio::spawn(async move { group.peers.ask(&voter, call).await.ok() });
         }
     }
 
-    /// Lifts all bars, because the Remove has ended.
+    /// Removes all fences when the Remove ends.
     pub(super) fn unfence_all(&mut self) {
         let nodes: Vec<String> = std::mem::take(&mut self.fenced_nodes).into_iter().collect();
         self.unfence(&nodes);

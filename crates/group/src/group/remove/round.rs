@@ -19,20 +19,20 @@ use crate::peer::{PeerError, PurgeAck, PurgeRequest, PurgeTarget, Reply};
 use crate::rules;
 use crate::view::{Binding, Place};
 
-/// The pause before a node that refuses or is unreachable is tried again. It may be starting, so it has until the end
-/// of the window (R1).
+/// The delay before a node that rejects the purge or is unreachable is tried again. It may be starting, so it has until
+/// the end of the window (R1).
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a round waits for a member that was silent at an earlier Remove. If it has returned, that is enough.
+/// How long a round waits for a member that was unresponsive in an earlier Remove: enough if it has recovered.
 const SILENT_PATIENCE: Duration = Duration::from_millis(100);
 
 type PendingPurge = BoxFuture<'static, (String, Result<Reply<PurgeAck>, PeerError>)>;
 
 impl Removal {
-    /// Purges this node, and then all members at once. Members in `optional` are purged, too, but not waited for.
+    /// Purges this node, then all members concurrently. Members in `optional` are purged but not waited for.
     pub(super) async fn round(&mut self, number: u32, optional: &BTreeSet<String>) -> Round {
         let clock = self.group.leases.clock().clone();
-        // Measured by the clock that counts while the machine sleeps: an answer after the window has closed is no
+        // Measured on the clock that counts suspended time: a response after the window has closed is not an
         // acknowledgement.
         let window_end = after(clock.now(), self.window);
         let started = Instant::now();
@@ -44,8 +44,8 @@ impl Removal {
         round.required = self.required(optional);
         let mut timeout = pin!(sleep_until(deadline));
         loop {
-            // The first announcement has failed with one refusal. Later rounds need all answers: members without one
-            // are barred.
+            // A single rejection fails the first announcement. Later rounds need all responses, and members that give
+            // none are fenced.
             let is_refused =
                 self.refusal().is_some() && self.proposal.as_ref().is_some_and(|proposal| !proposal.fixed);
             let Some(patience) = self.patience(&round).filter(|_| !is_refused) else { break };
@@ -77,7 +77,7 @@ impl Removal {
             }
         }
         if pending.iter().next().is_some() {
-            // Optional and silent members are still purged until the end of the window (R4).
+            // Optional and unresponsive members are still purged until the end of the window (R4).
             tokio::spawn(async move { while pending.next().await.is_some() {} });
         }
         if self.adopt_newer_view() {
@@ -98,7 +98,7 @@ impl Removal {
         if !missing.clone().all(|node| leases.is_silent(node)) || self.newer_membership().is_some() {
             return Some(self.window);
         }
-        // A silent member is tried only once.
+        // An unresponsive member is tried only once.
         missing.any(|node| !round.reasons.contains_key(node)).then_some(SILENT_PATIENCE)
     }
 
@@ -167,8 +167,8 @@ impl Removal {
         }
     }
 
-    /// Sends the purge to one member until it acknowledges or the window ends. A member that was silent at an earlier
-    /// Remove gets it only once.
+    /// Sends the purge to one member until it acknowledges or the window ends. A member that was unresponsive in an
+    /// earlier Remove gets it only once.
     pub(super) fn send_purge(
         &self,
         member: Arc<Member>,

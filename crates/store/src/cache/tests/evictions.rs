@@ -1,4 +1,4 @@
-//! Tests of the order in which a cache evicts: expired entries first, and nothing alive while there is room.
+//! Tests the eviction order: expired entries go first, and live entries stay while there is space.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
