@@ -315,9 +315,9 @@ impl PurgeLog {
                 min_version.map(|stated| record.min_version.map_or(stated, |known| known.max(stated)));
             return true;
         }
-        let had_room = self.records.len() < MAX_RECORDS || self.drop_record(now);
+        let had_space = self.records.len() < MAX_RECORDS || self.drop_record(now);
         self.records.push(PurgeRecord { hash, purged, open, min_version, awaits_store });
-        had_room
+        had_space
     }
 
     /// Evicts the least useful record: preferably one whose window has closed, then one without a version (which is

@@ -14,14 +14,14 @@ use crate::activity::Activity;
 use crate::activity::recent::Event;
 use crate::flight::{Flights, WaitError, Waiter};
 use crate::generation::{Generations, PurgeEffect};
-use crate::group::fetch::{FetchContext, OWNERS_ASKED};
 use crate::group::counting::{count_for_answer, count_for_result, miss_count};
-use crate::group::former::{FORMER_RING_LIFETIME, FormerRings};
+use crate::group::fetch::{FetchContext, OWNERS_ASKED};
+use crate::group::handoff::HandoffTask;
 use crate::group::miss::KeyRequest;
 use crate::group::peer_health::PeerHealth;
-use crate::group::state::{LookupTime, State};
-use crate::group::take_over::TakeOverTask;
-use crate::group::whole::WholeGroup;
+use crate::group::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
+use crate::group::state::{GroupState, LookupTime};
+use crate::group::whole::KeyValueEngine;
 use crate::hot::RecentKeys;
 use crate::leases::Leases;
 use crate::loader::{LoadError, Loader};
@@ -38,10 +38,9 @@ pub(crate) mod answer;
 mod calls;
 mod counting;
 mod fetch;
-mod figures;
-mod former;
 mod gather;
-mod handover;
+mod handoff;
+mod handoff_source;
 mod inspect;
 mod keep;
 mod load;
@@ -50,6 +49,7 @@ mod many;
 mod miss;
 mod peek;
 mod peer_health;
+mod previous_rings;
 mod purge;
 mod refresh;
 mod remove;
@@ -58,7 +58,7 @@ mod set;
 mod settings;
 mod stale;
 mod state;
-mod take_over;
+mod stats;
 mod whole;
 
 pub use answer::{Answer, GetError, Origin, Source};
@@ -88,7 +88,7 @@ enum CacheKind {
 /// A cache group on one node. Share it behind an `Arc`.
 pub struct Group {
     name: Arc<str>,
-    state: ArcSwap<State>,
+    state: ArcSwap<GroupState>,
     /// Held while the state is replaced by one that is derived from it.
     update_lock: Mutex<()>,
     adopted: watch::Sender<Version>,
@@ -103,18 +103,18 @@ pub struct Group {
     /// Limits concurrent calls of [`Group::keys_owned_by`].
     list_permits: Arc<Semaphore>,
     peer_health: PeerHealth,
-    take_over: TakeOverTask,
+    handoff: HandoffTask,
     counters: Counters,
     activity: Activity,
     /// Evictions from caches that were replaced since.
-    former_evictions: AtomicU64,
+    previous_evictions: AtomicU64,
     peers: Arc<dyn Peers>,
     leases: Arc<Leases>,
     hasher: RandomState,
     /// Notifies purge listeners; unset in a standalone group.
     purge_notifier: OnceLock<PurgeNotifier>,
     /// Only in a key-value group.
-    whole: Option<WholeGroup>,
+    key_value: Option<KeyValueEngine>,
 }
 
 impl std::fmt::Debug for Group {
@@ -134,43 +134,43 @@ impl Group {
         leases: Arc<Leases>,
     ) -> Arc<Self> {
         let now = leases.clock().now();
-        let whole = WholeGroup::of(&settings, &*loader);
-        let caches = Arc::new(settings.new_caches(whole.is_some()));
-        let most_removes = remove::most_at_a_time(whole.is_some());
+        let key_value = KeyValueEngine::of(&settings, &*loader);
+        let caches = Arc::new(settings.new_caches(key_value.is_some()));
+        let most_removes = remove::max_concurrent(key_value.is_some());
         let (window, lag) = (settings.purge_timeout, settings.source_lag);
         let effect = PurgeEffect { window, lag, ..PurgeEffect::default() };
         Arc::new(Group {
             name: settings.name.clone(),
             generations: Generations::new(now, effect),
-            state: ArcSwap::from_pointee(State {
-                named: settings.named(whole.is_none()),
+            state: ArcSwap::from_pointee(GroupState {
+                named: settings.named(key_value.is_none()),
                 settings: Arc::new(settings),
                 loader,
                 view: None,
                 caches,
                 leases: leases.clone(),
-                former_rings: FormerRings::default(),
+                previous_rings: PreviousRings::default(),
                 cut_off: false,
             }),
             update_lock: Mutex::new(()),
             adopted: watch::Sender::new(Version::PROVISIONAL),
             recent_requests: RecentKeys::new(now),
-            recent_loads: RecentKeys::within(FORMER_RING_LIFETIME, now),
+            recent_loads: RecentKeys::within(PREVIOUS_RING_LIFETIME, now),
             loads: Arc::new(Flights::new(MAX_FLIGHTS)),
             fetches: Arc::new(Flights::new(MAX_FLIGHTS)),
             remove_permits: Arc::new(Semaphore::new(most_removes)),
             refresh_permits: Arc::new(Semaphore::new(refresh::MAX_REFRESHES)),
-            list_permits: Arc::new(Semaphore::new(handover::CONCURRENT_LISTS)),
+            list_permits: Arc::new(Semaphore::new(handoff_source::CONCURRENT_LISTS)),
             peer_health: PeerHealth::default(),
-            take_over: TakeOverTask::default(),
+            handoff: HandoffTask::default(),
             counters: Counters::new(),
             activity: Activity::new(simulation::random_state()),
-            former_evictions: AtomicU64::new(0),
+            previous_evictions: AtomicU64::new(0),
             peers,
             leases,
             hasher: simulation::random_state(),
             purge_notifier: OnceLock::new(),
-            whole,
+            key_value,
         })
     }
 
@@ -180,7 +180,7 @@ impl Group {
         let group = Self::new(settings, loader, Arc::new(NoPeers), Leases::standalone());
         match View::alone("alone") {
             Ok(view) => group.adopt(Arc::new(view)),
-            Err(faults) => unreachable!("a membership of one fixed name has no faults: {faults:?}"),
+            Err(errors) => unreachable!("a membership of one fixed name has no faults: {errors:?}"),
         }
         group
     }
@@ -235,16 +235,16 @@ impl Group {
 
     /// Like [`Group::cached`], for one of several keys that share one reading of the clock.
     #[inline(always)]
-    fn cached_at(&self, state: &State, key: &[u8], origin: Origin, at: LookupTime) -> Option<Answer> {
+    fn cached_at(&self, state: &GroupState, key: &[u8], origin: Origin, at: LookupTime) -> Option<Answer> {
         let (mut hit, source) = state.look_up(key, origin, at)?;
         let mut keep = true;
-        if let Some(whole) = &self.whole {
+        if let Some(engine) = &self.key_value {
             if !state.answers_whole(self) {
                 return None;
             }
-            keep = whole.may_be_copied(hit.source_version, origin);
+            keep = engine.may_be_copied(hit.source_version, origin);
             // This is the version of a write. Only peers need it, for their hot copies.
-            hit.source_version = hit.source_version.filter(|_| origin == Origin::Peer && whole.has_shares());
+            hit.source_version = hit.source_version.filter(|_| origin == Origin::Peer && engine.has_shares());
         }
         self.counters.add(match (source, origin) {
             (Source::Hot, _) => Count::HotHits,
@@ -266,7 +266,7 @@ impl Group {
         if deadline <= Instant::now() {
             return (Err(GetError::DeadlineExceeded), Count::DeadlineExceeded);
         }
-        if self.whole.is_some() {
+        if self.key_value.is_some() {
             return self.answer_whole(&key, origin, deadline).await;
         }
         // The second lookup finds what the first one skips: stale entries, and entries that are due for a refresh.
@@ -308,7 +308,7 @@ impl Group {
             } else {
                 self.join_or_start_fetch(request, serves)
             };
-            let (waiter, miss) = joined.map_err(|error| self.answer_refused(request, origin, error))?;
+            let (waiter, miss) = joined.map_err(|error| self.answer_rejected(request, origin, error))?;
             if mine { &mut loads } else { &mut fetches }.extend(miss);
             Ok(waiter)
         };

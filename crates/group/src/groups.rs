@@ -209,7 +209,7 @@ impl Groups {
     }
 
     /// If this node is a voter, renews its own lease under the same rules as for other nodes.
-    pub(crate) fn grant_itself(&self, term: u64) {
+    pub(crate) fn renew_own_lease(&self, term: u64) {
         let Some(view) = self.view() else { return };
         let sent = self.leases.clock().now();
         if let HeartbeatOutcome::Granted(length) =

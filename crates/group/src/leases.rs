@@ -22,16 +22,16 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::clock::Clock;
 use crate::expiry::after;
+use crate::leases::clock_pause::ClockReadings;
 use crate::leases::lease_holder::{HeartbeatPlan, LeaseHolder};
-use crate::leases::standstill::ClockReadings;
 use crate::leases::voter::Voter;
 use crate::peer::{HeartbeatReply, RemoveId};
 use crate::rules;
 use crate::view::View;
 
+mod clock_pause;
 pub mod heartbeats;
 pub mod lease_holder;
-mod standstill;
 pub mod voter;
 
 /// The default staleness bound.
@@ -60,7 +60,7 @@ pub struct Leases {
     clocks: Mutex<ClockReadings>,
     /// Members that Removes had to fence and that have not been heard from since. Later Removes wait only briefly for
     /// them.
-    silent: Mutex<BTreeSet<String>>,
+    unresponsive: Mutex<BTreeSet<String>>,
 }
 
 impl fmt::Debug for Leases {
@@ -82,7 +82,7 @@ impl Leases {
             lease_holder: Mutex::new(LeaseHolder::new(DEFAULT_BOUND)),
             voter: Mutex::new(Voter::new(started_at, DEFAULT_BOUND)),
             clocks: Mutex::default(),
-            silent: Mutex::default(),
+            unresponsive: Mutex::default(),
             clock,
         })
     }
@@ -126,7 +126,7 @@ impl Leases {
         if self.is_standalone() {
             return;
         }
-        self.silent.lock().retain(|node| view.member(node).is_some());
+        self.unresponsive.lock().retain(|node| view.member(node).is_some());
         let mut lease_holder = self.lease_holder.lock();
         let now = self.clock.now();
         let served = self.serves(now);
@@ -220,7 +220,7 @@ impl Leases {
     pub fn check_clock(&self, voter: &str, uptime: Duration, sent: Instant, expire: impl FnOnce()) {
         let (sent, now) = (sent.saturating_duration_since(self.started_at), self.uptime());
         let least = self.bound() / voter::DRIFT_SHARE;
-        if self.clocks.lock().detect_standstill(voter, uptime, (sent, now), least) {
+        if self.clocks.lock().detect_pause(voter, uptime, (sent, now), least) {
             let mut lease_holder = self.lease_holder.lock();
             lease_holder.expire();
             self.serves_until.store(0, Ordering::Release);
@@ -281,23 +281,23 @@ impl Leases {
             voter.unfence(id, nodes, now);
             return Duration::ZERO;
         }
-        self.silent.lock().extend(nodes.iter().cloned());
+        self.unresponsive.lock().extend(nodes.iter().cloned());
         voter.fence(id, nodes, now)
     }
 
     /// True if a Remove had to fence this member, and it has not been heard from since.
-    pub(crate) fn is_silent(&self, node: &str) -> bool {
-        self.silent.lock().contains(node)
+    pub(crate) fn is_unresponsive(&self, node: &str) -> bool {
+        self.unresponsive.lock().contains(node)
     }
 
     /// Marks members that a local Remove must fence as unresponsive. Other voters learn of them from the request.
-    pub(crate) fn note_silence(&self, nodes: &BTreeSet<String>) {
-        self.silent.lock().extend(nodes.iter().cloned());
+    pub(crate) fn note_unresponsive(&self, nodes: &BTreeSet<String>) {
+        self.unresponsive.lock().extend(nodes.iter().cloned());
     }
 
     /// Records that a member is alive: the next Remove waits for it again.
     pub(crate) fn note_alive(&self, node: &str) {
-        self.silent.lock().remove(node);
+        self.unresponsive.lock().remove(node);
     }
 
     /// As a voter: renews the fences of a Remove, and returns the nodes that are still fenced for it (R3).

@@ -66,8 +66,8 @@
 //! The library does no I/O, and knows nothing of Kubernetes, environment variables or wire formats.
 
 mod activity;
-mod answers;
 pub mod clock;
+mod dispatch;
 mod expiry;
 pub mod explanation;
 mod flight;

@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_loader_that_takes_one_key_refuses_several() {
+    async fn a_loader_without_batching_rejects_several_keys() {
         let one = FnLoader::new("one", |_: LoadRequest| async { Ok(Loaded::not_found()) });
         assert_eq!(one.max_keys(), 1);
         let keys = vec![Key::new("a", 10).unwrap(), Key::new("b", 10).unwrap()];

@@ -84,12 +84,12 @@ pub(crate) fn lease_runs_from(asked: Instant, answered: impl FnOnce() -> Instant
 }
 
 /// G3: must a voter reject this node?
-pub(crate) fn must_refuse(is_fenced: bool) -> bool {
+pub(crate) fn must_reject(is_fenced: bool) -> bool {
     is_fenced && !is_off(Rule::Barred)
 }
 
 /// G4: must a voter withhold all renewals?
-pub(crate) fn must_keep_silent(has_just_started: bool) -> bool {
+pub(crate) fn must_withhold_leases(has_just_started: bool) -> bool {
     has_just_started && !is_off(Rule::Silence)
 }
 
@@ -135,17 +135,17 @@ pub(crate) fn finishes_for_others() -> bool {
 
 /// W4: may a node serve Gets locally?
 #[inline]
-pub(crate) fn may_answer_whole(is_whole: bool) -> bool {
+pub(crate) fn may_answer_locally(is_whole: bool) -> bool {
     is_whole || is_off(Rule::WholeFirst)
 }
 
 /// W5: must a node that regains its lease resync?
-pub(crate) fn must_copy_anew(was_fenced: bool) -> bool {
+pub(crate) fn must_resync(was_fenced: bool) -> bool {
     was_fenced && !is_off(Rule::CopyMissed)
 }
 
 /// W6: must a caller wait for another caller's fill lock?
-pub(crate) fn must_wait_for_turn(is_taken: bool) -> bool {
+pub(crate) fn must_wait_for_lock(is_taken: bool) -> bool {
     is_taken && !is_off(Rule::OneTurn)
 }
 
@@ -165,7 +165,7 @@ pub(crate) fn fetches_skipped() -> bool {
 }
 
 /// S4: may a node drop unowned entries?
-pub(crate) fn may_drop_surplus(all_have_shares: bool) -> bool {
+pub(crate) fn may_drop_unowned(all_have_shares: bool) -> bool {
     all_have_shares || is_off(Rule::KeepSurplus)
 }
 

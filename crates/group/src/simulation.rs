@@ -17,7 +17,7 @@ pub mod watch;
 
 /// Whether blocking threads are used to free full caches and list their entries. In the simulation they would run at
 /// unpredictable times.
-pub(crate) const WORKS_ASIDE: bool = cfg!(not(feature = "simulation"));
+pub(crate) const USES_BLOCKING_THREADS: bool = cfg!(not(feature = "simulation"));
 
 /// A rule that the simulation can disable, to verify that its checkers notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -26,19 +26,19 @@ pub struct View {
     /// These Go processes.
     go_processes: Arc<[Member]>,
     /// The memberships in effect, this one last. Removes share them, and copy them only to add newer ones.
-    binding: Arc<Binding>,
+    in_effect: Arc<MembershipsInEffect>,
 }
 
 /// The memberships in effect, and their members.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Binding {
+pub(crate) struct MembershipsInEffect {
     /// The oldest first.
     pub(crate) previous_memberships: Vec<PreviousMembership>,
     /// By name, with their newest known addresses.
     pub(crate) members: BTreeMap<String, Arc<Member>>,
 }
 
-impl Binding {
+impl MembershipsInEffect {
     /// Adds memberships, the oldest first.
     pub(crate) fn add(&mut self, previous_memberships: &[PreviousMembership]) {
         for previous in previous_memberships {
@@ -87,9 +87,9 @@ impl View {
             |member: &&Member| !pod_uid.is_empty() && !member.pod_uid.is_empty() && member.pod_uid != pod_uid;
         let another_pods = mine.as_ref().is_some_and(other);
         let my_state = mine.map(|member| if another_pods { State::Joining } else { member.state });
-        let mut binding = Binding::default();
-        binding.add(snapshot.previous_memberships());
-        binding.add(&[snapshot.as_previous()]);
+        let mut in_effect = MembershipsInEffect::default();
+        in_effect.add(snapshot.previous_memberships());
+        in_effect.add(&[snapshot.as_previous()]);
         let (fleet, go_processes) = (None, Arc::from([]));
         let nodes = Ring::new(snapshot.members());
         View {
@@ -101,7 +101,7 @@ impl View {
             nodes,
             fleet,
             go_processes,
-            binding: Arc::new(binding),
+            in_effect: Arc::new(in_effect),
         }
     }
 
@@ -214,12 +214,12 @@ impl View {
     /// successor is omitted.
     #[must_use]
     pub fn unsettled(&self) -> &[PreviousMembership] {
-        &self.binding.previous_memberships
+        &self.in_effect.previous_memberships
     }
 
     /// The same with all their members.
-    pub(crate) fn binding(&self) -> &Arc<Binding> {
-        &self.binding
+    pub(crate) fn in_effect(&self) -> &Arc<MembershipsInEffect> {
+        &self.in_effect
     }
 
     /// True if a lease under one view is also valid under the other: the same memberships are in effect, and this node

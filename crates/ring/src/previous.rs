@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_process_or_address_of_a_member_changes_nothing_that_binds() {
+    fn a_new_process_or_address_does_not_change_the_quorum() {
         let member = Member::active("a", "a:1");
         let moved = Member { boot: 7, address: "a:2".into(), ..member.clone() };
         let with = |member: Member| PreviousMembership { members: vec![member], ..with_voters(1) };

@@ -106,11 +106,11 @@ impl Snapshot {
         let cluster_uid = cluster_uid.into();
         let snapshot =
             Snapshot { cluster_uid, version, settled, voters, members, previous_memberships: Vec::new() };
-        let mut faults = Vec::new();
-        snapshot.check_header(&mut faults);
-        snapshot.check_members(&mut faults);
-        snapshot.check_voters(&mut faults);
-        if faults.is_empty() { Ok(snapshot) } else { Err(faults) }
+        let mut errors = Vec::new();
+        snapshot.check_header(&mut errors);
+        snapshot.check_members(&mut errors);
+        snapshot.check_voters(&mut errors);
+        if errors.is_empty() { Ok(snapshot) } else { Err(errors) }
     }
 
     /// Adds the previous memberships that are still in effect, from the settled one on, oldest first. A membership may
@@ -122,58 +122,58 @@ impl Snapshot {
         self,
         previous_memberships: Vec<PreviousMembership>,
     ) -> Result<Self, Vec<SnapshotError>> {
-        let mut faults = Vec::new();
+        let mut errors = Vec::new();
         if previous_memberships.len() > MAX_PREVIOUS_MEMBERSHIPS {
-            faults.push(SnapshotError::TooManyPriors(previous_memberships.len()));
+            errors.push(SnapshotError::TooManyPriors(previous_memberships.len()));
         }
         let mut last_version = None;
         for previous in &previous_memberships {
             let in_order = last_version.is_none_or(|last| last < previous.version);
             if !in_order || previous.version < self.settled || previous.version >= self.version {
-                faults.push(SnapshotError::BadPrior(previous.version));
+                errors.push(SnapshotError::BadPrior(previous.version));
             }
-            check_voters(&previous.grantors, &mut faults);
+            check_voters(&previous.grantors, &mut errors);
             if previous.members.len() > MAX_MEMBERS {
-                faults.push(SnapshotError::TooManyMembers(previous.members.len()));
+                errors.push(SnapshotError::TooManyMembers(previous.members.len()));
             }
             last_version = Some(previous.version);
         }
-        if faults.is_empty() { Ok(Snapshot { previous_memberships, ..self }) } else { Err(faults) }
+        if errors.is_empty() { Ok(Snapshot { previous_memberships, ..self }) } else { Err(errors) }
     }
 
-    fn check_header(&self, faults: &mut Vec<SnapshotError>) {
+    fn check_header(&self, errors: &mut Vec<SnapshotError>) {
         if self.cluster_uid.is_empty() {
-            faults.push(SnapshotError::NoClusterUid);
+            errors.push(SnapshotError::NoClusterUid);
         }
         if self.version.epoch == 0 || self.version.sequence == 0 {
-            faults.push(SnapshotError::Unpublished(self.version));
+            errors.push(SnapshotError::Unpublished(self.version));
         }
         if self.settled > self.version {
-            faults.push(SnapshotError::SettledAhead { settled: self.settled, version: self.version });
+            errors.push(SnapshotError::SettledAhead { settled: self.settled, version: self.version });
         }
     }
 
-    fn check_members(&self, faults: &mut Vec<SnapshotError>) {
+    fn check_members(&self, errors: &mut Vec<SnapshotError>) {
         if self.members.len() > MAX_MEMBERS {
-            faults.push(SnapshotError::TooManyMembers(self.members.len()));
+            errors.push(SnapshotError::TooManyMembers(self.members.len()));
         }
         let mut names = HashMap::new();
         let mut addresses: HashMap<&str, &str> = HashMap::new();
         for (index, member) in self.members.iter().enumerate() {
             if !is_name(&member.name) {
-                faults.push(SnapshotError::BadName { index, name: member.name.clone() });
+                errors.push(SnapshotError::BadName { index, name: member.name.clone() });
             }
             if names.insert(member.name.as_str(), index).is_some() {
-                faults.push(SnapshotError::DuplicateName(member.name.clone()));
+                errors.push(SnapshotError::DuplicateName(member.name.clone()));
             }
             if !is_address(&member.address) {
-                faults.push(SnapshotError::BadAddress {
+                errors.push(SnapshotError::BadAddress {
                     name: member.name.clone(),
                     address: member.address.clone(),
                 });
             }
             if let Some(first) = addresses.insert(&member.address, &member.name) {
-                faults.push(SnapshotError::DuplicateAddress {
+                errors.push(SnapshotError::DuplicateAddress {
                     address: member.address.clone(),
                     first: first.to_owned(),
                     second: member.name.clone(),
@@ -182,11 +182,11 @@ impl Snapshot {
         }
     }
 
-    fn check_voters(&self, faults: &mut Vec<SnapshotError>) {
-        check_voters(&self.voters, faults);
+    fn check_voters(&self, errors: &mut Vec<SnapshotError>) {
+        check_voters(&self.voters, errors);
         for voter in &self.voters {
             if self.member(voter).is_none_or(|member| member.state != State::Active) {
-                faults.push(SnapshotError::BadGrantor(voter.clone()));
+                errors.push(SnapshotError::BadGrantor(voter.clone()));
             }
         }
     }
@@ -245,12 +245,12 @@ impl Snapshot {
 }
 
 /// Validates the voters of a current or previous membership.
-fn check_voters(voters: &[String], faults: &mut Vec<SnapshotError>) {
+fn check_voters(voters: &[String], errors: &mut Vec<SnapshotError>) {
     if voters.len() > MAX_VOTERS {
-        return faults.push(SnapshotError::TooManyGrantors(voters.len()));
+        return errors.push(SnapshotError::TooManyGrantors(voters.len()));
     }
     let duplicates = voters.iter().enumerate().filter(|(index, voter)| voters[..*index].contains(voter));
-    faults.extend(duplicates.map(|(_, voter)| SnapshotError::DuplicateGrantor(voter.clone())));
+    errors.extend(duplicates.map(|(_, voter)| SnapshotError::DuplicateGrantor(voter.clone())));
 }
 
 fn is_name(name: &str) -> bool {
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_is_listed_twice_is_refused_in_every_membership() {
+    fn a_duplicate_voter_is_rejected_in_every_membership() {
         let version = |sequence| Version::new(1, sequence);
         let (twice, members) = (vec!["a".to_owned(); 2], vec![Member::active("a", "h:1")]);
         let is_refused = |snapshot: Result<Snapshot, Vec<SnapshotError>>| {
@@ -319,13 +319,13 @@ mod tests {
     }
 
     #[test]
-    fn all_faults_are_reported() {
+    fn all_violations_are_reported() {
         let mut joining = Member::active("c", "c:1");
         joining.state = State::Joining;
         let members =
             vec![Member::active("A", "x"), Member::active("b", "h:1"), Member::active("b", "h:1"), joining];
-        let faults = Snapshot::new("", Version::PROVISIONAL, Version::new(1, 1), vec!["c".into()], members);
-        let messages: Vec<String> = faults.unwrap_err().iter().map(ToString::to_string).collect();
+        let errors = Snapshot::new("", Version::PROVISIONAL, Version::new(1, 1), vec!["c".into()], members);
+        let messages: Vec<String> = errors.unwrap_err().iter().map(ToString::to_string).collect();
         assert_eq!(messages.len(), 8, "{messages:#?}");
         assert!(messages.iter().any(|message| message.contains("cluster uid is empty")));
         assert!(messages.iter().any(|message| message.contains("settled version 1.1 is newer")));

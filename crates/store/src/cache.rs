@@ -40,7 +40,7 @@ const OVERSHOOT_SHARE: u64 = 8;
 const OVERSHOOT_BYTES: u64 = 1 << 20;
 
 /// Handoff leaves 1/8 of a cache free for keys that are requested on this node.
-const TAKE_OVER_RESERVE_SHARE: u64 = 8;
+const HANDOFF_RESERVE_SHARE: u64 = 8;
 
 /// With fewer keys, a second pass over them costs more than it saves.
 const MIN_PREFETCHED_KEYS: usize = 4;
@@ -153,7 +153,7 @@ impl Cache {
 
     /// True if handoffs have to leave the remaining space free.
     pub fn is_nearly_full(&self) -> bool {
-        let is_reached = |used: u64, limit: u64| used >= limit - limit / TAKE_OVER_RESERVE_SHARE;
+        let is_reached = |used: u64, limit: u64| used >= limit - limit / HANDOFF_RESERVE_SHARE;
         is_reached(self.bytes(), self.capacity) || is_reached(self.entries(), self.store.max_keys())
     }
 
@@ -176,7 +176,7 @@ impl Cache {
         let bound = self.capacity + self.capacity / OVERSHOOT_SHARE + OVERSHOOT_BYTES;
         if self.bytes() > bound {
             self.store
-                .make_room(bytes, Timestamp::of(now))
+                .evict_for(bytes, Timestamp::of(now))
                 .iter()
                 .for_each(|entry| self.account.evict(entry));
         }

@@ -70,7 +70,7 @@ fn few_hits_are_counted_exactly_and_forgotten_after_two_periods() {
 }
 
 #[test]
-fn keys_that_come_in_turns_and_share_a_counter_are_both_counted() {
+fn alternating_keys_that_share_a_counter_are_both_counted() {
     for (hits, step) in [(EXACT_GETS * 10, SOME_HITS), (EXACT_GETS * 100, MANY_HITS)] {
         let (activity, now) = (activity(1), Instant::now());
         for _ in 0..hits {

@@ -302,7 +302,7 @@ async fn a_load_that_was_dropped_in_the_queue_lets_no_other_overtake_the_running
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_running_load_can_be_joined_again_after_grants_were_lost() {
+async fn a_running_load_can_be_joined_again_after_the_lease_was_lost() {
     let fixture = Fixture::new(3);
     let (shared, go) = fixture.start_held(7);
     let (passing, sent, go_on) = start_without_lease(&fixture, true);

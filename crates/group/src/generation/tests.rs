@@ -109,7 +109,7 @@ fn a_set_fails_if_too_many_wait_for_their_values() {
 }
 
 #[test]
-fn a_forgotten_record_still_fences_older_results() {
+fn an_evicted_record_still_invalidates_older_results() {
     let (generations, now) = after_the_first_window();
     let before = generations.purge_state(0, now);
     generations.purge(0, now, BOUNDS, || ());
@@ -138,7 +138,7 @@ fn a_full_stripe_opens_a_window_for_all_its_keys() {
 }
 
 #[test]
-fn raising_all_generations_fences_all_running_loads() {
+fn raising_all_generations_invalidates_all_running_loads() {
     let (generations, now) = after_the_first_window();
     let starts: Vec<_> = (0..100).map(|key| generations.purge_state(key, now)).collect();
     generations.raise_all();

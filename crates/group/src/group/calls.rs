@@ -30,11 +30,11 @@ impl Group {
         self: &Arc<Self>,
         keys: Vec<Key>,
         deadline: Instant,
-        room: impl ValueBudget,
+        budget: impl ValueBudget,
     ) -> Result<Vec<FetchOutcome>, PeerError> {
         keys.iter().try_for_each(|key| self.check_key(key).map(drop))?;
         let mut outcomes = Vec::with_capacity(keys.len());
-        for result in self.get_many(&keys, Origin::Peer, deadline, room).await {
+        for result in self.get_many(&keys, Origin::Peer, deadline, budget).await {
             match fetch_outcome(result) {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(error) if outcomes.is_empty() => return Err(error),

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::expiry::after;
 use crate::flight::{JoinPolicy, WaitError, Waiter, spawn_flights, start_span, while_active};
 use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
-use crate::group::state::State;
+use crate::group::state::GroupState;
 use crate::group::{Answer, CacheKind, FlightResult, GetError, Group, Origin, Source};
 use crate::peer::{FetchManyRequest, FetchOutcome, FetchRequest, PeerError};
 use crate::rules;
@@ -42,7 +42,7 @@ pub(super) struct FetchContext {
 
 impl FetchContext {
     /// The context of fetches that start now. `serves`: this node may cache copies.
-    pub(super) fn new(state: &State, view: Arc<View>, serves: bool) -> Self {
+    pub(super) fn new(state: &GroupState, view: Arc<View>, serves: bool) -> Self {
         let deadline = after(Instant::now(), state.settings.load_timeout.saturating_add(FETCH_MARGIN));
         let ttl = [state.settings.ttl, state.settings.negative_ttl];
         let replicated = state.settings.is_replicated();

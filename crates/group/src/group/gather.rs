@@ -29,13 +29,13 @@ pub(super) struct Batch<'a> {
     /// Bytes of each key's value; 0 until it has arrived.
     bytes: Vec<usize>,
     total: usize,
-    room: &'a mut dyn ValueBudget,
+    budget: &'a mut dyn ValueBudget,
 }
 
 impl<'a> Batch<'a> {
     /// A batch of keys with the bytes of their cached values, 0 for missing keys.
-    pub(super) fn new(bytes: Vec<usize>, room: &'a mut dyn ValueBudget) -> Self {
-        let mut batch = Batch { total: bytes.iter().sum(), bytes, room };
+    pub(super) fn new(bytes: Vec<usize>, budget: &'a mut dyn ValueBudget) -> Self {
+        let mut batch = Batch { total: bytes.iter().sum(), bytes, budget };
         batch.drop_excess();
         batch
     }
@@ -58,7 +58,7 @@ impl<'a> Batch<'a> {
 
     /// Drops keys from the end until the remaining values fit. The first key always stays.
     fn drop_excess(&mut self) {
-        while !self.room.holds(self.total) && self.bytes.len() > 1 {
+        while !self.budget.holds(self.total) && self.bytes.len() > 1 {
             let last = self.bytes.iter().rposition(|bytes| *bytes > 0).unwrap_or_default();
             self.bytes.truncate(last.max(1));
             self.total = self.bytes.iter().sum();
@@ -109,8 +109,8 @@ mod tests {
 
     #[test]
     fn the_first_keys_whose_values_fit_together_are_answered() {
-        let mut room = 10;
-        let mut batch = Batch::new(vec![0, 4, 0, 4, 0, 4], &mut room);
+        let mut budget = 10;
+        let mut batch = Batch::new(vec![0, 4, 0, 4, 0, 4], &mut budget);
         assert_eq!(batch.len(), 5, "the last value has none");
         batch.set_value_bytes(&[0, 4], 1);
         assert_eq!(batch.len(), 5);

@@ -61,9 +61,9 @@ impl Group {
             // An entry with an older source version than the cached one also counts as superseded.
             (may_keep && (kept || !is_wanted), kept)
         };
-        let (unfenced, kept) =
+        let (passed_check, kept) =
             self.generations.if_current(hash, generation, entry.source_version, insert).unwrap_or_default();
-        if !unfenced {
+        if !passed_check {
             self.counters.add(Count::Fenced);
         }
         kept

@@ -15,7 +15,7 @@ use crate::explanation::NotCached;
 use crate::flight::{JoinPolicy, spawn_flights, start_span, while_active};
 use crate::generation::PurgeState;
 use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
-use crate::group::state::State;
+use crate::group::state::GroupState;
 use crate::group::{AbandonedLoads, Answer, CacheKind, GetError, Group, Origin, Source, is_asked_by_peers};
 use crate::loader::{LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
 use crate::rules;
@@ -47,7 +47,7 @@ impl Group {
     pub(super) fn join_or_start_load(
         &self,
         request: &KeyRequest,
-        state: &State,
+        state: &GroupState,
         origin: Origin,
         older: Option<Instant>,
     ) -> Result<JoinedFlight, GetError> {
@@ -66,7 +66,7 @@ impl Group {
         if !misses.is_empty() {
             let group = self.clone();
             spawn_flights(async move {
-                let moved = group.state.load().former_rings.any_active(group.leases.clock().now());
+                let moved = group.state.load().previous_rings.any_active(group.leases.clock().now());
                 // Boxed, so that the task of every load does not reserve space for a peek.
                 let misses = if moved { Box::pin(group.peek(misses)).await } else { misses };
                 group.load(misses).await;
@@ -217,7 +217,7 @@ impl Group {
     ) -> (Answer, Option<NotCached>) {
         let (hash, settings) = (*hash, self.settings());
         let now = self.leases.clock().now();
-        if self.state.load().former_rings.any_active(now) {
+        if self.state.load().previous_rings.any_active(now) {
             self.recent_loads.note(hash, now);
         }
         let by_group = match loaded.outcome {

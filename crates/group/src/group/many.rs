@@ -64,7 +64,7 @@ fn discard_all(keys: Vec<BatchKey<'_>>) {
 struct FirstResults<R> {
     results: Vec<FlightResult>,
     bytes: usize,
-    room: R,
+    budget: R,
     is_full: bool,
 }
 
@@ -72,7 +72,7 @@ impl<R: ValueBudget> FirstResults<R> {
     /// Adds the next result if it fits or is the first. Returns whether more may follow.
     fn add(&mut self, result: FlightResult) -> bool {
         self.bytes += value_bytes(&result);
-        self.is_full = !self.room.holds(self.bytes) && !self.results.is_empty();
+        self.is_full = !self.budget.holds(self.bytes) && !self.results.is_empty();
         if !self.is_full {
             self.results.push(result);
         }
@@ -91,7 +91,7 @@ impl Group {
         keys: &[K],
         origin: Origin,
         deadline: Instant,
-        room: impl ValueBudget,
+        budget: impl ValueBudget,
     ) -> Vec<Result<Answer, GetError>>
     where
         for<'k> &'k K: IntoKey,
@@ -100,12 +100,12 @@ impl Group {
             self.counters.add(Count::GetManys);
         }
         let mut first =
-            FirstResults { results: Vec::with_capacity(keys.len()), bytes: 0, room, is_full: false };
+            FirstResults { results: Vec::with_capacity(keys.len()), bytes: 0, budget, is_full: false };
         let rest = &keys[self.see_first_hits(keys, origin, |hit| first.add(Ok(hit)))..];
         // The futures are boxed, so that a call with only hits does not reserve space for them.
         if first.is_full || rest.is_empty() {
             first.results
-        } else if self.whole.is_some() {
+        } else if self.key_value.is_some() {
             Box::pin(self.get_each(first, rest, origin, deadline)).await
         } else {
             Box::pin(self.get_together(first, rest, origin, deadline)).await
@@ -132,7 +132,7 @@ impl Group {
     /// Answers the `rest` of the keys in a read-through group.
     async fn get_together<K: Borrow<[u8]> + Sync>(
         self: &Arc<Self>,
-        FirstResults { results, mut room, .. }: FirstResults<impl ValueBudget>,
+        FirstResults { results, mut budget, .. }: FirstResults<impl ValueBudget>,
         rest: &[K],
         origin: Origin,
         deadline: Instant,
@@ -147,7 +147,7 @@ impl Group {
             self.wait_for_new_leases(key, origin, deadline).await;
         }
         let (mut batch_keys, mut misses) = self.look_up_all(results, keys, origin);
-        let mut batch = Batch::new(batch_keys.iter().map(BatchKey::bytes).collect(), &mut room);
+        let mut batch = Batch::new(batch_keys.iter().map(BatchKey::bytes).collect(), &mut budget);
         // If the cached values already exhaust the budget, the keys after them are not loaded.
         discard_all(batch_keys.split_off(batch.len()));
         misses.truncate(batch_keys.iter().filter(|key| matches!(key, BatchKey::Missing(_))).count());

@@ -86,7 +86,7 @@ impl Group {
     }
 
     /// Answers a Get for which no flight could start: with a stale entry if that is allowed, else with the error.
-    pub(super) fn answer_refused(
+    pub(super) fn answer_rejected(
         &self,
         request: &KeyRequest,
         origin: Origin,

@@ -95,7 +95,7 @@ impl Group {
                 && !self.recent_loads.is_noted(request.hash, now);
             match view.filter(|view| may_peek && is_mine(view, &request.key)) {
                 Some(view) => {
-                    let mut owners = state.former_rings.owners(&request.key, view, now);
+                    let mut owners = state.previous_rings.owners(&request.key, view, now);
                     owners.reverse();
                     peeks.push(PendingPeek { miss, owners, was_asked: false });
                 }

@@ -10,7 +10,7 @@ use crate::peer::PeerError;
 
 /// How long an observation counts. A peer that does not answer is skipped for this time, because waiting for a dead
 /// peer would slow every load down.
-const MEMORY: Duration = Duration::from_secs(1);
+const OBSERVATION_LIFETIME: Duration = Duration::from_secs(1);
 
 /// The last observation of each peer. There are at most as many as members of the previous rings.
 #[derive(Debug, Default)]
@@ -27,8 +27,10 @@ struct Observation {
 impl PeerHealth {
     /// False if the peer failed to respond within the last second.
     pub(super) fn may_ask(&self, peer: &str, now: Instant) -> bool {
-        let silent = |seen: &Observation| seen.peer == peer && !seen.is_alive && now < after(seen.at, MEMORY);
-        !self.0.lock().iter().any(silent)
+        let unresponsive = |seen: &Observation| {
+            seen.peer == peer && !seen.is_alive && now < after(seen.at, OBSERVATION_LIFETIME)
+        };
+        !self.0.lock().iter().any(unresponsive)
     }
 
     /// Records the result of a peek.
@@ -37,7 +39,7 @@ impl PeerHealth {
         // connection is refused, the peer is gone.
         let is_alive = matches!(result, Ok(_) | Err(PeerError::Refused(_)));
         let mut observations = self.0.lock();
-        observations.retain(|seen| now < after(seen.at, MEMORY));
+        observations.retain(|seen| now < after(seen.at, OBSERVATION_LIFETIME));
         match observations.iter_mut().find(|seen| seen.peer == peer) {
             // The peer has answered another peek recently, so it is alive and only slow.
             Some(seen) if seen.is_alive && matches!(result, Err(PeerError::DeadlineExceeded)) => {}
@@ -53,39 +55,39 @@ impl PeerHealth {
 mod tests {
     use super::*;
 
-    const SILENT: Result<(), PeerError> = Err(PeerError::DeadlineExceeded);
+    const TIMED_OUT: Result<(), PeerError> = Err(PeerError::DeadlineExceeded);
 
     #[test]
-    fn a_silent_peer_is_not_asked_for_a_second() {
+    fn an_unresponsive_peer_is_skipped_for_a_second() {
         let (health, now) = (PeerHealth::default(), Instant::now());
         assert!(health.may_ask("a", now));
-        health.record("a", &SILENT, now);
+        health.record("a", &TIMED_OUT, now);
         // The answer to an earlier peek, which arrives late.
-        health.record("a", &SILENT, now + MEMORY / 2);
+        health.record("a", &TIMED_OUT, now + OBSERVATION_LIFETIME / 2);
         assert!(!health.may_ask("a", now) && health.may_ask("b", now));
-        assert!(health.may_ask("a", now + MEMORY));
+        assert!(health.may_ask("a", now + OBSERVATION_LIFETIME));
     }
 
     #[test]
     fn a_peer_that_answered_recently_may_be_slow() {
         let (health, now) = (PeerHealth::default(), Instant::now());
         health.record("a", &Ok(()), now);
-        health.record("a", &SILENT, now + MEMORY / 2);
-        assert!(health.may_ask("a", now + MEMORY / 2));
-        health.record("a", &SILENT, now + MEMORY);
-        assert!(!health.may_ask("a", now + MEMORY), "a second without an answer");
-        health.record("a", &Ok(()), now + MEMORY);
-        assert!(health.may_ask("a", now + MEMORY), "the answer to an earlier peek");
+        health.record("a", &TIMED_OUT, now + OBSERVATION_LIFETIME / 2);
+        assert!(health.may_ask("a", now + OBSERVATION_LIFETIME / 2));
+        health.record("a", &TIMED_OUT, now + OBSERVATION_LIFETIME);
+        assert!(!health.may_ask("a", now + OBSERVATION_LIFETIME), "a second without an answer");
+        health.record("a", &Ok(()), now + OBSERVATION_LIFETIME);
+        assert!(health.may_ask("a", now + OBSERVATION_LIFETIME), "the answer to an earlier peek");
     }
 
     /// Fails if a rejection marks the peer as unresponsive.
     #[test]
-    fn a_peer_that_refuses_is_alive() {
+    fn a_peer_that_rejects_is_alive() {
         let (health, now) = (PeerHealth::default(), Instant::now());
         health.record::<()>("a", &Err(PeerError::Refused("it may serve nothing now".into())), now);
         assert!(health.may_ask("a", now));
-        health.record("a", &SILENT, now + MEMORY / 2);
-        assert!(health.may_ask("a", now + MEMORY / 2), "it is only slow");
+        health.record("a", &TIMED_OUT, now + OBSERVATION_LIFETIME / 2);
+        assert!(health.may_ask("a", now + OBSERVATION_LIFETIME / 2), "it is only slow");
     }
 
     #[test]

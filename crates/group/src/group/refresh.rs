@@ -15,7 +15,7 @@ use crate::flight::{JoinPolicy, Waiter, spawn_flights};
 use crate::group::fetch::{FETCH_MARGIN, FetchContext};
 use crate::group::miss::Miss;
 use crate::group::stale::FoundEntry;
-use crate::group::state::State;
+use crate::group::state::GroupState;
 use crate::group::{FlightResult, Group, Origin, Source, is_mine};
 use crate::stats::Count;
 
@@ -33,7 +33,7 @@ impl Group {
     /// Starts a refresh of a cached entry if one is due.
     pub(super) fn refresh(self: &Arc<Self>, key: &Key, found: &FoundEntry, now: Instant) {
         let time = self.settings().load_timeout.saturating_add(FETCH_MARGIN);
-        let claim = |state: &State| {
+        let claim = |state: &GroupState| {
             state.cache_of(found).is_some_and(|cache| cache.claim_refresh(&found.entry, time, now))
         };
         if !claim(&self.state.load()) {

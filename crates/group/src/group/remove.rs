@@ -11,21 +11,21 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::Group;
+use crate::group::remove::coordinator::{AttemptError, Removal};
 use crate::group::remove::failure::{NodeFailure, RemoveError};
-use crate::group::remove::removal::{AttemptError, Removal};
 use crate::peer::PurgeTarget;
 use crate::rules;
 use crate::stats::Count;
 use crate::trace;
 
-mod acknowledged;
-pub(super) mod caller;
+pub(super) mod cancellation;
+pub(super) mod coordinator;
 pub(super) mod failure;
 mod fencing;
 mod go_processes;
-mod holders;
-pub(super) mod removal;
+mod replicas;
 mod round;
+mod round_result;
 
 /// Concurrent Removes, Sets and Flushes that this node coordinates. Further ones wait for a permit until their
 /// deadline.
@@ -33,11 +33,11 @@ const MAX_REMOVES: usize = 1024;
 
 /// The same limit for key-value groups, which see far more writes. With more concurrency, CPU-starved nodes respond to
 /// each other so late that they lose their leases.
-const MAX_CHANGES: usize = 256;
+const MAX_WRITES: usize = 256;
 
 /// How many Removes, Sets and Flushes of a group this node coordinates at a time.
-pub(super) fn most_at_a_time(is_key_value: bool) -> usize {
-    if is_key_value { MAX_CHANGES } else { MAX_REMOVES }
+pub(super) fn max_concurrent(is_key_value: bool) -> usize {
+    if is_key_value { MAX_WRITES } else { MAX_REMOVES }
 }
 
 impl Group {
@@ -56,7 +56,7 @@ impl Group {
         deadline: Instant,
     ) -> Result<(), RemoveError> {
         let what = PurgeTarget::Keys(keys.into());
-        if self.whole.is_some() {
+        if self.key_value.is_some() {
             return self.remove_whole(what, deadline).await;
         }
         self.run_in_task(self.new_removal(what, source_version, deadline)?).await
@@ -67,7 +67,7 @@ impl Group {
     /// # Errors
     /// See [`RemoveError`].
     pub async fn flush(self: &Arc<Self>, deadline: Instant) -> Result<(), RemoveError> {
-        if self.whole.is_some() {
+        if self.key_value.is_some() {
             return self.remove_whole(PurgeTarget::Group, deadline).await;
         }
         self.run_in_task(self.new_removal(PurgeTarget::Group, None, deadline)?).await
@@ -148,7 +148,7 @@ impl Removal {
         if self.permit.is_none() {
             let permits = self.group.remove_permits.clone();
             let Ok(Ok(permit)) = timeout_at(self.deadline, permits.acquire_owned()).await else {
-                let most = most_at_a_time(self.group.is_key_value());
+                let most = max_concurrent(self.group.is_key_value());
                 let reason = format!("{most} Removes are running at this node; try again later");
                 return Err(RemoveError::Partial(vec![NodeFailure { node: self.me().to_owned(), reason }]));
             };
@@ -183,7 +183,7 @@ impl Removal {
                 self.round(1, &[].into()).await
             }
         };
-        if first.is_complete() && !self.is_change() {
+        if first.is_complete() && !self.is_write() {
             return Ok(());
         }
         if Instant::now() >= self.deadline {
@@ -195,11 +195,11 @@ impl Removal {
             if !self.has_blocked(&unreachable) {
                 Box::pin(self.fence(&unreachable, &reasons)).await?;
             }
-            if !rules::needs_second_round() && !self.is_change() {
+            if !rules::needs_second_round() && !self.is_write() {
                 return Ok(());
             }
             self.check_leases().await?;
-            self.store_at_holders(&unreachable).await?;
+            self.store_at_replicas(&unreachable).await?;
             let second = self.round(2, &unreachable).await;
             // A node that acknowledges the second round is no longer fenced (R4).
             let acknowledged: Vec<String> = unreachable.intersection(&second.acknowledged).cloned().collect();
@@ -229,7 +229,7 @@ impl Removal {
 
     /// Fails if this node may no longer apply a write, because other writes may have succeeded without it.
     async fn check_leases(&self) -> Result<(), AttemptError> {
-        if !self.is_change() {
+        if !self.is_write() {
             return Ok(());
         }
         self.group.leases.wait_after_change(self.deadline).await;

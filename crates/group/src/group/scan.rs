@@ -12,7 +12,7 @@ use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep_until};
 
 use crate::group::{Group, Origin};
-use crate::simulation::WORKS_ASIDE;
+use crate::simulation::USES_BLOCKING_THREADS;
 
 /// The values that are read at the same time while keys are counted may have this size together.
 const COUNTING_BYTES: usize = 8 << 20;
@@ -24,15 +24,15 @@ impl Group {
     /// How many of these keys have a value; `None` in a read-through group, where nodes do not know all keys. A key
     /// whose replicas have not responded by `deadline` is not counted. These reads do not count as Gets.
     pub async fn count_present(&self, keys: Vec<Key>, deadline: Instant) -> Option<usize> {
-        let whole = self.whole.as_ref()?;
+        let engine = self.key_value.as_ref()?;
         let (held, others): (Vec<Key>, Vec<Key>) =
             keys.into_iter().partition(|key| self.held(key.as_bytes()).is_some());
-        if !whole.has_shares() {
+        if !engine.has_shares() {
             return Some(held.len());
         }
         let at_once = (COUNTING_BYTES / self.settings().max_value_bytes.max(1)).clamp(1, COUNTING_KEYS);
         let is_present = |key: Key| async move {
-            self.read_from_holders(whole, &key, false).await.is_some_and(|reading| reading.entry.is_some())
+            self.read_from_holders(engine, &key, false).await.is_some_and(|reading| reading.entry.is_some())
         };
         let answers =
             stream::iter(others).map(is_present).buffer_unordered(at_once).take_until(sleep_until(deadline));
@@ -67,7 +67,7 @@ impl Group {
         let permit = self.list_permits.clone().acquire_owned().await.ok()?;
         let (state, now) = (self.state.load_full(), self.leases.clock().now());
         let holds_all =
-            self.whole.is_some() && state.answers_whole(self) && state.may_serve_to(Origin::Client, now);
+            self.key_value.is_some() && state.answers_whole(self) && state.may_serve_to(Origin::Client, now);
         if !holds_all {
             return None;
         }
@@ -89,6 +89,6 @@ impl Group {
             });
             first.into_sorted_vec().into_iter().map(|(hash, key)| (hash, key.compact())).collect()
         };
-        if WORKS_ASIDE { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
+        if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
     }
 }

@@ -165,6 +165,6 @@ fn no_get_after_a_flush_answers_what_was_loaded_before_it() {
 }
 
 #[test]
-fn no_get_after_a_lapse_answers_what_was_loaded_before_it() {
+fn no_get_after_lease_expiry_returns_what_was_loaded_before_it() {
     search(|| vec![Box::new(|world| world.get(0)), Box::new(|world| world.once_asked().away_and_back())]);
 }

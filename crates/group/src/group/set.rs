@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::{after, expiry_time};
 use crate::group::Group;
-use crate::group::remove::caller;
+use crate::group::remove::cancellation;
 use crate::group::remove::failure::{NodeFailure, RemoveError};
 use crate::peer::{PeerError, PurgeTarget, StoreRequest};
 use crate::stats::Count;
@@ -79,7 +79,7 @@ impl Group {
         self.check_size(&key, value.len())?;
         let called = self.leases.clock().now();
         let entry = self.new_entry(&key, value, ttl, source_version);
-        if self.whole.is_some() {
+        if self.key_value.is_some() {
             return self.set_whole(key, entry, deadline).await;
         }
         let result = self.set_everywhere(key, entry, called, deadline).await;
@@ -89,8 +89,8 @@ impl Group {
 
     /// Fails if the value is too large for the group or its cache.
     pub(super) fn check_size(&self, key: &Key, bytes: usize) -> Result<(), SetError> {
-        let room = self.state.load().caches.main.max_value_bytes_for(key.as_bytes().len());
-        let limit = self.settings().max_value_bytes.min(room);
+        let capacity = self.state.load().caches.main.max_value_bytes_for(key.as_bytes().len());
+        let limit = self.settings().max_value_bytes.min(capacity);
         if bytes > limit { Err(SetError::TooLarge { bytes, limit }) } else { Ok(()) }
     }
 
@@ -103,7 +103,7 @@ impl Group {
     ) -> Entry {
         let now = self.leases.clock().now();
         // No jitter in a key-value group: without a loader, simultaneous expiry causes no stampede.
-        let hash = if self.whole.is_some() { 0 } else { self.hasher.hash_one(key) };
+        let hash = if self.key_value.is_some() { 0 } else { self.hasher.hash_one(key) };
         let expires = expiry_time(now, [self.settings().ttl, ttl, None], hash);
         Entry { outcome: Outcome::Value(value), loaded: now, expires, source_version }
     }
@@ -122,7 +122,7 @@ impl Group {
         let started = Instant::now();
         let purge = trace::spawn(async move { removal.coordinate().await.map(|()| removal) });
         let removal = purge.await.unwrap_or_else(|_| Err(self.task_failed_error()))?;
-        caller::notice_departure(started).await;
+        cancellation::check_for_cancellation(started).await;
         let view = removal.view().clone();
         let owner = view.owner(key.as_bytes());
         if let Some(Place::Peer(owner)) = owner

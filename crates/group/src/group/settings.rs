@@ -140,10 +140,10 @@ impl Settings {
     }
 
     /// Creates empty caches.
-    pub(super) fn new_caches(&self, whole: bool) -> Caches {
+    pub(super) fn new_caches(&self, is_key_value: bool) -> Caches {
         let hot = match self.mode {
             // Every entry is in main.
-            Mode::Replicated if whole => 0,
+            Mode::Replicated if is_key_value => 0,
             // The maximum number of keys belong to other nodes, and copies of them are as useful as entries in main.
             Mode::Replicated => REPLICATED_HOT_PERCENT,
             Mode::Owned => self.hot_percent,

@@ -11,7 +11,7 @@ use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::group::state::State;
+use crate::group::state::GroupState;
 use crate::group::{Answer, CacheKind, Group, Origin, Settings, Source, is_asked_by_peers, is_mine};
 
 /// A cached entry of a key, and the cache in which it was found.
@@ -40,7 +40,7 @@ impl FoundEntry {
     }
 }
 
-impl State {
+impl GroupState {
     /// The key's entry if it is of any use: fresh ones before stale ones, and hot copies only for clients (K6).
     pub(super) fn find(&self, key: &[u8], origin: Origin, now: Instant) -> Option<FoundEntry> {
         if !self.may_serve_to(origin, now) {

@@ -12,22 +12,22 @@ use tokio::time::Instant;
 
 use crate::flight::JoinPolicy;
 use crate::generation::Generations;
-use crate::group::former::FormerRings;
+use crate::group::previous_rings::PreviousRings;
 use crate::group::settings::QuorumLoss;
-use crate::group::whole::WholeGroup;
+use crate::group::whole::KeyValueEngine;
 use crate::group::{Group, Origin, Settings, Source, is_mine};
 use crate::leases::Leases;
 use crate::loader::Loader;
 use crate::named::GroupName;
 use crate::peer::PurgeTarget;
 use crate::rules;
-use crate::simulation::WORKS_ASIDE;
+use crate::simulation::USES_BLOCKING_THREADS;
 use crate::stats::Count;
 use crate::view::View;
 
 /// The parts of a group that may change while it serves. They are replaced together, so that a hit reads them once.
 #[derive(Clone)]
-pub(super) struct State {
+pub(super) struct GroupState {
     /// See [`Group::named`].
     pub(super) named: GroupName,
     pub(super) settings: Arc<Settings>,
@@ -36,7 +36,7 @@ pub(super) struct State {
     pub(super) caches: Arc<Caches>,
     pub(super) leases: Arc<Leases>,
     /// The rings before that of the current view.
-    pub(super) former_rings: FormerRings,
+    pub(super) previous_rings: PreviousRings,
     /// True from lease expiry until the lease is regained, if the entries are retained to be served stale. Removes may
     /// have missed them.
     pub(super) cut_off: bool,
@@ -50,7 +50,7 @@ pub(super) struct LookupTime {
     second: u32,
 }
 
-impl State {
+impl GroupState {
     pub(super) fn view(&self) -> Option<&View> {
         self.view.as_deref()
     }
@@ -60,7 +60,7 @@ impl State {
         self.may_serve_to(Origin::Client, now)
     }
 
-    /// Like [`State::serves`], for Gets of this origin. A node that is partitioned serves stale copies only to its own
+    /// Like [`GroupState::serves`], for Gets of this origin. A node that is partitioned serves stale copies only to its own
     /// clients: a peer that is not partitioned would pass them on as fresh.
     pub(super) fn may_serve_to(&self, origin: Origin, now: Instant) -> bool {
         (self.leases.serves(now) || (origin == Origin::Client && self.serves_stale()))
@@ -116,24 +116,24 @@ impl Group {
         if state.view().is_some_and(|present| view.version() < present.version()) {
             return;
         }
-        let (version, lapse) = (view.version(), !view.may_keep());
+        let (version, must_drop_copies) = (view.version(), !view.may_keep());
         let caches = state.caches.clone();
-        let new_former_rings =
-            state.former_rings.after_adopting(state.view(), &view, self.leases.clock().now());
-        let moved = new_former_rings.is_some();
-        let former_rings = new_former_rings.unwrap_or_else(|| state.former_rings.clone());
-        self.replace(state, |state| State { view: Some(view), caches, former_rings, ..state });
-        if lapse {
-            if let Some(whole) = &self.whole {
-                self.forget_whole(whole);
+        let new_previous_rings =
+            state.previous_rings.after_adopting(state.view(), &view, self.leases.clock().now());
+        let moved = new_previous_rings.is_some();
+        let previous_rings = new_previous_rings.unwrap_or_else(|| state.previous_rings.clone());
+        self.replace(state, |state| GroupState { view: Some(view), caches, previous_rings, ..state });
+        if must_drop_copies {
+            if let Some(engine) = &self.key_value {
+                self.reset_engine(engine);
             }
             self.drop_everything(Generations::raise_all);
         }
-        if self.whole.is_some() {
+        if self.key_value.is_some() {
             self.note_ring();
-            self.keep_whole();
+            self.start_resync();
         } else if moved {
-            self.start_take_over();
+            self.start_handoff();
         }
         self.adopted.send_replace(version);
     }
@@ -145,7 +145,8 @@ impl Group {
     pub(super) async fn wait_for_new_leases(&self, key: &Key, origin: Origin, deadline: Instant) -> bool {
         let would_load = || {
             let state = self.state.load();
-            let answers = |view: &View| origin == Origin::Peer || self.whole.is_some() || is_mine(view, key);
+            let answers =
+                |view: &View| origin == Origin::Peer || self.key_value.is_some() || is_mine(view, key);
             !state.may_serve_to(origin, self.leases.clock().now()) && state.view().is_some_and(answers)
         };
         self.leases.are_awaited() && would_load() && self.leases.wait_after_change(deadline).await
@@ -169,12 +170,12 @@ impl Group {
         let keeps_copies = state.settings.on_quorum_loss == QuorumLoss::ServeStale
             && state.view().is_some_and(View::may_keep)
             && state.answers_whole(self);
-        if let Some(whole) = &self.whole {
-            self.lapse_whole(whole, distrust);
+        if let Some(engine) = &self.key_value {
+            self.note_lease_expiry(engine, distrust);
         }
         if keeps_copies {
-            self.replace(state, |state| State { cut_off: true, ..state });
-        } else if self.whole.is_none() && rules::expiry_drops_copies() {
+            self.replace(state, |state| GroupState { cut_off: true, ..state });
+        } else if self.key_value.is_none() && rules::expiry_drops_copies() {
             self.drop_everything(Generations::raise_all);
             self.counters.add(Count::Lapses);
         }
@@ -192,8 +193,8 @@ impl Group {
             return;
         }
         // This comes first, so that nothing is cached in between.
-        self.replace(state, |state| State { cut_off: false, ..state });
-        if self.whole.is_none() && rules::regain_drops_copies() {
+        self.replace(state, |state| GroupState { cut_off: false, ..state });
+        if self.key_value.is_none() && rules::regain_drops_copies() {
             self.drop_everything(Generations::raise_all);
             self.counters.add(Count::Lapses);
         }
@@ -205,7 +206,7 @@ impl Group {
         raise(&self.generations);
         let state = self.state.load_full();
         let caches = self.empty_caches(&state, &state.settings);
-        self.replace(state, |state| State { caches, ..state });
+        self.replace(state, |state| GroupState { caches, ..state });
         self.loads.forget_all();
         self.fetches.forget_all();
     }
@@ -223,8 +224,8 @@ impl Group {
         let budget = |settings: &Settings| (settings.max_bytes, settings.max_keys, settings.hot_percent);
         let large_enough = state.caches.main.accepts_entries_of(settings.largest_entry());
         let same = budget(&settings) == budget(&state.settings) && large_enough;
-        let _changes = self.whole.as_ref().map(WholeGroup::lock_changes);
-        let caches = match &self.whole {
+        let _changes = self.key_value.as_ref().map(KeyValueEngine::lock_changes);
+        let caches = match &self.key_value {
             _ if same => state.caches.clone(),
             Some(_) => {
                 let now = self.leases.clock().now();
@@ -233,38 +234,38 @@ impl Group {
             None => self.empty_caches(&state, &settings),
         };
         let settings = Arc::new(Settings { name: self.name.clone(), ..settings });
-        let named = settings.named(self.whole.is_none());
-        self.replace(state, |state| State { named, settings, loader, caches, ..state });
+        let named = settings.named(self.key_value.is_none());
+        self.replace(state, |state| GroupState { named, settings, loader, caches, ..state });
     }
 
     /// Empties a group that was removed from the configuration, and stops caching. Its memory is freed immediately,
     /// even if a stuck call keeps the group itself alive.
     pub(crate) fn retire(&self) {
         let _guard = self.update_lock.lock();
-        *self.take_over.lock() = None;
+        *self.handoff.lock() = None;
         let state = self.state.load_full();
         let settings = Arc::new(Settings { max_bytes: 0, ..Settings::clone(&state.settings) });
-        self.replace(state, |state| State { settings, ..state });
+        self.replace(state, |state| GroupState { settings, ..state });
         self.drop_everything(Generations::raise_all);
     }
 
     /// Replaces the state. Freeing a full cache is slow, so it runs on a blocking thread if there is a runtime.
-    fn replace(&self, former: Arc<State>, change: impl FnOnce(State) -> State) {
-        let new = change(State::clone(&former));
+    fn replace(&self, former: Arc<GroupState>, change: impl FnOnce(GroupState) -> GroupState) {
+        let new = change(GroupState::clone(&former));
         let replaces_caches = !Arc::ptr_eq(&former.caches, &new.caches);
         self.state.store(Arc::new(new));
         if replaces_caches
-            && WORKS_ASIDE
+            && USES_BLOCKING_THREADS
             && let Ok(runtime) = Handle::try_current()
         {
             runtime.spawn_blocking(move || drop(former));
         }
     }
 
-    fn empty_caches(&self, state: &State, settings: &Settings) -> Arc<Caches> {
+    fn empty_caches(&self, state: &GroupState, settings: &Settings) -> Arc<Caches> {
         self.note_emptied();
         let hot = state.caches.hot.as_ref().map_or(0, Cache::evictions);
-        self.former_evictions.fetch_add(state.caches.main.evictions() + hot, Ordering::Relaxed);
-        Arc::new(settings.new_caches(self.whole.is_some()))
+        self.previous_evictions.fetch_add(state.caches.main.evictions() + hot, Ordering::Relaxed);
+        Arc::new(settings.new_caches(self.key_value.is_some()))
     }
 }

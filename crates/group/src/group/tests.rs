@@ -16,7 +16,7 @@ use crate::loader::{FnLoader, Loaded};
 use crate::peer::{Call, PeerError, PurgeTarget, Reply};
 
 #[derive(Clone, Debug)]
-enum Step {
+enum GroupEvent {
     StartLoad(u8),
     /// The load that started at this position of the running ones finishes.
     FinishLoad(usize),
@@ -27,14 +27,14 @@ enum Step {
     Wait(u8),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = GroupEvent> {
     prop_oneof![
-        4 => (0..6u8).prop_map(Step::StartLoad),
-        4 => (0..8usize).prop_map(Step::FinishLoad),
-        3 => (0..6u8).prop_map(Step::Purge),
-        1 => Just(Step::PurgeMany),
-        1 => Just(Step::LeaseExpiry),
-        1 => (0..200u8).prop_map(Step::Wait),
+        4 => (0..6u8).prop_map(GroupEvent::StartLoad),
+        4 => (0..8usize).prop_map(GroupEvent::FinishLoad),
+        3 => (0..6u8).prop_map(GroupEvent::Purge),
+        1 => Just(GroupEvent::PurgeMany),
+        1 => Just(GroupEvent::LeaseExpiry),
+        1 => (0..200u8).prop_map(GroupEvent::Wait),
     ]
 }
 
@@ -83,31 +83,31 @@ impl Model {
         self.group.hasher.hash_one(key(n))
     }
 
-    fn apply(&mut self, step: &Step) {
+    fn apply(&mut self, step: &GroupEvent) {
         match *step {
-            Step::StartLoad(n) => {
+            GroupEvent::StartLoad(n) => {
                 self.values += 1;
                 let purge_state = self.group.generations.purge_state(self.hash(n), self.now);
                 self.running.push(RunningLoad { key: n, purge_state, value: self.values, overtaken: false });
             }
-            Step::FinishLoad(at) => self.finish(at),
-            Step::Purge(n) => {
+            GroupEvent::FinishLoad(at) => self.finish(at),
+            GroupEvent::Purge(n) => {
                 self.purge(vec![key(n)]);
                 self.expected.remove(&n);
                 self.running.iter_mut().filter(|load| load.key == n).for_each(|load| load.overtaken = true);
             }
-            Step::PurgeMany => {
+            GroupEvent::PurgeMany => {
                 let others: Vec<_> = (0..200u8).map(|n| Key::new(vec![n, 0], 8).unwrap()).collect();
                 self.purge(others);
             }
-            Step::LeaseExpiry => {
+            GroupEvent::LeaseExpiry => {
                 self.views += 2;
                 self.group.adopt(view(self.views, "stranger"));
                 self.group.adopt(view(self.views + 1, "alone"));
                 self.expected.clear();
                 self.running.iter_mut().for_each(|load| load.overtaken = true);
             }
-            Step::Wait(ms) => self.now += Duration::from_millis(ms.into()),
+            GroupEvent::Wait(ms) => self.now += Duration::from_millis(ms.into()),
         }
     }
 

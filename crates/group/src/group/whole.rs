@@ -54,14 +54,14 @@ pub use update::{Expiry, Update, UpdateError};
 
 /// The state of a key-value group apart from its entries.
 #[derive(Default)]
-pub(super) struct WholeGroup {
+pub(super) struct KeyValueEngine {
     /// Only in an Owned group.
     share: Option<Share>,
     /// True while this node is in sync. Valid only while it holds a lease.
     is_whole: AtomicBool,
     /// The number of lease expiries. A copy that spans one is incomplete.
     lapses: AtomicU64,
-    memory: Mutex<Memory>,
+    memory: Mutex<SyncHistory>,
     /// Locked while entries change, so that the log and the entries agree. Only a store's lock is taken inside it.
     changes: Mutex<ChangeLog>,
     unfinished: UnfinishedChanges,
@@ -79,7 +79,7 @@ pub(super) struct WholeGroup {
 
 /// What this node knows about when it was last in sync.
 #[derive(Debug, Default)]
-struct Memory {
+struct SyncHistory {
     /// When this node was last known to be in sync; `None`: never, or unknown.
     complete_at: Option<Instant>,
     /// The version of its membership at that time, or of an earlier one.
@@ -90,17 +90,17 @@ struct Memory {
     waits_for: String,
 }
 
-impl WholeGroup {
+impl KeyValueEngine {
     /// The state for a group with these settings; `None` if the group has a loader.
     pub(super) fn of(settings: &Settings, loader: &dyn Loader) -> Option<Self> {
         let share = (!settings.is_replicated()).then(|| Share::new(settings.copies));
-        (!loader.knows_values()).then(|| WholeGroup { share, ..Self::default() })
+        (!loader.knows_values()).then(|| KeyValueEngine { share, ..Self::default() })
     }
 
     /// True if this node may serve Gets locally, provided that it holds a lease (W4).
     #[inline]
     pub(super) fn may_answer(&self) -> bool {
-        rules::may_answer_whole(self.is_whole.load(Ordering::Acquire))
+        rules::may_answer_locally(self.is_whole.load(Ordering::Acquire))
     }
 
     /// Blocks all changes of entries until the guard is dropped.
@@ -130,46 +130,46 @@ impl Group {
     /// read-through group.
     #[must_use]
     pub fn waiting_for(&self) -> Option<String> {
-        let whole = self.whole.as_ref()?;
-        if whole.is_whole.load(Ordering::Acquire) {
-            return whole.share.as_ref()?.waiting_for();
+        let engine = self.key_value.as_ref()?;
+        if engine.is_whole.load(Ordering::Acquire) {
+            return engine.share.as_ref()?.waiting_for();
         }
-        let waits_for = whole.memory.lock().waits_for.clone();
+        let waits_for = engine.memory.lock().waits_for.clone();
         Some(if waits_for.is_empty() { "the other nodes".to_owned() } else { waits_for })
     }
 
     /// True for a key-value group, which has no loader.
     #[must_use]
     pub fn is_key_value(&self) -> bool {
-        self.whole.is_some()
+        self.key_value.is_some()
     }
 
     /// Records a lease expiry. The entries are retained, and verified once the lease is regained. `distrust`: this node
     /// cannot tell when its lease ended.
-    pub(super) fn lapse_whole(&self, whole: &WholeGroup, distrust: bool) {
-        whole.lapse();
+    pub(super) fn note_lease_expiry(&self, engine: &KeyValueEngine, distrust: bool) {
+        engine.lapse();
         if distrust {
-            whole.memory.lock().complete_at = None;
+            engine.memory.lock().complete_at = None;
         }
     }
 
     /// Resets the engine, because this node may cache nothing in the current view.
-    pub(super) fn forget_whole(&self, whole: &WholeGroup) {
-        whole.lapse();
-        whole.forget();
-        whole.changes.lock().forget();
+    pub(super) fn reset_engine(&self, engine: &KeyValueEngine) {
+        engine.lapse();
+        engine.forget();
+        engine.changes.lock().forget();
     }
 
     /// Starts the resync task, unless it is running.
-    pub(super) fn keep_whole(self: &Arc<Self>) {
-        let Some(whole) = &self.whole else { return };
+    pub(super) fn start_resync(self: &Arc<Self>) {
+        let Some(engine) = &self.key_value else { return };
         if self.leases.is_standalone() {
             // A standalone process cannot miss a write.
-            whole.is_whole.store(true, Ordering::Release);
-            whole.share.iter().for_each(Share::complete_alone);
+            engine.is_whole.store(true, Ordering::Release);
+            engine.share.iter().for_each(Share::complete_alone);
             return;
         }
-        let mut task = whole.keeper.lock();
+        let mut task = engine.keeper.lock();
         if task.is_none()
             && let Ok(runtime) = Handle::try_current()
         {
@@ -185,7 +185,7 @@ impl Group {
     pub(crate) fn has_same_kind(&self, settings: &Settings, loader: &dyn Loader) -> bool {
         let present = self.settings();
         (present.mode, present.copies) == (settings.mode, settings.copies)
-            && self.whole.is_none() == loader.knows_values()
+            && self.key_value.is_none() == loader.knows_values()
     }
 
     /// Handles a peer's request about this key-value group.
@@ -195,19 +195,19 @@ impl Group {
         question: ReplicaQuestion,
         deadline: Instant,
     ) -> ReplicaAnswer {
-        let Some(whole) = &self.whole else { return ReplicaAnswer::NotWhole };
+        let Some(engine) = &self.key_value else { return ReplicaAnswer::NotWhole };
         match question {
-            ReplicaQuestion::Standing => ReplicaAnswer::Standing(self.standing(whole, asker)),
+            ReplicaQuestion::Standing => ReplicaAnswer::Standing(self.standing(engine, asker)),
             ReplicaQuestion::Part { copy, part, share } => {
                 let part = self.copy_part(copy, part, (asker, share.as_ref()));
                 part.map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Part)
             }
             ReplicaQuestion::Read(key) => {
                 self.leases.wait_after_change(deadline).await;
-                self.read_here(whole, &key).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Reading)
+                self.read_here(engine, &key).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Reading)
             }
             ReplicaQuestion::ChangesWithin(time) => {
-                self.changes_within(whole, time).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Changes)
+                self.changes_within(engine, time).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Changes)
             }
             ReplicaQuestion::List(range) => {
                 self.leases.wait_after_change(deadline).await;
@@ -218,7 +218,7 @@ impl Group {
             ReplicaQuestion::Fill(filling) => self.fill_here(filling, deadline).await,
             ReplicaQuestion::Extend { key, token } => self.extend_here(&key, &token),
             ReplicaQuestion::Finished(numbers) => {
-                whole.unfinished.remove_all(&numbers);
+                engine.unfinished.remove_all(&numbers);
                 ReplicaAnswer::Done
             }
         }

@@ -62,7 +62,7 @@ fn send_heartbeats(groups: &Arc<Groups>, pending: &mut PendingHeartbeats) {
     let term = plan.term;
     for voter in plan.grantors {
         if voter.name == view.me() {
-            groups.grant_itself(term);
+            groups.renew_own_lease(term);
             continue;
         }
         let previous = pending.get(&voter.name);

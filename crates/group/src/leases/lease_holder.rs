@@ -120,7 +120,7 @@ impl LeaseHolder {
     pub fn update_coverage(&mut self) -> Option<Instant> {
         let view = self.view.as_ref().filter(|view| view.may_keep())?;
         let counts = |previous: &&PreviousMembership| {
-            binds(previous) && rules::needs_majority_of(previous.version == view.version())
+            is_in_effect(previous) && rules::needs_majority_of(previous.version == view.version())
         };
         let until = view.unsettled().iter().filter(counts).map(|previous| self.majority_until(previous));
         // With no membership in effect, there is no voter to grant a lease.
@@ -169,6 +169,6 @@ impl LeaseHolder {
 }
 
 /// A membership in which no member may cache anything is ignored, because no node serves under it.
-fn binds(previous: &PreviousMembership) -> bool {
+fn is_in_effect(previous: &PreviousMembership) -> bool {
     previous.members.iter().any(|member| matches!(member.state, State::Active | State::Draining))
 }

@@ -26,7 +26,7 @@ const ROUNDING: Duration = Duration::from_micros(1);
 const MAX_MESSAGES: usize = 32;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum LeaseEvent {
     /// The node asks a voter for a renewal.
     SendHeartbeat(usize),
     /// The message that was sent this many messages before the last one arrives.
@@ -42,19 +42,19 @@ enum Step {
     WaitMillis(u64),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = LeaseEvent> {
     let change = prop_oneof![
-        (0..5usize).prop_map(Step::RestartVoter),
+        (0..5usize).prop_map(LeaseEvent::RestartVoter),
         (0..6usize, prop::sample::select(vec![300, 1_000, 4_000]))
-            .prop_map(|(node, millis)| Step::ChangeBound(node, millis)),
+            .prop_map(|(node, millis)| LeaseEvent::ChangeBound(node, millis)),
     ];
     prop_oneof![
-        6 => (0..5usize).prop_map(Step::SendHeartbeat),
-        10 => (0..3usize).prop_map(Step::DeliverMessage),
-        2 => any::<u8>().prop_map(Step::Bar),
-        1 => (0..4usize).prop_map(Step::Unfence),
+        6 => (0..5usize).prop_map(LeaseEvent::SendHeartbeat),
+        10 => (0..3usize).prop_map(LeaseEvent::DeliverMessage),
+        2 => any::<u8>().prop_map(LeaseEvent::Bar),
+        1 => (0..4usize).prop_map(LeaseEvent::Unfence),
         1 => change,
-        4 => (0..400u64).prop_map(Step::WaitMillis),
+        4 => (0..400u64).prop_map(LeaseEvent::WaitMillis),
     ]
 }
 
@@ -135,33 +135,33 @@ impl World {
         }
     }
 
-    fn apply(&mut self, step: &Step) {
+    fn apply(&mut self, step: &LeaseEvent) {
         match *step {
-            Step::SendHeartbeat(to) if to < self.voters.len() && self.messages.len() < MAX_MESSAGES => {
+            LeaseEvent::SendHeartbeat(to) if to < self.voters.len() && self.messages.len() < MAX_MESSAGES => {
                 let (clock, lease_holder) = &self.lease_holder;
                 let Some(plan) = lease_holder.heartbeat_plan() else { return };
                 let (sent, bound) = (clock.at(self.time), lease_holder.bound());
                 self.messages.push(Message::Heartbeat { to, term: plan.term, sent, bound });
             }
-            Step::DeliverMessage(back) if back < self.messages.len() => {
+            LeaseEvent::DeliverMessage(back) if back < self.messages.len() => {
                 let message = self.messages.remove(self.messages.len() - 1 - back);
                 self.deliver(&message);
             }
-            Step::Bar(set) => self.fence(set),
-            Step::Unfence(at) if at < self.removes.len() => {
+            LeaseEvent::Bar(set) => self.fence(set),
+            LeaseEvent::Unfence(at) if at < self.removes.len() => {
                 let remove = self.removes.remove(at);
                 for voter in remove.fenced_by {
                     let (clock, voter) = &mut self.voters[voter];
                     voter.unfence(remove.id, &[LEASE_HOLDER.to_owned()], clock.at(self.time));
                 }
             }
-            Step::RestartVoter(at) if at < self.voters.len() => {
+            LeaseEvent::RestartVoter(at) if at < self.voters.len() => {
                 let (clock, voter) = &mut self.voters[at];
                 let (bound, longest) = self.bounds[at];
                 *voter = Voter::new(clock.at(self.time), FIRST_BOUND);
                 voter.set_bounds(bound, longest);
             }
-            Step::ChangeBound(at, millis) => {
+            LeaseEvent::ChangeBound(at, millis) => {
                 let bound = Duration::from_millis(millis);
                 match self.voters.get_mut(at) {
                     Some((_, voter)) => {
@@ -172,7 +172,7 @@ impl World {
                     None => self.lease_holder.1.set_bound(bound),
                 }
             }
-            Step::WaitMillis(millis) => self.wait(Duration::from_millis(millis)),
+            LeaseEvent::WaitMillis(millis) => self.wait(Duration::from_millis(millis)),
             _ => {}
         }
     }
@@ -252,7 +252,7 @@ impl World {
     }
 }
 
-fn run(count: usize, speeds: &[u64], steps: &[Step]) -> u64 {
+fn run(count: usize, speeds: &[u64], steps: &[LeaseEvent]) -> u64 {
     let mut world = World::new(count, speeds);
     for step in steps {
         world.apply(step);
@@ -268,7 +268,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1600, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_barred_node_serves_nothing_despite_restarts_and_new_bounds(
+    fn a_fenced_node_serves_nothing_despite_restarts_and_new_bounds(
         count in prop::sample::select(vec![1, 3, 5]), speeds in speeds(), steps in prop::collection::vec(step(), 20..150)
     ) {
         run(count, &speeds, &steps);
@@ -277,33 +277,33 @@ proptest! {
 
 /// Under a lower bound the next renewal is shorter, but the previous one is still valid, and a Remove must wait for it.
 #[test]
-fn a_remove_waits_for_an_earlier_grant_with_a_longer_bound() {
+fn a_remove_waits_for_an_earlier_lease_with_a_longer_bound() {
     let steps = [
-        Step::SendHeartbeat(0),
-        Step::DeliverMessage(0),
-        Step::DeliverMessage(0),
-        Step::ChangeBound(0, 400),
-        Step::ChangeBound(5, 400),
-        Step::SendHeartbeat(0),
-        Step::DeliverMessage(0),
-        Step::DeliverMessage(0),
-        Step::Bar(1),
-        Step::WaitMillis(1_100),
+        LeaseEvent::SendHeartbeat(0),
+        LeaseEvent::DeliverMessage(0),
+        LeaseEvent::DeliverMessage(0),
+        LeaseEvent::ChangeBound(0, 400),
+        LeaseEvent::ChangeBound(5, 400),
+        LeaseEvent::SendHeartbeat(0),
+        LeaseEvent::DeliverMessage(0),
+        LeaseEvent::DeliverMessage(0),
+        LeaseEvent::Bar(1),
+        LeaseEvent::WaitMillis(1_100),
     ];
     assert_eq!(run(1, &[TRUE_SPEED; 7], &steps), 1);
 }
 
 /// Fails if a restarted voter withholds renewals only for its current bound.
 #[test]
-fn a_remove_waits_for_a_longer_grant_of_a_previous_process() {
+fn a_remove_waits_for_a_longer_lease_of_a_previous_process() {
     let steps = [
-        Step::SendHeartbeat(0),
-        Step::DeliverMessage(0),
-        Step::DeliverMessage(0),
-        Step::ChangeBound(0, 300),
-        Step::RestartVoter(0),
-        Step::Bar(1),
-        Step::WaitMillis(1_100),
+        LeaseEvent::SendHeartbeat(0),
+        LeaseEvent::DeliverMessage(0),
+        LeaseEvent::DeliverMessage(0),
+        LeaseEvent::ChangeBound(0, 300),
+        LeaseEvent::RestartVoter(0),
+        LeaseEvent::Bar(1),
+        LeaseEvent::WaitMillis(1_100),
     ];
     assert_eq!(run(1, &[TRUE_SPEED; 7], &steps), 1);
 }
@@ -323,7 +323,7 @@ fn a_restarted_voter_waits_for_the_longest_bound_it_ever_had() {
 
 /// Fails if a fence lasts for a few of the current bounds, although an earlier renewal is valid for longer.
 #[test]
-fn a_bar_lasts_until_the_last_grant_has_run_out() {
+fn a_fence_lasts_until_the_last_lease_has_expired() {
     let (names, fenced) = (vec!["g0".to_owned()], vec![LEASE_HOLDER.to_owned()]);
     let (view, started_at, second) = (view("g0", &names), Instant::now(), Duration::from_secs(1));
     let mut voter = Voter::new(started_at, 60 * second);
@@ -342,7 +342,7 @@ fn a_bar_lasts_until_the_last_grant_has_run_out() {
 
 /// Fails if a process uses the default bound for as long as it lives.
 #[tokio::test(start_paused = true)]
-async fn a_short_bound_replaces_the_default_for_silence_and_bars() {
+async fn a_short_bound_replaces_the_default_for_startup_delay_and_fences() {
     let (second, fenced) = (Duration::from_secs(1), [LEASE_HOLDER.to_owned()]);
     let fence = |leases: &Leases| leases.fence(RemoveId(1), &fenced, false);
     let leases = Leases::new(Clock::runtime());
@@ -357,7 +357,7 @@ async fn a_short_bound_replaces_the_default_for_silence_and_bars() {
 /// Fails if a node that missed the version with the lower bound keeps a longer lease: its voter may have restarted, and
 /// know only the lower bound.
 #[test]
-fn a_grant_with_a_longer_bound_ends_with_the_next_view() {
+fn a_lease_with_a_longer_bound_ends_with_the_next_view() {
     let names: Vec<_> = (0..3).map(|n| format!("g{n}")).collect();
     let (view, now, second) = (view(LEASE_HOLDER, &names), Instant::now(), Duration::from_secs(1));
     // Until when two renewals, one from each view, allow the node to serve. `next`: the bound of the second view.
@@ -377,14 +377,14 @@ fn a_grant_with_a_longer_bound_ends_with_the_next_view() {
 
 /// A node that knows a higher bound before its voter does must not serve for longer than the voter assumes.
 #[test]
-fn a_grant_lasts_no_longer_than_its_voter_assumes() {
+fn a_lease_lasts_no_longer_than_its_voter_assumes() {
     let steps = [
-        Step::ChangeBound(5, 4_000),
-        Step::SendHeartbeat(0),
-        Step::DeliverMessage(0),
-        Step::DeliverMessage(0),
-        Step::Bar(1),
-        Step::WaitMillis(1_100),
+        LeaseEvent::ChangeBound(5, 4_000),
+        LeaseEvent::SendHeartbeat(0),
+        LeaseEvent::DeliverMessage(0),
+        LeaseEvent::DeliverMessage(0),
+        LeaseEvent::Bar(1),
+        LeaseEvent::WaitMillis(1_100),
     ];
     assert_eq!(run(1, &[TRUE_SPEED; 7], &steps), 1);
 }

@@ -99,12 +99,12 @@ impl Voter {
         if version > mine.version() || mine.is_other_pod() {
             return HeartbeatOutcome::NotYet(Duration::ZERO);
         }
-        let remaining = self.remaining_silence(now);
-        if rules::must_keep_silent(!remaining.is_zero()) {
+        let remaining = self.remaining_startup_delay(now);
+        if rules::must_withhold_leases(!remaining.is_zero()) {
             return HeartbeatOutcome::NotYet(remaining);
         }
-        self.forget_lapsed(lease_holder, now);
-        if rules::must_refuse(self.fences.contains_key(lease_holder)) {
+        self.forget_expired(lease_holder, now);
+        if rules::must_reject(self.fences.contains_key(lease_holder)) {
             HeartbeatOutcome::Barred
         } else {
             HeartbeatOutcome::Granted(self.bound)
@@ -116,15 +116,15 @@ impl Voter {
         let runs = |node: &String| {
             self.granted_until.get(node).map(|expires| expires.saturating_duration_since(now))
         };
-        let remaining = nodes.iter().filter_map(runs).fold(self.remaining_silence(now), Duration::max);
+        let remaining = nodes.iter().filter_map(runs).fold(self.remaining_startup_delay(now), Duration::max);
         // A renewal with a longer bound, which no membership mentions any more, may still be valid.
-        let lapses =
+        let expires =
             self.fence_expiry(now).max(after(now, remaining.saturating_add(self.bound.saturating_mul(2))));
         for node in nodes {
-            self.forget_lapsed(node, now);
+            self.forget_expired(node, now);
             let fences = self.fences.entry(node.clone()).or_default();
             if fences.len() < MAX_FENCES || fences.contains_key(&id) {
-                fences.insert(id, lapses);
+                fences.insert(id, expires);
             }
         }
         remaining
@@ -134,8 +134,8 @@ impl Voter {
     pub fn unfence(&mut self, id: RemoveId, nodes: &[String], now: Instant) {
         for node in nodes {
             if let Some(fences) = self.fences.get_mut(node) {
-                if let Some(lapses) = fences.remove(&id) {
-                    let unfenced_at = lapses.min(now);
+                if let Some(expires) = fences.remove(&id) {
+                    let unfenced_at = expires.min(now);
                     let last = self.unfenced_at.entry(node.clone()).or_insert(unfenced_at);
                     *last = unfenced_at.max(*last);
                 }
@@ -148,11 +148,11 @@ impl Voter {
 
     /// Renews the fences of a Remove, and returns the nodes that are still fenced for it (R3, R5).
     pub fn confirm(&mut self, id: RemoveId, now: Instant) -> Vec<String> {
-        let lapses = self.fence_expiry(now);
+        let expires = self.fence_expiry(now);
         let mut fenced = Vec::new();
         for (node, fences) in &mut self.fences {
             if let Some(until) = fences.get_mut(&id).filter(|until| **until > now) {
-                *until = lapses.max(*until);
+                *until = expires.max(*until);
                 fenced.push(node.clone());
             }
         }
@@ -161,7 +161,7 @@ impl Voter {
 
     /// How long ago the node was last fenced; zero if it is fenced now (W5).
     pub fn last_fenced(&mut self, node: &str, now: Instant) -> Option<Duration> {
-        self.forget_lapsed(node, now);
+        self.forget_expired(node, now);
         if self.fences.contains_key(node) {
             return Some(Duration::ZERO);
         }
@@ -172,13 +172,13 @@ impl Voter {
     pub fn count_fenced(&mut self, now: Instant) -> usize {
         let nodes: Vec<String> = self.fences.keys().cloned().collect();
         for node in nodes {
-            self.forget_lapsed(&node, now);
+            self.forget_expired(&node, now);
         }
         self.fences.len()
     }
 
     /// How long this process must still withhold renewals, because its predecessor's may still be valid (G4).
-    fn remaining_silence(&self, now: Instant) -> Duration {
+    fn remaining_startup_delay(&self, now: Instant) -> Duration {
         after(self.started_at, with_drift(self.longest_ever.max(self.bound))).saturating_duration_since(now)
     }
 
@@ -187,10 +187,10 @@ impl Voter {
         after(now, self.longest.max(self.bound).saturating_mul(FENCE_BOUNDS))
     }
 
-    fn forget_lapsed(&mut self, node: &str, now: Instant) {
+    fn forget_expired(&mut self, node: &str, now: Instant) {
         if let Some(fences) = self.fences.get_mut(node) {
-            let last = fences.values().filter(|lapses| **lapses <= now).max().copied();
-            fences.retain(|_, lapses| *lapses > now);
+            let last = fences.values().filter(|expires| **expires <= now).max().copied();
+            fences.retain(|_, expires| *expires > now);
             if let Some(last) = last {
                 let unfenced_at = self.unfenced_at.entry(node.to_owned()).or_insert(last);
                 *unfenced_at = last.max(*unfenced_at);

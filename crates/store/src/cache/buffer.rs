@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_length_has_room() {
+    fn any_length_fits() {
         for length in 0..=MAX_BLOCK + 20 {
             let text: Vec<u8> = (0..length).map(|at| at as u8).collect();
             for split in [0, length / 3, length] {

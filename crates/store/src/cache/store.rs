@@ -123,7 +123,7 @@ impl Store {
     }
 
     /// Evicts entries until `bytes` more fit, and returns them.
-    pub(super) fn make_room(&self, bytes: u64, now: Timestamp) -> Vec<StoredEntry> {
+    pub(super) fn evict_for(&self, bytes: u64, now: Timestamp) -> Vec<StoredEntry> {
         self.evict_beyond(self.bound.saturating_sub(bytes), &mut self.queues.lock(), None, now)
     }
 

@@ -54,7 +54,7 @@ fn an_entry_that_is_prepared_but_not_inserted_is_not_charged() {
 }
 
 #[test]
-fn an_entry_over_an_eighth_of_the_cache_is_refused() {
+fn an_entry_over_an_eighth_of_the_cache_is_rejected() {
     let cache = Cache::new(MIB, 0, None, RandomState::new());
     assert!(!keep(&cache, &key("a"), &entry(128 * 1024)));
     assert!(keep(&cache, &key("a"), &entry(127 * 1024)));
@@ -75,7 +75,7 @@ fn a_kept_value_does_not_keep_a_larger_buffer_alive() {
 }
 
 #[test]
-fn entries_that_make_room_for_others_count_as_evictions() {
+fn entries_displaced_by_others_count_as_evictions() {
     let cache = Cache::new(MIB, 0, None, RandomState::new());
     let kept = (0..10_000).filter(|n| keep(&cache, &key(&format!("{n}")), &entry(1_000))).count() as u64;
     assert!(cache.bytes() <= MIB);

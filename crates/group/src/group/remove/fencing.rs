@@ -11,8 +11,8 @@ use groupcache_ring::Member;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::expiry::after;
+use crate::group::remove::coordinator::{AttemptError, Removal};
 use crate::group::remove::failure::NodeFailure;
-use crate::group::remove::removal::{AttemptError, Removal};
 use crate::peer::{BarRequest, PeerError, Reply};
 use crate::rules;
 
@@ -29,7 +29,7 @@ impl Removal {
         unreachable: &BTreeSet<String>,
         reasons: &BTreeMap<String, String>,
     ) -> Result<(), AttemptError> {
-        self.group.leases.note_silence(unreachable);
+        self.group.leases.note_unresponsive(unreachable);
         let clock = self.group.leases.clock().clone();
         let mut fencing_voters: BTreeSet<String> = BTreeSet::new();
         let mut leases_end = clock.now();
@@ -56,11 +56,11 @@ impl Removal {
                 },
                 changed = adopted.changed() => {
                     if changed.is_err() {
-                        return Err(AttemptError::Failed(self.unfenced_failures(unreachable, reasons)));
+                        return Err(AttemptError::Failed(self.fencing_failures(unreachable, reasons)));
                     }
                     self.adopt_newer_view();
                 }
-                () = sleep_until(deadline) => return Err(AttemptError::Failed(self.unfenced_failures(unreachable, reasons))),
+                () = sleep_until(deadline) => return Err(AttemptError::Failed(self.fencing_failures(unreachable, reasons))),
             }
         }
         let remaining = leases_end.saturating_duration_since(clock.now());
@@ -78,13 +78,16 @@ impl Removal {
     /// The reachable voters that have not been asked to fence the nodes yet.
     fn voters_to_ask(&self, unreachable: &BTreeSet<String>, contacted: &BTreeSet<String>) -> Vec<Member> {
         let names: BTreeSet<&String> =
-            self.binding.previous_memberships.iter().flat_map(|previous| &previous.grantors).collect();
+            self.in_effect.previous_memberships.iter().flat_map(|previous| &previous.grantors).collect();
         if unreachable.is_empty() {
             return Vec::new();
         }
         let names =
             names.into_iter().filter(|name| !unreachable.contains(*name) && !contacted.contains(*name));
-        names.filter_map(|name| self.binding.members.get(name)).map(|member| Member::clone(member)).collect()
+        names
+            .filter_map(|name| self.in_effect.members.get(name))
+            .map(|member| Member::clone(member))
+            .collect()
     }
 
     fn send_fence(
@@ -116,7 +119,7 @@ impl Removal {
         })
     }
 
-    fn unfenced_failures(
+    fn fencing_failures(
         &self,
         unreachable: &BTreeSet<String>,
         reasons: &BTreeMap<String, String>,

@@ -12,8 +12,8 @@ use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::expiry::after;
+use crate::group::remove::coordinator::Removal;
 use crate::group::remove::failure::NodeFailure;
-use crate::group::remove::removal::Removal;
 use crate::peer::{PeerError, PurgeTarget};
 use crate::view::Place;
 
@@ -29,9 +29,9 @@ impl Removal {
         if self.view.go_processes().is_empty() || self.proposal.is_some() {
             return self.run().await;
         }
-        let mut failures = self.purge_outsiders(true).await;
+        let mut failures = self.purge_go_processes(true).await;
         let purged = self.run().await;
-        failures.extend(self.purge_outsiders(false).await);
+        failures.extend(self.purge_go_processes(false).await);
         let view = self.view.clone();
         self.generations
             .extend(view.go_processes().iter().map(|process| (process.name.clone(), NO_GENERATION)));
@@ -41,7 +41,7 @@ impl Removal {
 
     /// Purges the keys at each Go process that owns them, or, if `owned` is false, at those that do not. Returns the
     /// processes that did not acknowledge.
-    async fn purge_outsiders(&self, owned: bool) -> Vec<NodeFailure> {
+    async fn purge_go_processes(&self, owned: bool) -> Vec<NodeFailure> {
         // Their libraries cannot purge a whole group.
         let PurgeTarget::Keys(keys) = &self.what else { return Vec::new() };
         let deadline = self.deadline.min(after(Instant::now(), self.window));

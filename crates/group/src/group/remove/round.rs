@@ -11,20 +11,20 @@ use groupcache_ring::Member;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::expiry::after;
-use crate::group::remove::acknowledged::Round;
+use crate::group::remove::coordinator::Removal;
 use crate::group::remove::failure::{OLD_RELEASE, TOO_LATE};
-use crate::group::remove::removal::Removal;
+use crate::group::remove::round_result::Round;
 use crate::group::whole::proposal::Refusal;
 use crate::peer::{PeerError, PurgeAck, PurgeRequest, PurgeTarget, Reply};
 use crate::rules;
-use crate::view::{Binding, Place};
+use crate::view::{MembershipsInEffect, Place};
 
 /// The delay before a node that rejects the purge or is unreachable is tried again. It may be starting, so it has until
 /// the end of the window (R1).
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a round waits for a member that was unresponsive in an earlier Remove: enough if it has recovered.
-const SILENT_PATIENCE: Duration = Duration::from_millis(100);
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(100);
 
 type PendingPurge = BoxFuture<'static, (String, Result<Reply<PurgeAck>, PeerError>)>;
 
@@ -48,8 +48,8 @@ impl Removal {
             // none are fenced.
             let is_refused =
                 self.refusal().is_some() && self.proposal.as_ref().is_some_and(|proposal| !proposal.fixed);
-            let Some(patience) = self.patience(&round).filter(|_| !is_refused) else { break };
-            let wait_end = deadline.min(after(started, patience));
+            let Some(wait_limit) = self.wait_limit(&round).filter(|_| !is_refused) else { break };
+            let wait_end = deadline.min(after(started, wait_limit));
             if wait_end != timeout.deadline() {
                 timeout.as_mut().reset(wait_end);
             }
@@ -91,36 +91,36 @@ impl Removal {
     }
 
     /// How long after its start the round waits for answers; `None` if none is missing that may still come.
-    fn patience(&self, round: &Round) -> Option<Duration> {
+    fn wait_limit(&self, round: &Round) -> Option<Duration> {
         let leases = &self.group.leases;
         let mut missing =
             round.required.difference(&round.acknowledged).filter(|node| !round.refusing.contains(*node));
-        if !missing.clone().all(|node| leases.is_silent(node)) || self.newer_membership().is_some() {
+        if !missing.clone().all(|node| leases.is_unresponsive(node)) || self.newer_membership().is_some() {
             return Some(self.window);
         }
         // An unresponsive member is tried only once.
-        missing.any(|node| !round.reasons.contains_key(node)).then_some(SILENT_PATIENCE)
+        missing.any(|node| !round.reasons.contains_key(node)).then_some(UNRESPONSIVE_TIMEOUT)
     }
 
     /// Sends the purge to the other members, except those that were contacted `before`. Returns all that are now.
     fn contact(
         &self,
-        before: Option<&Binding>,
+        before: Option<&MembershipsInEffect>,
         pending: &FuturesUnordered<PendingPurge>,
         number: u32,
         deadline: Instant,
-    ) -> Arc<Binding> {
-        for (name, member) in &self.binding.members {
+    ) -> Arc<MembershipsInEffect> {
+        for (name, member) in &self.in_effect.members {
             if name != self.me() && !before.is_some_and(|before| before.members.contains_key(name)) {
                 pending.push(self.send_purge(Arc::clone(member), self.what.clone(), number, deadline));
             }
         }
-        Arc::clone(&self.binding)
+        Arc::clone(&self.in_effect)
     }
 
     /// The members that must acknowledge.
     fn required(&self, optional: &BTreeSet<String>) -> BTreeSet<String> {
-        let names = self.binding.members.keys();
+        let names = self.in_effect.members.keys();
         names
             .filter(|node| !optional.contains(*node) && rules::must_purge(|| self.owns(node)))
             .cloned()
@@ -196,7 +196,7 @@ impl Removal {
                 }
                 let is_refused = ack.as_ref().is_ok_and(|ack| ack.answer.refused);
                 let ack = if is_refused { Err(unknown_group_error()) } else { ack };
-                let late = Instant::now() + PAUSE >= deadline || group.leases.is_silent(&member.name);
+                let late = Instant::now() + PAUSE >= deadline || group.leases.is_unresponsive(&member.name);
                 match ack {
                     Err(PeerError::Unreachable(_) | PeerError::Refused(_)) if !late => sleep(PAUSE).await,
                     ack => return (member.name.clone(), ack),

@@ -6,22 +6,22 @@ use std::sync::Arc;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::group::state::State;
-use crate::group::whole::WholeGroup;
+use crate::group::state::GroupState;
+use crate::group::whole::KeyValueEngine;
 use crate::group::{Answer, FlightResult, GetError, Group, Origin, Source};
 use crate::peer::{FetchOutcome, FetchRequest};
 use crate::replica::{Basis, Reading};
 use crate::stats::Count;
 
-impl State {
+impl GroupState {
     /// True if this node may answer Gets of the group from its own entries: always if the group has a loader, else only
     /// while it holds all of it (W4).
     pub(in crate::group) fn answers_whole(&self, group: &Group) -> bool {
-        group.whole.as_ref().is_none_or(|whole| whole.may_answer() || self.cut_off)
+        group.key_value.as_ref().is_none_or(|whole| whole.may_answer() || self.cut_off)
     }
 }
 
-impl WholeGroup {
+impl KeyValueEngine {
     /// True in an Owned group, where nodes keep copies of each other's entries.
     #[inline]
     pub(in crate::group) fn has_shares(&self) -> bool {
@@ -59,7 +59,7 @@ impl Group {
     }
 
     /// What this node has of a key; `None` if it may have missed changes.
-    pub(super) fn read_here(&self, whole: &WholeGroup, key: &Key) -> Option<Reading> {
+    pub(super) fn read_here(&self, whole: &KeyValueEngine, key: &Key) -> Option<Reading> {
         let now = self.leases.clock().now();
         let changes = whole.changes.lock();
         let state = self.state.load();
@@ -77,7 +77,7 @@ impl Group {
         origin: Origin,
         deadline: Instant,
     ) -> (FlightResult, Count) {
-        if let Some(whole) = self.whole.as_ref().filter(|whole| whole.has_shares()) {
+        if let Some(whole) = self.key_value.as_ref().filter(|whole| whole.has_shares()) {
             return self.answer_from_shares(whole, key, origin, deadline).await;
         }
         if let Some(answer) = self.answer_from_whole(key, origin) {

@@ -10,8 +10,8 @@ use groupcache_store::value::{Entry, Key};
 use tokio::time::Instant;
 
 use crate::group::keep::cache_of;
-use crate::group::state::State;
-use crate::group::whole::WholeGroup;
+use crate::group::state::GroupState;
+use crate::group::whole::KeyValueEngine;
 use crate::group::whole::changes::{ChangeLog, Verdict};
 use crate::group::{CacheKind, Group};
 use crate::peer::{PurgeAck, PurgeTarget};
@@ -34,7 +34,7 @@ impl Group {
     /// node that is not whole does not, because it may be about to drop all its entries.
     pub(crate) fn receive_change(&self, what: &PurgeTarget, change: &Change) -> PurgeAck {
         let is_for_holders = self.share().is_some() && matches!(change.step, Step::Store(_));
-        match &self.whole {
+        match &self.key_value {
             Some(whole) if is_for_holders && !whole.may_answer() => {
                 PurgeAck { highest: whole.changes.lock().note_highest(change.number), ..PurgeAck::default() }
             }
@@ -44,7 +44,7 @@ impl Group {
 
     /// Makes a change at this node, for this or another coordinator.
     pub(in crate::group) fn apply_change(&self, what: &PurgeTarget, change: &Change) -> PurgeAck {
-        let Some(whole) = &self.whole else { return PurgeAck::default() };
+        let Some(whole) = &self.key_value else { return PurgeAck::default() };
         let now = self.leases.clock().now();
         if change.step == Step::Announce {
             return PurgeAck { highest: self.announce_here(whole, what, change, now), ..PurgeAck::default() };
@@ -82,7 +82,13 @@ impl Group {
     }
 
     /// Notes the number of a change. Returns the highest known one, or 0 if the change is atomic and cannot be made.
-    fn announce_here(&self, whole: &WholeGroup, what: &PurgeTarget, change: &Change, now: Instant) -> u64 {
+    fn announce_here(
+        &self,
+        whole: &KeyValueEngine,
+        what: &PurgeTarget,
+        change: &Change,
+        now: Instant,
+    ) -> u64 {
         let mut changes = whole.changes.lock();
         // Also if it is refused: the next try needs a higher number, or a late announcement would hinder it.
         let highest = changes.note_highest(change.number);
@@ -106,7 +112,7 @@ impl Group {
 
     /// See [`Change::as_of`].
     pub(in crate::group) fn latest_as_of(&self, what: &PurgeTarget, number: u64) -> u64 {
-        let (Some(whole), PurgeTarget::Keys(keys)) = (&self.whole, what) else { return 0 };
+        let (Some(whole), PurgeTarget::Keys(keys)) = (&self.key_value, what) else { return 0 };
         let changes = whole.changes.lock();
         let caches = &self.state.load().caches;
         let as_of = |key: &Key| {
@@ -122,7 +128,7 @@ impl Group {
 
     /// Notes a number that another node knows.
     pub(in crate::group) fn note_number(&self, number: u64) {
-        if let Some(whole) = &self.whole {
+        if let Some(whole) = &self.key_value {
             whole.changes.lock().note_highest(number);
         }
     }
@@ -130,7 +136,7 @@ impl Group {
     /// True if this node may announce and make changes: it is whole, and has grants. A node that may have missed
     /// changes would choose too low a number, and would undo later changes.
     pub(in crate::group) fn may_change(&self) -> bool {
-        self.whole.as_ref().is_some_and(WholeGroup::may_answer) && self.leases.serves_now()
+        self.key_value.as_ref().is_some_and(KeyValueEngine::may_answer) && self.leases.serves_now()
     }
 
     /// The entry that a change stores at this node, if any.
@@ -145,10 +151,10 @@ impl Group {
     }
 
     /// Makes a change of one key.
-    fn apply_to_key(&self, whole: &WholeGroup, key: &Key, change: &Change, now: Instant) -> Applied {
+    fn apply_to_key(&self, whole: &KeyValueEngine, key: &Key, change: &Change, now: Instant) -> Applied {
         let &Change { number, as_of, basis, .. } = change;
         let (hash, entry) = (self.change_hash(key.as_bytes()), self.entry_of(key, change, now));
-        let apply = |changes: &mut ChangeLog, state: &State, prepared: Option<PreparedEntry>| {
+        let apply = |changes: &mut ChangeLog, state: &GroupState, prepared: Option<PreparedEntry>| {
             let present = state.caches.version(key.as_bytes());
             if changes.refuses(hash, present, change) {
                 return Applied::Refused;
@@ -197,12 +203,12 @@ impl Group {
     /// for insertion, unless there is no room for it. Returns `None` if this node may keep nothing.
     pub(super) fn update_in_order<T>(
         &self,
-        whole: &WholeGroup,
+        whole: &KeyValueEngine,
         kind: CacheKind,
         key: &Key,
         entry: Option<&Entry>,
         now: Instant,
-        change: impl FnOnce(&mut ChangeLog, &State, Option<PreparedEntry>) -> T,
+        change: impl FnOnce(&mut ChangeLog, &GroupState, Option<PreparedEntry>) -> T,
     ) -> Option<T> {
         let second = self.leases.second(now);
         let mut state = self.state.load_full();
@@ -224,7 +230,7 @@ impl Group {
     }
 
     /// Removes all entries except those of later changes.
-    fn apply_flush(&self, whole: &WholeGroup, number: u64) -> bool {
+    fn apply_flush(&self, whole: &KeyValueEngine, number: u64) -> bool {
         let mut changes = whole.changes.lock();
         if changes.refuses_flush(number) {
             return false;
@@ -249,7 +255,7 @@ mod tests {
     fn after_a_copy_an_earlier_change_of_an_absent_key_stores_nothing() {
         let settings = Settings { mode: Mode::Replicated, ..Settings::new("g", 1 << 20) };
         let group = Group::alone(settings, Arc::new(NoLoader));
-        let whole = group.whole.as_ref().unwrap();
+        let whole = group.key_value.as_ref().unwrap();
         {
             let mut changes = whole.changes.lock();
             changes.note_highest(9);

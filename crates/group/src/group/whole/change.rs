@@ -21,9 +21,9 @@ use std::sync::Arc;
 use groupcache_store::value::{Entry, Key};
 use tokio::time::Instant;
 
-use crate::group::remove::caller;
+use crate::group::remove::cancellation;
+use crate::group::remove::coordinator::Removal;
 use crate::group::remove::failure::RemoveError;
-use crate::group::remove::removal::Removal;
 use crate::group::whole::filling::HeldTurn;
 use crate::group::whole::proposal::{ChangeError, Proposal};
 use crate::group::{Group, SetError};
@@ -45,12 +45,12 @@ impl AnnouncedChange {
             let result = removal.coordinate().await;
             if result.is_ok()
                 && !coordinator.leases.is_standalone()
-                && let Some(whole) = &coordinator.whole
+                && let Some(whole) = &coordinator.key_value
             {
                 whole.unfinished.mark_finished(removal.number());
             }
             drop(turn);
-            result.map_err(|error| ChangeError { error, is_refused: removal.may_be_made_anew() })
+            result.map_err(|error| ChangeError { error, is_refused: removal.may_retry() })
         });
         task.await.unwrap_or_else(|_| Err(group.task_failed_error().into()))
     }
@@ -89,7 +89,7 @@ impl Group {
         basis: Option<Basis>,
         deadline: Instant,
     ) -> Result<AnnouncedChange, ChangeError> {
-        let Some(whole) = &self.whole else { return Err(RemoveError::NotReady.into()) };
+        let Some(whole) = &self.key_value else { return Err(RemoveError::NotReady.into()) };
         self.leases.wait_after_change(deadline).await;
         if !self.may_change() {
             return Err(RemoveError::NotReady.into());
@@ -111,8 +111,8 @@ impl Group {
             prevails: false,
         });
         let announced = removal.announce().await;
-        announced.map_err(|error| ChangeError { error, is_refused: removal.may_be_made_anew() })?;
-        caller::notice_departure(called).await;
+        announced.map_err(|error| ChangeError { error, is_refused: removal.may_retry() })?;
+        cancellation::check_for_cancellation(called).await;
         Ok(AnnouncedChange(removal))
     }
 

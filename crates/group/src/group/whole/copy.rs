@@ -15,12 +15,12 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::group::keep::cache_of;
-use crate::group::whole::WholeGroup;
+use crate::group::whole::KeyValueEngine;
 use crate::group::whole::share::Holdings;
 use crate::group::{CacheKind, Group, Origin};
 use crate::peer::PeerError;
 use crate::replica::{Part, ReplicaAnswer, ReplicaQuestion, WantedShare};
-use crate::simulation::{WORKS_ASIDE, random_state};
+use crate::simulation::{USES_BLOCKING_THREADS, random_state};
 use crate::stats::Count;
 use crate::view::View;
 
@@ -162,7 +162,7 @@ impl Group {
         part: u32,
         (asker, share): (&str, Option<&WantedShare>),
     ) -> Option<Part> {
-        let whole = self.whole.as_ref()?;
+        let whole = self.key_value.as_ref()?;
         let has_ring = |view: &View| share.is_none_or(|share| share.ring == view.holders_hash());
         let view = self.view().filter(|view| has_ring(view) && whole.may_answer())?;
         let now = self.leases.clock().now();
@@ -172,12 +172,12 @@ impl Group {
             let wanted =
                 share.map(|share| Holdings::new(&view, asker, copies).without(&share.former_ring, asker));
             let cut = move || {
-                if let Some(whole) = &group.whole {
+                if let Some(whole) = &group.key_value {
                     whole.outgoing_copies.set_parts(id, group.cut_into_parts(whole, wanted));
                 }
             };
             // This takes long, so the other node asks again.
-            if WORKS_ASIDE { drop(tokio::task::spawn_blocking(cut)) } else { cut() }
+            if USES_BLOCKING_THREADS { drop(tokio::task::spawn_blocking(cut)) } else { cut() }
         }
         let state = self.state.load_full();
         let entries =
@@ -195,7 +195,7 @@ impl Group {
     }
 
     /// Cuts the cache into parts of about the same size.
-    fn cut_into_parts(&self, whole: &WholeGroup, wanted: Option<Holdings>) -> Parts {
+    fn cut_into_parts(&self, whole: &KeyValueEngine, wanted: Option<Holdings>) -> Parts {
         let highest = whole.changes.lock().note_highest(0);
         let caches = self.state.load_full().caches.clone();
         let starts = caches.main.cut(PART_BYTES, |entry| size_in_part(entry, is_wanted(&wanted, entry)));
@@ -233,7 +233,7 @@ impl Group {
 
     /// Requests a part and stores it. Returns the number of parts.
     async fn take_part(&self, member: &Member, question: ReplicaQuestion) -> Option<u32> {
-        let whole = self.whole.as_ref()?;
+        let whole = self.key_value.as_ref()?;
         for _ in 0..MAX_TRIES {
             let fence = self.copy_fence(whole)?;
             match self.ask_member(member, question.clone()).await {
@@ -252,7 +252,7 @@ impl Group {
 
     /// Stores the entries of a part, except those for which this node knows a later change. Returns false if it cannot
     /// tell.
-    fn store_part(&self, whole: &WholeGroup, part: &Part, fence: CopyFence) -> bool {
+    fn store_part(&self, whole: &KeyValueEngine, part: &Part, fence: CopyFence) -> bool {
         whole.changes.lock().note_highest(part.highest);
         part.entries.iter().all(|(key, entry)| {
             let stored = self.store_copied(whole, CacheKind::Main, key, entry, fence);
@@ -263,7 +263,7 @@ impl Group {
 
     /// The fence for entries that are requested now. `None` at a node of an Owned group that is not whole: it may be
     /// about to drop its entries.
-    pub(super) fn copy_fence(&self, whole: &WholeGroup) -> Option<CopyFence> {
+    pub(super) fn copy_fence(&self, whole: &KeyValueEngine) -> Option<CopyFence> {
         let fence =
             CopyFence { lapses: whole.lapses.load(Ordering::Acquire), asked: self.leases.clock().now() };
         (!whole.has_shares() || whole.may_answer()).then_some(fence)
@@ -273,7 +273,7 @@ impl Group {
     /// `None` if this node cannot tell, or may keep nothing.
     pub(super) fn store_copied(
         &self,
-        whole: &WholeGroup,
+        whole: &KeyValueEngine,
         kind: CacheKind,
         key: &Key,
         entry: &Entry,
@@ -313,7 +313,7 @@ mod tests {
         let settings =
             |mib: u64| Settings { mode: Mode::Replicated, ..Settings::new("g", (32 + mib % 2) << 20) };
         let group = Group::alone(settings(0), Arc::new(NoLoader));
-        let (whole, over) = (group.whole.as_ref().unwrap(), AtomicBool::new(false));
+        let (whole, over) = (group.key_value.as_ref().unwrap(), AtomicBool::new(false));
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 for number in 1..=ENTRIES {

@@ -17,7 +17,7 @@ use crate::expiry::after;
 use crate::flight::{
     FlightLeader, Flights, JoinPolicy, TooManyFlights, WaitError, spawn_flights, while_active,
 };
-use crate::group::whole::WholeGroup;
+use crate::group::whole::KeyValueEngine;
 use crate::group::whole::turns::TOKEN_HEAD;
 use crate::group::{
     Answer, FlightResult, GetError, Group, MAX_FLIGHTS, NodeFailure, Origin, RemoveError, SetError, Source,
@@ -127,7 +127,7 @@ impl Group {
     /// # Errors
     /// See [`GetError`].
     pub async fn get_or_lock(self: &Arc<Self>, key: Key, deadline: Instant) -> Result<GetOrLock, GetError> {
-        let Some(whole) = &self.whole else {
+        let Some(whole) = &self.key_value else {
             return self.get(key, Origin::Client, deadline).await.map(GetOrLock::Answer);
         };
         if let Some(answer) = self.cached(key.as_bytes(), Origin::Client) {
@@ -158,7 +158,7 @@ impl Group {
     where
         R: Future<Output = Result<Loaded, LoadError>>,
     {
-        let Some(whole) = &self.whole else {
+        let Some(whole) = &self.key_value else {
             return self.get(key, Origin::Client, deadline).await;
         };
         if let Some(answer) = self.cached(key.as_bytes(), Origin::Client) {
@@ -211,7 +211,7 @@ impl Group {
     /// answer, or if there is none.
     async fn answer_or_turn(
         self: &Arc<Self>,
-        whole: &WholeGroup,
+        whole: &KeyValueEngine,
         key: &Key,
         deadline: Instant,
     ) -> Result<HeldTurn, (FlightResult, Count)> {

@@ -124,7 +124,7 @@ impl UnfinishedChanges {
 impl Group {
     /// Tells the other members which changes are complete.
     pub(super) async fn announce_finished(&self) {
-        let (Some(whole), Some(view)) = (&self.whole, self.view()) else { return };
+        let (Some(whole), Some(view)) = (&self.key_value, self.view()) else { return };
         let mut finished = std::mem::take(&mut *whole.unfinished.finished.lock());
         while !finished.is_empty() {
             let rest = finished.split_off(finished.len().min(NUMBERS_PER_MESSAGE));
@@ -139,7 +139,7 @@ impl Group {
 
     /// Completes changes that their coordinators seem to have left unfinished, in a task of its own.
     pub(super) fn finish_for_others(self: &Arc<Self>) {
-        let (Some(whole), now) = (&self.whole, self.leases.clock().now()) else { return };
+        let (Some(whole), now) = (&self.key_value, self.leases.clock().now()) else { return };
         // The nodes wait for different times, so that the first one saves the others the work.
         let place = self.view().map_or(0, |view| {
             view.snapshot().members().iter().take_while(|member| member.name != view.me()).count()
@@ -158,7 +158,7 @@ impl Group {
     }
 
     async fn finish(self: &Arc<Self>, number: u64, applied: AppliedChange) {
-        let Some(whole) = &self.whole else { return };
+        let Some(whole) = &self.key_value else { return };
         let deadline = after(Instant::now(), FINISH_TIMEOUT);
         let step = match &applied.what {
             _ if applied.effect == Effect::Removed => Step::Remove,
@@ -201,7 +201,7 @@ impl Group {
 
     /// Makes a change once more with a higher number, for the keys of which it is still the latest change.
     async fn finish_anew(self: &Arc<Self>, number: u64, what: &PurgeTarget, step: Step, deadline: Instant) {
-        let (Some(whole), PurgeTarget::Keys(keys)) = (&self.whole, what) else { return };
+        let (Some(whole), PurgeTarget::Keys(keys)) = (&self.key_value, what) else { return };
         for key in keys.iter() {
             let basis = self.read_here(whole, key).map(|reading| reading.basis);
             let Some(basis) = basis.filter(|basis| basis.change == number) else { continue };
@@ -230,7 +230,7 @@ mod tests {
         let group = Group::alone(settings, Arc::new(NoLoader));
         let soon = after(Instant::now(), FINISH_TIMEOUT);
         group.set(Key::new("k", 8).unwrap(), "v".into(), None, None, soon).await.unwrap();
-        let unfinished = &group.whole.as_ref().unwrap().unfinished;
+        let unfinished = &group.key_value.as_ref().unwrap().unfinished;
         assert!(unfinished.applied.lock().is_empty() && unfinished.finished.lock().is_empty());
     }
 

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::expiry::after;
 use crate::generation::Generations;
-use crate::group::whole::WholeGroup;
+use crate::group::whole::KeyValueEngine;
 use crate::group::whole::share::Share;
 use crate::group::{Group, Origin};
 use crate::peer::PeerError;
@@ -68,7 +68,7 @@ pub(super) async fn keep(group: Weak<Group>) {
     let (mut looks, mut alone_since) = (0u32, None);
     loop {
         let Some(group) = group.upgrade() else { return };
-        let Some(whole) = &group.whole else { return };
+        let Some(whole) = &group.key_value else { return };
         let version = group.view().map(|view| view.version()).unwrap_or_default();
         let now = group.leases.clock().now();
         let serves = group.state.load().may_serve_to(Origin::Peer, now);
@@ -121,7 +121,7 @@ impl Group {
     }
 
     /// Tries once to get the whole group. `waited`: how long it has tried.
-    async fn become_whole(self: &Arc<Self>, whole: &WholeGroup, waited: Duration) {
+    async fn become_whole(self: &Arc<Self>, whole: &KeyValueEngine, waited: Duration) {
         let lapses = whole.lapses.load(Ordering::Acquire);
         let Some(view) = self.view() else { return };
         let members: BTreeMap<&str, &Member> = view
@@ -185,7 +185,11 @@ impl Group {
     ///
     /// Changes up to the highest number in the `standings` count as forgotten, too. This node has missed some of them,
     /// and a message of an earlier one may still be on its way: it would bring back a key that was removed.
-    pub(super) async fn drop_all_entries(&self, whole: &WholeGroup, standings: &BTreeMap<String, Standing>) {
+    pub(super) async fn drop_all_entries(
+        &self,
+        whole: &KeyValueEngine,
+        standings: &BTreeMap<String, Standing>,
+    ) {
         whole.forget();
         {
             let _guard = self.update_lock.lock();
@@ -206,7 +210,7 @@ impl Group {
     }
 
     /// Marks the group as whole, unless the grants have run out meanwhile.
-    fn mark_whole(&self, whole: &WholeGroup, lapses: u64) {
+    fn mark_whole(&self, whole: &KeyValueEngine, lapses: u64) {
         let mut memory = whole.memory.lock();
         if whole.lapses.load(Ordering::Acquire) == lapses {
             memory.remembers = true;
@@ -216,7 +220,7 @@ impl Group {
     }
 
     /// Tells another node whether this one holds the whole group, and when it last barred that node.
-    pub(super) fn standing(&self, whole: &WholeGroup, asker: &str) -> Standing {
+    pub(super) fn standing(&self, whole: &KeyValueEngine, asker: &str) -> Standing {
         let (now, highest) = (self.leases.clock().now(), whole.changes.lock().note_highest(0));
         Standing {
             whole: whole.may_answer() && self.state.load().may_serve_to(Origin::Peer, now),
@@ -244,7 +248,7 @@ pub(super) fn may_have_missed(view: &View, standings: &BTreeMap<String, Standing
     let fenced = standings.values().any(|standing| standing.barred.is_some_and(|ago| ago <= gap));
     let knows =
         |name: &str| name == view.me() || standings.get(name).is_some_and(|standing| standing.uptime > gap);
-    rules::must_copy_anew(fenced || !is_majority(view, knows))
+    rules::must_resync(fenced || !is_majority(view, knows))
 }
 
 /// Decides what this node does next. `gap`: for how long it may have missed changes; `None`: forever. `waited`: how

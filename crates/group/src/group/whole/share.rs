@@ -178,7 +178,7 @@ impl Share {
 
 impl Group {
     pub(super) fn share(&self) -> Option<&Share> {
-        self.whole.as_ref()?.share.as_ref()
+        self.key_value.as_ref()?.share.as_ref()
     }
 
     /// How many nodes hold each entry; `None` unless this is an Owned group without a loader.
@@ -218,7 +218,7 @@ pub(super) async fn keep(group: Weak<Group>) {
     let (mut looks, mut pull) = (0u32, None);
     loop {
         let Some(group) = group.upgrade() else { return };
-        let (Some(whole), Some(share)) = (&group.whole, group.share()) else { return };
+        let (Some(whole), Some(share)) = (&group.key_value, group.share()) else { return };
         if group.may_change() {
             group.pull_share(share, &mut pull).await;
             group.fetch_skipped(whole, share).await;

@@ -80,7 +80,7 @@ impl GivenTurns {
         give: impl FnOnce() -> (u64, u64, Bytes),
     ) -> TurnDecision {
         let mut turns = self.0.lock();
-        if let Some(turn) = turns.get(key).filter(|turn| rules::must_wait_for_turn(now < turn.until)) {
+        if let Some(turn) = turns.get(key).filter(|turn| rules::must_wait_for_lock(now < turn.until)) {
             return TurnDecision::Wait(turn.end.subscribe(), turn.until);
         }
         if turns.len() >= MAX_TURNS {
@@ -159,7 +159,7 @@ impl Group {
     /// Answers a key as its owner, or gives the turn to fill it in. Returns `Lapsed` if another caller still has the
     /// turn at the deadline.
     pub(super) async fn turn_here(&self, key: &Key, origin: Origin, deadline: Instant) -> ReplicaAnswer {
-        let Some(whole) = &self.whole else { return ReplicaAnswer::NotWhole };
+        let Some(whole) = &self.key_value else { return ReplicaAnswer::NotWhole };
         loop {
             let answer = match &whole.share {
                 None => self.answer_from_whole(key, origin),
@@ -199,7 +199,7 @@ impl Group {
     /// Gives the turn to update a key, once no other caller has it. Returns `Lapsed` if another one still has it at the
     /// deadline.
     pub(super) async fn update_turn_here(&self, key: &Key, deadline: Instant) -> ReplicaAnswer {
-        let Some(whole) = &self.whole else { return ReplicaAnswer::NotWhole };
+        let Some(whole) = &self.key_value else { return ReplicaAnswer::NotWhole };
         let Some(_first) = whole.update_turn_waiters.enter(self.hasher.hash_one(key), deadline).await else {
             return ReplicaAnswer::Lapsed;
         };
@@ -225,7 +225,7 @@ impl Group {
     /// Stores the value for a turn that this node has given.
     pub(super) async fn fill_here(self: &Arc<Self>, filling: Filling, deadline: Instant) -> ReplicaAnswer {
         let Filling { key, token, outcome, ttl } = filling;
-        let Some(whole) = &self.whole else { return ReplicaAnswer::Foreign };
+        let Some(whole) = &self.key_value else { return ReplicaAnswer::Foreign };
         let Some(id) = id_of(&token) else { return ReplicaAnswer::Foreign };
         let Some(outcome) = outcome else {
             return done_if(whole.turns.give_up(&key, id) || whole.update_turns.give_up(&key, id));
@@ -243,7 +243,7 @@ impl Group {
         // In a task of its own, so that the change continues if the caller goes away, and the turn ends after it.
         let stored = trace::spawn(async move {
             let stored = group.change_everywhere(what, Step::Store(entry), Some(number), deadline).await;
-            if let Some(whole) = &group.whole {
+            if let Some(whole) = &group.key_value {
                 whole.turns.end(&key, id, TurnEnd::LookAgain);
             }
             stored
@@ -256,7 +256,7 @@ impl Group {
 
     /// Extends a turn that this node has given.
     pub(super) fn extend_here(&self, key: &Key, token: &Bytes) -> ReplicaAnswer {
-        let (Some(whole), Some(id)) = (&self.whole, id_of(token)) else { return ReplicaAnswer::Foreign };
+        let (Some(whole), Some(id)) = (&self.key_value, id_of(token)) else { return ReplicaAnswer::Foreign };
         let duration = self.state.load().settings.load_timeout;
         done_if(whole.turns.extend(key, id, Instant::now(), duration))
     }

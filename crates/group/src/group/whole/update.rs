@@ -77,7 +77,7 @@ impl Group {
         mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
         deadline: Instant,
     ) -> Result<T, UpdateError> {
-        let Some(whole) = &self.whole else { return Err(UpdateError::HasLoader(self.name.clone())) };
+        let Some(whole) = &self.key_value else { return Err(UpdateError::HasLoader(self.name.clone())) };
         let timeout = || UpdateError::from(self.failed_here("other callers update this key all the time"));
         let _first = whole.updates.enter(self.hasher.hash_one(&key), deadline).await.ok_or_else(timeout)?;
         let turn = timeout_at(deadline, self.wait_for_update_turn(&key)).await.map_err(|_| timeout())?;

@@ -44,7 +44,7 @@ impl Timed {
 const THOUSAND: u64 = 1_000_000;
 
 #[test]
-fn sessions_stay_until_their_ttl_ends_while_the_budget_has_room() {
+fn sessions_stay_until_they_expire_while_within_budget() {
     let mut timed = Timed::new(32 * MIB, None);
     // 12.5 MiB are alive at any time. Without evictions the cache would be full after ten seconds.
     for n in 0..4_000_u32 {
@@ -117,22 +117,22 @@ fn keys_that_are_used_survive_a_scan() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum CacheOperation {
     Keep { name: u32, bytes: usize, ttl: Option<u32> },
     Get(u32),
     Remove(u32),
     Wait(u32),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = CacheOperation> {
     let name = || 0..60_u32;
     let ttl = prop::option::of(0..50_u32);
     let bytes = prop_oneof![3 => 0..1_000_usize, 1 => 0..12_000_usize];
     prop_oneof![
-        6 => (name(), bytes, ttl).prop_map(|(name, bytes, ttl)| Step::Keep { name, bytes, ttl }),
-        3 => name().prop_map(Step::Get),
-        1 => name().prop_map(Step::Remove),
-        1 => (0..20_u32).prop_map(Step::Wait),
+        6 => (name(), bytes, ttl).prop_map(|(name, bytes, ttl)| CacheOperation::Keep { name, bytes, ttl }),
+        3 => name().prop_map(CacheOperation::Get),
+        1 => name().prop_map(CacheOperation::Remove),
+        1 => (0..20_u32).prop_map(CacheOperation::Wait),
     ]
 }
 
@@ -173,7 +173,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn nothing_alive_is_evicted_while_there_is_room_or_anything_expired(
+    fn no_live_entry_is_evicted_while_space_or_expired_entries_remain(
         steps in prop::collection::vec(step(), 1..300), max_keys in prop::option::of(1..40_u64)
     ) {
         let capacity = 100_000;
@@ -181,20 +181,20 @@ proptest! {
         let mut reference = Reference::new();
         for step in steps {
             match step {
-                Step::Keep { name, bytes, ttl } => {
+                CacheOperation::Keep { name, bytes, ttl } => {
                     let ttl = ttl.map(|ttl| SECOND * ttl);
                     prop_assert!(timed.keep(name, bytes, ttl));
                     reference.insert(name, (bytes, ttl.map(|ttl| timed.now + ttl)));
                 }
-                Step::Get(name) => {
+                CacheOperation::Get(name) => {
                     let expected = reference.get(&name).is_some_and(|(_, at)| at.is_none_or(|at| timed.now < at));
                     prop_assert_eq!(timed.get(name), expected);
                 }
-                Step::Remove(name) => {
+                CacheOperation::Remove(name) => {
                     timed.cache.remove(name.to_string().as_bytes());
                     reference.remove(&name);
                 }
-                Step::Wait(seconds) => timed.now += SECOND * seconds,
+                CacheOperation::Wait(seconds) => timed.now += SECOND * seconds,
             }
             check(&timed, capacity, max_keys.unwrap_or(u64::MAX), &mut reference)?;
         }

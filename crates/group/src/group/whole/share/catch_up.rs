@@ -11,13 +11,13 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use crate::group::Group;
-use crate::group::whole::WholeGroup;
+use crate::group::whole::KeyValueEngine;
 use crate::group::whole::keeper::{GAP_MARGIN, is_majority, may_have_missed};
 use crate::group::whole::share::Share;
 use crate::group::whole::share::search::keepers;
 use crate::replica::{RecentChanges, ReplicaAnswer, ReplicaQuestion, Standing};
 use crate::rules;
-use crate::simulation::WORKS_ASIDE;
+use crate::simulation::USES_BLOCKING_THREADS;
 use crate::view::View;
 
 /// What the other members know of the changes during a gap.
@@ -34,7 +34,7 @@ impl Group {
     /// Tries once to become whole. `waited_long`: earlier tries have failed for a long time.
     pub(in crate::group::whole) async fn catch_up(
         self: &Arc<Self>,
-        whole: &WholeGroup,
+        whole: &KeyValueEngine,
         view: &View,
         standings: &BTreeMap<String, Standing>,
         waited_long: bool,
@@ -109,7 +109,7 @@ impl Group {
     }
 
     /// Notes the changes, and drops the entries that are older.
-    async fn drop_changed(self: &Arc<Self>, whole: &WholeGroup, missed: Vec<RecentChanges>) {
+    async fn drop_changed(self: &Arc<Self>, whole: &KeyValueEngine, missed: Vec<RecentChanges>) {
         let (mut latest, mut flushed) = (HashMap::<u64, u64>::new(), 0);
         for RecentChanges { keys, flushed: flush, highest, .. } in missed {
             for (hash, number) in keys.into_iter().filter(|_| rules::drops_missed()) {
@@ -127,11 +127,11 @@ impl Group {
         whole.changes.lock().flush(flushed);
         let group = self.clone();
         let drop_older = move || group.drop_older(&latest, flushed);
-        if WORKS_ASIDE { drop(tokio::task::spawn_blocking(drop_older).await) } else { drop_older() }
+        if USES_BLOCKING_THREADS { drop(tokio::task::spawn_blocking(drop_older).await) } else { drop_older() }
     }
 
     fn drop_older(&self, latest: &HashMap<u64, u64>, flushed: u64) {
-        let Some(whole) = &self.whole else { return };
+        let Some(whole) = &self.key_value else { return };
         // A new budget moves the entries to other caches.
         let _guard = self.update_lock.lock();
         let caches = self.state.load().caches.clone();
@@ -150,7 +150,7 @@ impl Group {
     /// The changes that were made at this node within this time; `None` if it does not remember all of them.
     pub(in crate::group::whole) fn changes_within(
         &self,
-        whole: &WholeGroup,
+        whole: &KeyValueEngine,
         time: Duration,
     ) -> Option<RecentChanges> {
         let since = self.leases.clock().now().checked_sub(time)?;

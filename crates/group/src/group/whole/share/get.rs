@@ -4,7 +4,7 @@ use groupcache_ring::Member;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::group::whole::WholeGroup;
+use crate::group::whole::KeyValueEngine;
 use crate::group::whole::answer::no_such_key;
 use crate::group::{Answer, CacheKind, FlightResult, GetError, Group, Origin, Source};
 use crate::peer::{FetchOutcome, FetchRequest};
@@ -22,7 +22,7 @@ impl Group {
     /// Answers a Get that is no plain hit.
     pub(in crate::group::whole) async fn answer_from_shares(
         &self,
-        whole: &WholeGroup,
+        whole: &KeyValueEngine,
         key: &Key,
         origin: Origin,
         deadline: Instant,
@@ -51,7 +51,12 @@ impl Group {
     }
 
     /// Asks the holders that rank before this node, one by one. Keeps a copy of a value that is asked for often.
-    async fn fetch_from_holders(&self, whole: &WholeGroup, key: &Key, deadline: Instant) -> Option<Entry> {
+    async fn fetch_from_holders(
+        &self,
+        whole: &KeyValueEngine,
+        key: &Key,
+        deadline: Instant,
+    ) -> Option<Entry> {
         let (view, hash) = (self.view()?, self.hasher.hash_one(key));
         self.recent_requests.note(hash, self.leases.clock().now());
         let holders =
@@ -78,7 +83,7 @@ impl Group {
     /// reading before. `None` if too few nodes answer.
     pub(in crate::group) async fn read_from_holders(
         &self,
-        whole: &WholeGroup,
+        whole: &KeyValueEngine,
         key: &Key,
         was_refused: bool,
     ) -> Option<Reading> {
@@ -88,7 +93,7 @@ impl Group {
                 return Some(own);
             }
             let owner = view.holders(key.as_bytes(), 1).next().filter(|owner| owner.name != view.me());
-            if let Some(owner) = owner.filter(|owner| !self.leases.is_silent(&owner.name))
+            if let Some(owner) = owner.filter(|owner| !self.leases.is_unresponsive(&owner.name))
                 && let Ok(ReplicaAnswer::Reading(reading)) =
                     self.ask_member(owner, ReplicaQuestion::Read(key.clone())).await
                 && reading.is_final()

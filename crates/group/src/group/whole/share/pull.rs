@@ -9,7 +9,7 @@ use groupcache_ring::State;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::group::whole::WholeGroup;
+use crate::group::whole::KeyValueEngine;
 use crate::group::whole::share::Share;
 use crate::group::whole::share::search::keepers;
 use crate::group::{CacheKind, Group};
@@ -74,7 +74,7 @@ impl Group {
     }
 
     /// Fetches the values that Sets have stored at other nodes, although this one is a holder (S3).
-    pub(super) async fn fetch_skipped(&self, whole: &WholeGroup, share: &Share) {
+    pub(super) async fn fetch_skipped(&self, whole: &KeyValueEngine, share: &Share) {
         let skipped: Vec<(Key, u64)> = share.progress.lock().skipped.clone().into_iter().collect();
         let fetch = |(key, number)| self.fetch_one_skipped(whole, share, key, number);
         stream::iter(skipped).map(fetch).buffer_unordered(CONCURRENT_SEARCHES).collect::<Vec<_>>().await;
@@ -83,7 +83,7 @@ impl Group {
     /// Returns `None` if the key has to be tried again.
     async fn fetch_one_skipped(
         &self,
-        whole: &WholeGroup,
+        whole: &KeyValueEngine,
         share: &Share,
         key: Key,
         number: u64,

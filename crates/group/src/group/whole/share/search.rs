@@ -11,7 +11,7 @@ use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::group::Group;
-use crate::group::whole::WholeGroup;
+use crate::group::whole::KeyValueEngine;
 use crate::group::whole::copy::PART_BYTES;
 use crate::replica::{KeyRange, Reading, ReplicaAnswer, ReplicaQuestion, Standing};
 use crate::view::View;
@@ -73,7 +73,7 @@ impl Group {
         timeout: Duration,
     ) -> Answers<'a> {
         let answers = members.into_iter().map(async |member| {
-            let timeout = if self.leases.is_silent(&member.name) { SILENT_TIMEOUT } else { timeout };
+            let timeout = if self.leases.is_unresponsive(&member.name) { SILENT_TIMEOUT } else { timeout };
             let answer = self.ask_member_within(member, question.clone(), timeout).await.ok()?;
             Some((member, answer))
         });
@@ -84,7 +84,7 @@ impl Group {
     }
 
     /// Reads a key at all members; `None` if too few answer.
-    pub(super) async fn search(&self, whole: &WholeGroup, key: &Key) -> Option<Reading> {
+    pub(super) async fn search(&self, whole: &KeyValueEngine, key: &Key) -> Option<Reading> {
         let (view, question) = (self.view()?, ReplicaQuestion::Read(key.clone()));
         let (mut members, mut best, mut was_withheld) = (keepers(&view), None, false);
         // A value that moves may leave one node after the other one was asked. It has arrived there by the second time.

@@ -9,16 +9,16 @@ use groupcache_store::cache::StoredEntry;
 use tokio::time::sleep;
 
 use crate::group::Group;
-use crate::group::whole::WholeGroup;
+use crate::group::whole::KeyValueEngine;
 use crate::group::whole::copy::{PART_BYTES, size_in_part};
 use crate::group::whole::share::{Holdings, LOOK_INTERVAL, LOOKS_PER_SWEEP, Share};
 use crate::rules;
-use crate::simulation::WORKS_ASIDE;
+use crate::simulation::USES_BLOCKING_THREADS;
 use crate::view::View;
 
 impl Group {
     /// Drops the surplus if all Active members have their shares. A member that leaves keeps its entries to its end.
-    pub(super) async fn drop_surplus(&self, whole: &WholeGroup, share: &Share) {
+    pub(super) async fn drop_surplus(&self, whole: &KeyValueEngine, share: &Share) {
         let Some(view) = self.view().filter(|view| view.my_state() == Some(State::Active)) else { return };
         let is_due = share.progress.lock().has_surplus;
         if !is_due || !self.all_have_shares(&view).await {
@@ -35,11 +35,11 @@ impl Group {
     }
 
     /// Drops the surplus, one range of the cache after the other. Returns whether none is left.
-    async fn sweep(&self, whole: &WholeGroup, share: &Share, view: &View) -> Option<bool> {
+    async fn sweep(&self, whole: &KeyValueEngine, share: &Share, view: &View) -> Option<bool> {
         let caches = self.state.load().caches.clone();
         let to_cut = caches.clone();
         let cut = move || to_cut.main.cut(PART_BYTES, |entry| size_in_part(entry, false));
-        let starts = if WORKS_ASIDE { tokio::task::spawn_blocking(cut).await.ok()? } else { cut() };
+        let starts = if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(cut).await.ok()? } else { cut() };
         let (mine, mut is_done) = (Holdings::new(view, view.me(), share.copies), true);
         for (at, from) in starts.iter().enumerate() {
             let mut surplus: Vec<StoredEntry> = Vec::new();
@@ -89,6 +89,6 @@ impl Group {
             standings.iter().any(|(member, standing)| member.name == name && standing.complete_for == ring)
         };
         let mut active = view.others().filter(|member| member.state == State::Active);
-        rules::may_drop_surplus(active.all(|member| has_share(&member.name)))
+        rules::may_drop_unowned(active.all(|member| has_share(&member.name)))
     }
 }

@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::expiry::after;
 use crate::generation::PurgeState;
-use crate::group::former::FORMER_RING_LIFETIME;
+use crate::group::previous_rings::PREVIOUS_RING_LIFETIME;
 use crate::group::{CacheKind, Group, is_mine};
 use crate::peer::{KeysRequest, PeekManyRequest, PeerError, Reply};
 use crate::rules;
@@ -51,10 +51,10 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a member is tried without success before the next one is asked. By then the new view is everywhere, or the
 /// member is gone.
-const PATIENCE: Duration = Duration::from_secs(5);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The running handoff. The next one replaces it, and it ends with its group.
-pub(super) type TakeOverTask = Mutex<Option<AbortOnDropHandle<()>>>;
+pub(super) type HandoffTask = Mutex<Option<AbortOnDropHandle<()>>>;
 
 /// The outcome of one call.
 enum PullOutcome {
@@ -75,26 +75,26 @@ struct PullRequest {
 
 /// How a handoff continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum NextStep {
+enum HandoffStep {
     /// With the next keys of this previous owner.
     NextKeys,
     /// With the next previous owner, because this one has no more keys or does not respond.
-    NextHolder,
+    NextDonor,
     /// The handoff ends.
     Stop,
 }
 
 impl Group {
     /// Starts the handoff for the current view, and cancels the one for the previous view.
-    pub(super) fn start_take_over(self: &Arc<Self>) {
+    pub(super) fn start_handoff(self: &Arc<Self>) {
         let state = self.state.load();
         let owner = state.view().filter(|view| view.my_state() == Some(State::Active));
-        let holders = owner.map(|view| state.former_rings.holders(view)).unwrap_or_default();
-        let task = Handle::try_current().ok().filter(|_| !holders.is_empty()).map(|runtime| {
+        let donors = owner.map(|view| state.previous_rings.donors(view)).unwrap_or_default();
+        let task = Handle::try_current().ok().filter(|_| !donors.is_empty()).map(|runtime| {
             let group = Arc::downgrade(self);
-            AbortOnDropHandle::new(runtime.spawn(async move { take_over(&group, &holders).await }))
+            AbortOnDropHandle::new(runtime.spawn(async move { handoff(&group, &donors).await }))
         });
-        *self.take_over.lock() = task;
+        *self.handoff.lock() = task;
     }
 
     /// True during a handoff to this node, which takes at most a minute. A key-value group copies all its entries,
@@ -103,13 +103,13 @@ impl Group {
     pub fn is_taking_over(&self) -> bool {
         self.waiting_for().is_some()
             || self.is_moving_share()
-            || self.take_over.lock().as_ref().is_some_and(|task| !task.is_finished())
+            || self.handoff.lock().as_ref().is_some_and(|task| !task.is_finished())
     }
 
     /// Lists the keys in `donor`'s main cache that this node owns.
-    async fn list_keys(&self, holder: &str) -> Result<Vec<Key>, PullOutcome> {
+    async fn list_keys(&self, donor: &str) -> Result<Vec<Key>, PullOutcome> {
         let (view, serves) = self.view_and_serves().ok_or(PullOutcome::NoMember)?;
-        let member = view.member(holder).ok_or(PullOutcome::NoMember)?;
+        let member = view.member(donor).ok_or(PullOutcome::NoMember)?;
         if !serves {
             return Err(PullOutcome::Later);
         }
@@ -123,12 +123,12 @@ impl Group {
             }
             // The previous owner has an older view, in which this node does not own the keys yet.
             Ok(_) => Err(PullOutcome::Later),
-            Err(error) => Err(self.retry_later(holder, &error)),
+            Err(error) => Err(self.retry_later(donor, &error)),
         }
     }
 
     /// Copies as many leading entries of `keys` from `donor` as fit into one response.
-    async fn pull(&self, holder: &str, keys: &[Key]) -> PullOutcome {
+    async fn pull(&self, donor: &str, keys: &[Key]) -> PullOutcome {
         let keys = &keys[..keys.len().min(KEYS_PER_CALL)];
         let now = self.leases.clock().now();
         // The generations are read before the view: see `load_conditions`.
@@ -139,11 +139,11 @@ impl Group {
         let purge_states: Vec<(u64, PurgeState)> = keys.iter().map(purge_state).collect();
         let Some((view, serves)) = self.view_and_serves() else { return PullOutcome::NoMember };
         // Right after its start a process has open windows for all keys (K4).
-        if !serves || purge_states.iter().all(|(_, purge_state)| is_fenced(purge_state)) {
+        if !serves || purge_states.iter().all(|(_, purge_state)| is_in_window(purge_state)) {
             return PullOutcome::Later;
         }
         let useful = self.find_useful(&view, keys, &purge_states, now);
-        let Some(member) = view.member(holder) else { return PullOutcome::NoMember };
+        let Some(member) = view.member(donor) else { return PullOutcome::NoMember };
         if useful.is_empty() {
             return PullOutcome::Done { keys: keys.len(), bytes: 0, taken: 0 };
         }
@@ -162,7 +162,7 @@ impl Group {
                 let (bytes, taken) = self.keep_all(&pull, entries);
                 PullOutcome::Done { keys, bytes, taken }
             }
-            Err(error) => self.retry_later(holder, &error),
+            Err(error) => self.retry_later(donor, &error),
         }
     }
 
@@ -190,7 +190,7 @@ impl Group {
                     || state.caches.main.peek(key.as_bytes(), now).is_some()
             };
             let fits = key.as_bytes().len() <= state.settings.max_key_bytes;
-            fits && !is_fenced(purge_state) && is_mine(view, key) && !is_known()
+            fits && !is_in_window(purge_state) && is_mine(view, key) && !is_known()
         };
         (0..keys.len()).filter(is_useful).collect()
     }
@@ -202,7 +202,7 @@ impl Group {
             let Some(entry) = entry else { continue };
             bytes += entry.value_bytes() as u64;
             let is_useful = self.fits(entry.value_bytes()) && !entry.is_expired(self.leases.clock().now());
-            let has_room = !self.state.load().caches.main.is_nearly_full();
+            let has_space = !self.state.load().caches.main.is_nearly_full();
             // A load or Set in the meantime is newer, even if its entry was not cached.
             let absent = || {
                 let now = self.leases.clock().now();
@@ -210,7 +210,7 @@ impl Group {
                 present.is_none() && !self.recent_loads.is_noted(*hash, now)
             };
             if is_useful
-                && has_room
+                && has_space
                 && self.keep_if(CacheKind::Main, key, *hash, &entry, purge_state.generation, absent)
             {
                 taken += 1;
@@ -220,64 +220,64 @@ impl Group {
         (bytes, taken)
     }
 
-    fn retry_later(&self, holder: &str, error: &PeerError) -> PullOutcome {
-        tracing::debug!(group = %self.name, holder, %error, "cannot take entries over yet");
+    fn retry_later(&self, donor: &str, error: &PeerError) -> PullOutcome {
+        tracing::debug!(group = %self.name, donor, %error, "cannot take entries over yet");
         PullOutcome::Later
     }
 }
 
 /// Pulls from one previous owner at a time, because all their key lists together would be too large.
-async fn take_over(group: &Weak<Group>, holders: &[String]) {
+async fn handoff(group: &Weak<Group>, donors: &[String]) {
     let (began, taken) = (Instant::now(), AtomicU64::new(0));
     let all = async {
-        for holder in holders {
-            if take_over_from(group, holder, &taken).await == NextStep::Stop {
+        for donor in donors {
+            if pull_from(group, donor, &taken).await == HandoffStep::Stop {
                 break;
             }
         }
     };
     // Entries are useless once the previous ring is forgotten.
-    let in_time = timeout(FORMER_RING_LIFETIME, all).await.is_ok();
+    let in_time = timeout(PREVIOUS_RING_LIFETIME, all).await.is_ok();
     let (taken, seconds) = (taken.into_inner(), began.elapsed().as_secs_f64());
     if let Some(group) = group.upgrade().filter(|_| taken > 0) {
         tracing::info!(group = %group.name, entries = taken, seconds, in_time, "took over the entries that this node owns now");
     }
 }
 
-async fn take_over_from(group: &Weak<Group>, holder: &str, taken: &AtomicU64) -> NextStep {
+async fn pull_from(group: &Weak<Group>, donor: &str, taken: &AtomicU64) -> HandoffStep {
     let started = Instant::now();
     let keys = loop {
-        let Some(group) = group.upgrade() else { return NextStep::Stop };
-        match group.list_keys(holder).await {
+        let Some(group) = group.upgrade() else { return HandoffStep::Stop };
+        match group.list_keys(donor).await {
             Ok(keys) => break keys,
-            Err(PullOutcome::Later) if started.elapsed() < PATIENCE => {}
-            Err(_) => return NextStep::NextHolder,
+            Err(PullOutcome::Later) if started.elapsed() < RETRY_TIMEOUT => {}
+            Err(_) => return HandoffStep::NextDonor,
         }
         drop(group);
         sleep(PAUSE).await;
     };
     let pulls = (0..keys.len()).step_by(KEYS_PER_CALL).map(|at| {
         let end = keys.len().min(at + KEYS_PER_CALL);
-        pull_batch(group, holder, &keys[at..end], taken)
+        pull_batch(group, donor, &keys[at..end], taken)
     });
     let mut pulls = std::pin::pin!(stream::iter(pulls).buffered(CONCURRENT_CALLS));
     while let Some(next) = pulls.next().await {
-        if next != NextStep::NextKeys {
+        if next != HandoffStep::NextKeys {
             return next;
         }
     }
-    NextStep::NextHolder
+    HandoffStep::NextDonor
 }
 
 /// Pulls the entries of these keys, in as many calls as their values need.
-async fn pull_batch(group: &Weak<Group>, holder: &str, mut keys: &[Key], taken: &AtomicU64) -> NextStep {
+async fn pull_batch(group: &Weak<Group>, donor: &str, mut keys: &[Key], taken: &AtomicU64) -> HandoffStep {
     let mut last_success = Instant::now();
     while !keys.is_empty() {
-        let Some(group) = group.upgrade() else { return NextStep::Stop };
+        let Some(group) = group.upgrade() else { return HandoffStep::Stop };
         if group.state.load().caches.main.is_nearly_full() {
-            return NextStep::Stop;
+            return HandoffStep::Stop;
         }
-        let outcome = group.pull(holder, keys).await;
+        let outcome = group.pull(donor, keys).await;
         drop(group);
         match outcome {
             PullOutcome::Done { keys: done, bytes, taken: kept } => {
@@ -287,14 +287,14 @@ async fn pull_batch(group: &Weak<Group>, holder: &str, mut keys: &[Key], taken: 
                 sleep(Duration::from_micros(bytes * CONCURRENT_CALLS as u64 * 1_000_000 / BYTES_PER_SECOND))
                     .await;
             }
-            PullOutcome::Later if last_success.elapsed() < PATIENCE => sleep(PAUSE).await,
-            PullOutcome::Later | PullOutcome::NoMember => return NextStep::NextHolder,
+            PullOutcome::Later if last_success.elapsed() < RETRY_TIMEOUT => sleep(PAUSE).await,
+            PullOutcome::Later | PullOutcome::NoMember => return HandoffStep::NextDonor,
         }
     }
-    NextStep::NextKeys
+    HandoffStep::NextKeys
 }
 
 /// True within the key's window, when it must not be handed off (K2).
-fn is_fenced(purge_state: &PurgeState) -> bool {
+fn is_in_window(purge_state: &PurgeState) -> bool {
     !rules::may_peek(purge_state.in_window)
 }

@@ -15,7 +15,7 @@ impl Group {
         let _guard = self.update_lock.lock();
         let state = self.state.load();
         let hot = state.caches.hot.as_ref().map_or(0, Cache::evictions);
-        let former = self.former_evictions.load(Ordering::Relaxed);
+        let former = self.previous_evictions.load(Ordering::Relaxed);
         Stats {
             evictions: former + state.caches.main.evictions() + hot,
             window_overflows: self.generations.overflows(),

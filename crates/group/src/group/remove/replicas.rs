@@ -12,8 +12,8 @@ use groupcache_ring::Member;
 use tokio::time::{Instant, sleep_until};
 
 use crate::expiry::after;
+use crate::group::remove::coordinator::{AttemptError, Removal};
 use crate::group::remove::failure::{NodeFailure, TOO_LATE};
-use crate::group::remove::removal::{AttemptError, Removal};
 use crate::peer::{PeerError, PurgeAck, PurgeTarget};
 use crate::replica::Step;
 use crate::rules;
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 impl Removal {
     /// Stores the value of a Set on the highest-ranked nodes that can hold it. Does nothing for other writes or other
     /// kinds of groups.
-    pub(super) async fn store_at_holders(
+    pub(super) async fn store_at_replicas(
         &mut self,
         unreachable: &BTreeSet<String>,
     ) -> Result<(), AttemptError> {

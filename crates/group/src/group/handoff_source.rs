@@ -10,7 +10,7 @@ use groupcache_store::cache::{Cache, StoredEntry};
 use groupcache_store::value::{Entry, Key};
 
 use crate::group::{Group, Origin};
-use crate::simulation::WORKS_ASIDE;
+use crate::simulation::USES_BLOCKING_THREADS;
 use crate::view::{Place, View};
 
 /// The maximum number of bytes of values in an answer for several keys; a single value may be larger.
@@ -67,7 +67,7 @@ impl Group {
             let _permit = permit;
             most_recently_used(&state.caches.main, &view, &owner, limit)
         };
-        if WORKS_ASIDE { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
+        if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
     }
 }
 

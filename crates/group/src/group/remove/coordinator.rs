@@ -10,13 +10,13 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::group::Group;
-use crate::group::remove::acknowledged::Round;
 use crate::group::remove::failure::NodeFailure;
+use crate::group::remove::round_result::Round;
 use crate::group::whole::proposal::{Proposal, Refusal};
 use crate::peer::{BarRequest, PurgeTarget, RemoveId};
 use crate::rules;
 use crate::simulation::random_state;
-use crate::view::{Binding, View};
+use crate::view::{MembershipsInEffect, View};
 
 /// The timeout for unfencing. A failure is harmless, because a fence soon expires by itself.
 const UNFENCE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ pub(in crate::group) struct Removal {
     pub(super) deadline: Instant,
     pub(super) view: Arc<View>,
     /// Every membership in effect, from the one that was settled at the call to the newest known one (R1, R2).
-    pub(super) binding: Arc<Binding>,
+    pub(super) in_effect: Arc<MembershipsInEffect>,
     /// The newest version of a membership in an answer, and the node that sent it.
     pub(super) newest: Option<(Version, String)>,
     /// The voters that were asked to fence nodes.
@@ -63,7 +63,7 @@ pub(in crate::group) struct Removal {
     pub(super) proposal: Option<Proposal>,
     /// The first round, if it announced a write that has not been applied yet.
     pub(super) announced: Option<Round>,
-    /// See [`super::most_at_a_time`].
+    /// See [`super::max_concurrent`].
     pub(super) permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -84,7 +84,7 @@ impl Removal {
             // Each process seeds its randomness differently, so no two Removes have the same id.
             id: RemoveId(random_state().hash_one(0u8)),
             deadline,
-            binding: Arc::clone(view.binding()),
+            in_effect: Arc::clone(view.in_effect()),
             view,
             newest: None,
             fencing_voters: BTreeSet::new(),
@@ -102,7 +102,7 @@ impl Removal {
         self.newest = None;
         self.blocked = None;
         self.adopt_newer_view();
-        self.binding = Arc::clone(self.view.binding());
+        self.in_effect = Arc::clone(self.view.in_effect());
     }
 
     /// Turns this into a write to a key-value group.
@@ -110,7 +110,7 @@ impl Removal {
         self.proposal = Some(proposal);
     }
 
-    pub(super) fn is_change(&self) -> bool {
+    pub(super) fn is_write(&self) -> bool {
         self.proposal.is_some()
     }
 
@@ -125,7 +125,7 @@ impl Removal {
     }
 
     /// True if the write was rejected but may succeed with a higher version.
-    pub(in crate::group) fn may_be_made_anew(&self) -> bool {
+    pub(in crate::group) fn may_retry(&self) -> bool {
         self.refusal() == Some(Refusal::Order)
     }
 
@@ -181,7 +181,7 @@ impl Removal {
     pub(super) fn adopt_newer_view(&mut self) -> bool {
         match self.group.view() {
             Some(newer) if newer.version() > self.view.version() => {
-                Arc::make_mut(&mut self.binding).add(newer.unsettled());
+                Arc::make_mut(&mut self.in_effect).add(newer.unsettled());
                 self.view = newer;
                 true
             }
@@ -209,13 +209,13 @@ impl Removal {
 
     /// Records that enough voters of every membership in effect have fenced these nodes.
     pub(super) fn note_blocked(&mut self, nodes: &BTreeSet<String>) {
-        self.blocked = Some((nodes.clone(), self.binding.versions().collect()));
+        self.blocked = Some((nodes.clone(), self.in_effect.versions().collect()));
     }
 
     /// True if that was recorded for all these nodes, and no newer membership has taken effect since.
     pub(super) fn has_blocked(&self, nodes: &BTreeSet<String>) -> bool {
         self.blocked.as_ref().is_some_and(|(blocked, versions)| {
-            nodes.is_subset(blocked) && self.binding.versions().eq(versions.iter().copied())
+            nodes.is_subset(blocked) && self.in_effect.versions().eq(versions.iter().copied())
         })
     }
 
@@ -223,7 +223,7 @@ impl Removal {
     /// `holds` tells whether a voter has fenced them.
     pub(super) fn are_blocked(&self, unreachable: &BTreeSet<String>, holds: impl Fn(&str) -> bool) -> bool {
         unreachable.is_empty()
-            || self.binding.previous_memberships.iter().filter(|previous| self.binds(previous)).all(
+            || self.in_effect.previous_memberships.iter().filter(|previous| self.is_in_effect(previous)).all(
                 |previous| {
                     let fences = previous
                         .grantors
@@ -236,7 +236,7 @@ impl Removal {
 
     /// A membership in which no member may cache entries is ignored, because no node can serve under it. The newest one
     /// always counts, because unknown memberships may follow it.
-    fn binds(&self, previous: &PreviousMembership) -> bool {
+    fn is_in_effect(&self, previous: &PreviousMembership) -> bool {
         previous.version == self.view.version()
             || previous.members.iter().any(|member| matches!(member.state, State::Active | State::Draining))
     }
@@ -254,7 +254,7 @@ impl Removal {
         let request = BarRequest { id: self.id, nodes: nodes.into(), lift: true };
         let call = group.call_to_peer(self.view.version(), Instant::now() + UNFENCE_TIMEOUT, request);
         let voters: Vec<Arc<Member>> =
-            self.fencing_voters.iter().filter_map(|name| self.binding.members.get(name)).cloned().collect();
+            self.fencing_voters.iter().filter_map(|name| self.in_effect.members.get(name)).cloned().collect();
         for voter in voters {
             if voter.name == me {
                 group.leases.fence(self.id, nodes, true);

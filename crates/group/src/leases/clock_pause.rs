@@ -26,7 +26,7 @@ impl ClockReadings {
     /// True if this node's clock was paused for longer than `least` since the voter's last reply. `voter_uptime` is the
     /// uptime in the voter's reply; `sent` and `answered` are this node's uptimes when it sent the heartbeat and
     /// received the reply.
-    pub(super) fn detect_standstill(
+    pub(super) fn detect_pause(
         &mut self,
         voter: &str,
         voter_uptime: Duration,
@@ -39,12 +39,12 @@ impl ClockReadings {
         // restarted has a lower uptime than before, which gives zero.
         let voter_elapsed = voter_uptime.saturating_sub(last.voter_uptime);
         let own_elapsed = answered.saturating_sub(last.own_uptime);
-        let stood_still = voter_elapsed.saturating_sub(own_elapsed) > least.max(own_elapsed / DRIFT_SHARE);
-        if stood_still {
+        let was_paused = voter_elapsed.saturating_sub(own_elapsed) > least.max(own_elapsed / DRIFT_SHARE);
+        if was_paused {
             // The other voters' readings would report the same pause again.
             self.0 = HashMap::from([(voter.to_owned(), reading)]);
         }
-        stood_still
+        was_paused
     }
 }
 
@@ -53,19 +53,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slow_answers_drift_and_restarts_are_no_standstill() {
+    fn slow_replies_drift_and_restarts_are_not_clock_pauses() {
         let mut clocks = ClockReadings::default();
-        let mut stood_still = |voter_uptime, sent, answered| {
+        let mut was_paused = |voter_uptime, sent, answered| {
             let [voter_uptime, sent, answered] = [voter_uptime, sent, answered].map(Duration::from_millis);
-            clocks.detect_standstill("a", voter_uptime, (sent, answered), Duration::from_millis(80))
+            clocks.detect_pause("a", voter_uptime, (sent, answered), Duration::from_millis(80))
         };
-        assert!(!stood_still(50_000, 1_000, 1_001), "there is nothing to compare the first answer with");
-        assert!(!stood_still(51_000, 2_000, 2_001));
-        assert!(!stood_still(53_000, 3_000, 4_100), "it answered late");
-        assert!(!stood_still(3_660_000, 3_600_000, 3_600_001), "an hour in which the clocks drifted apart");
-        assert!(!stood_still(1_000, 3_601_000, 3_601_001), "the grantor has restarted");
-        assert!(!stood_still(2_070, 3_602_000, 3_602_001), "too short to do harm");
-        assert!(stood_still(9_000, 3_603_000, 3_603_001));
-        assert!(!stood_still(10_000, 3_604_000, 3_604_001), "the clock runs again");
+        assert!(!was_paused(50_000, 1_000, 1_001), "there is nothing to compare the first answer with");
+        assert!(!was_paused(51_000, 2_000, 2_001));
+        assert!(!was_paused(53_000, 3_000, 4_100), "it answered late");
+        assert!(!was_paused(3_660_000, 3_600_000, 3_600_001), "an hour in which the clocks drifted apart");
+        assert!(!was_paused(1_000, 3_601_000, 3_601_001), "the grantor has restarted");
+        assert!(!was_paused(2_070, 3_602_000, 3_602_001), "too short to do harm");
+        assert!(was_paused(9_000, 3_603_000, 3_603_001));
+        assert!(!was_paused(10_000, 3_604_000, 3_604_001), "the clock runs again");
     }
 }

@@ -21,7 +21,12 @@ impl Groups {
     ///
     /// # Errors
     /// The error to return to the sender.
-    pub async fn answer(&self, asker: &str, call: Call, room: impl ValueBudget) -> Result<Reply, PeerError> {
+    pub async fn answer(
+        &self,
+        asker: &str,
+        call: Call,
+        budget: impl ValueBudget,
+    ) -> Result<Reply, PeerError> {
         let Call { group: name, version, deadline, request } = call;
         let group = self.get(&name);
         // Large futures are boxed, so that a purge does not allocate and move their space.
@@ -31,7 +36,7 @@ impl Groups {
                 None => FetchOutcome::UnknownGroup,
             }),
             Request::FetchMany(FetchManyRequest { keys }) => Answer::FetchMany(match group {
-                Some(group) => Box::pin(group.answer_fetch_many(keys, deadline, room)).await?,
+                Some(group) => Box::pin(group.answer_fetch_many(keys, deadline, budget)).await?,
                 None => vec![FetchOutcome::UnknownGroup; keys.len()],
             }),
             Request::Purge(request) => Answer::Purge(self.purge(&name, &request)),
@@ -51,7 +56,7 @@ impl Groups {
                 self.wait_for_leases().await;
                 let entries =
                     group.map_or_else(|| Some(vec![None; keys.len()]), |group| group.held_of(&keys));
-                let entries = entries.ok_or_else(serves_no_copies)?.into_iter();
+                let entries = entries.ok_or_else(no_lease_error)?.into_iter();
                 Answer::PeekMany(entries.map(|entry| entry.filter(has_value)).collect())
             }
             Request::Keys(KeysRequest { limit }) => {
@@ -61,7 +66,7 @@ impl Groups {
                     Some(group) => timeout_at(deadline, Box::pin(group.keys_owned_by(asker, limit))).await,
                     None => Ok(Some(Vec::new())),
                 };
-                let keys = keys.map_err(|_| PeerError::DeadlineExceeded)?.ok_or_else(serves_no_copies)?;
+                let keys = keys.map_err(|_| PeerError::DeadlineExceeded)?.ok_or_else(no_lease_error)?;
                 return Ok(Reply { version, answer: Answer::Keys(keys) });
             }
             Request::Heartbeat(HeartbeatRequest) => Answer::Heartbeat(self.answer_heartbeat(asker, version)),
@@ -100,6 +105,6 @@ fn has_value(entry: &Entry) -> bool {
     matches!(entry.outcome, Outcome::Value(_))
 }
 
-fn serves_no_copies() -> PeerError {
+fn no_lease_error() -> PeerError {
     PeerError::Refused("this node may serve no copies now; try again later".into())
 }

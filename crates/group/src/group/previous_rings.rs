@@ -12,24 +12,24 @@ use crate::view::View;
 
 /// How long a previous ring is remembered. A pod that leaves lives for about 40 seconds, and keys in use were requested
 /// again by then.
-pub(super) const FORMER_RING_LIFETIME: Duration = Duration::from_secs(60);
+pub(super) const PREVIOUS_RING_LIFETIME: Duration = Duration::from_secs(60);
 
 /// How many previous rings are remembered: replacing a pod changes the ring twice.
-const MAX_FORMER_RINGS: usize = 2;
+const MAX_PREVIOUS_RINGS: usize = 2;
 
 /// The previous rings, the latest one first. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct FormerRings(Arc<[FormerRing]>);
+pub(super) struct PreviousRings(Arc<[PreviousRing]>);
 
 #[derive(Clone)]
-struct FormerRing {
+struct PreviousRing {
     ring: Placement,
     members: Arc<[Member]>,
     /// When the ring is forgotten.
     until: Instant,
 }
 
-impl FormerRings {
+impl PreviousRings {
     /// The previous rings after `view` comes into force; `None` if the ring does not change, so that no key moves.
     ///
     /// A process that has just started knows no earlier ring. It uses the newest different membership that the snapshot
@@ -46,9 +46,9 @@ impl FormerRings {
                     .find_map(|previous| other(view.ring_of(&previous.members), &previous.members))
             }
         }?;
-        let latest = FormerRing { ring, members, until: after(now, FORMER_RING_LIFETIME) };
+        let latest = PreviousRing { ring, members, until: after(now, PREVIOUS_RING_LIFETIME) };
         let still = self.0.iter().filter(|former| now < former.until).cloned();
-        Some(FormerRings([latest].into_iter().chain(still).take(MAX_FORMER_RINGS).collect()))
+        Some(PreviousRings([latest].into_iter().chain(still).take(MAX_PREVIOUS_RINGS).collect()))
     }
 
     /// True if a previous ring is still remembered.
@@ -64,7 +64,7 @@ impl FormerRings {
             // An owner that is not among the members is a Go process, which does not answer peeks.
             let Some(Member { name, .. }) = former.members.get(at) else { continue };
             if owners.iter().all(|owner| owner.name != *name) {
-                owners.extend(holder(name, view).cloned());
+                owners.extend(donor(name, view).cloned());
             }
         }
         owners
@@ -72,18 +72,18 @@ impl FormerRings {
 
     /// The names of the members that may hold keys that this node owns now. Members that are leaving come first,
     /// because they have little time left.
-    pub(super) fn holders(&self, view: &View) -> Vec<String> {
+    pub(super) fn donors(&self, view: &View) -> Vec<String> {
         let members = self.0.iter().flat_map(|former| former.members.iter());
         let keeping = members.filter(|member| member.state != State::Joining);
-        let mut holders: Vec<&Member> = keeping.filter_map(|member| holder(&member.name, view)).collect();
-        holders.sort_by_key(|member| (member.state != State::Draining, member.name.clone()));
-        holders.dedup_by(|one, other| one.name == other.name);
-        holders.into_iter().map(|member| member.name.clone()).collect()
+        let mut donors: Vec<&Member> = keeping.filter_map(|member| donor(&member.name, view)).collect();
+        donors.sort_by_key(|member| (member.state != State::Draining, member.name.clone()));
+        donors.dedup_by(|one, other| one.name == other.name);
+        donors.into_iter().map(|member| member.name.clone()).collect()
     }
 }
 
 /// The member of that name, unless it is this node or has nothing yet, because it is joining.
-fn holder<'a>(name: &str, view: &'a View) -> Option<&'a Member> {
+fn donor<'a>(name: &str, view: &'a View) -> Option<&'a Member> {
     let member = view.member(name).filter(|_| name != view.me())?;
     (member.state != State::Joining).then_some(member)
 }
@@ -121,7 +121,7 @@ mod tests {
     fn a_replaced_ring_is_remembered_for_a_minute() {
         let now = Instant::now();
         let (one, same, two) = (view(1, &[B], vec![]), view(2, &[B], vec![]), view(3, &[A], vec![]));
-        let none = FormerRings::default();
+        let none = PreviousRings::default();
         assert!(none.after_adopting(Some(&one), &same, now).is_none());
         assert!(none.after_adopting(None, &one, now).is_none());
         let rings =
@@ -130,7 +130,7 @@ mod tests {
         let leaves = view(4, &[A, ("b", State::Draining)], vec![]);
         assert_eq!(names(&rings.owners(&key, &leaves, now)), ["b"]);
         assert_eq!(names(&rings.owners(&key, &two, now)), [] as [&str; 0], "nobody knows it any more");
-        assert_eq!(names(&rings.owners(&key, &leaves, now + FORMER_RING_LIFETIME)), [] as [&str; 0]);
+        assert_eq!(names(&rings.owners(&key, &leaves, now + PREVIOUS_RING_LIFETIME)), [] as [&str; 0]);
     }
 
     #[test]
@@ -141,7 +141,7 @@ mod tests {
             view(2, &[A, ("b", State::Draining), C], vec![]),
             view(3, &[A, ("b", State::Draining), ("c", State::Draining)], vec![]),
         ];
-        let rings = FormerRings::default().after_adopting(Some(&views[0]), &views[1], now).unwrap();
+        let rings = PreviousRings::default().after_adopting(Some(&views[0]), &views[1], now).unwrap();
         let rings = rings.after_adopting(Some(&views[1]), &views[2], now).unwrap();
         let ring = Ring::new(views[1].snapshot().members());
         for n in 0..50 {
@@ -150,8 +150,8 @@ mod tests {
             let was_mine = ring.owner(key.as_bytes()) == Some(0);
             assert_eq!(names(&owners), if was_mine { vec!["b"] } else { vec!["c", "b"] });
         }
-        assert_eq!(rings.0.len(), MAX_FORMER_RINGS);
-        assert_eq!(rings.holders(&views[2]), ["b", "c"]);
+        assert_eq!(rings.0.len(), MAX_PREVIOUS_RINGS);
+        assert_eq!(rings.donors(&views[2]), ["b", "c"]);
     }
 
     #[test]
@@ -163,9 +163,9 @@ mod tests {
         };
         let previous_memberships = vec![previous(1, &[B]), previous(2, &[C, B]), previous(3, &[A, B, C])];
         let view = view(4, &[A, B, C, ("d", State::Joining)], previous_memberships);
-        let rings = FormerRings::default().after_adopting(None, &view, Instant::now()).unwrap();
+        let rings = PreviousRings::default().after_adopting(None, &view, Instant::now()).unwrap();
         assert_eq!(rings.0.len(), 1);
-        assert_eq!(rings.holders(&view), ["b", "c"]);
+        assert_eq!(rings.donors(&view), ["b", "c"]);
     }
 
     #[test]
@@ -174,7 +174,7 @@ mod tests {
         let before = view(1, &[B, C, ("d", State::Joining), ("e", State::Active)], vec![]);
         let after =
             view(2, &[A, B, ("c", State::Draining), ("d", State::Active), ("e", State::Joining)], vec![]);
-        let rings = FormerRings::default().after_adopting(Some(&before), &after, now).unwrap();
-        assert_eq!(rings.holders(&after), ["c", "b"]);
+        let rings = PreviousRings::default().after_adopting(Some(&before), &after, now).unwrap();
+        assert_eq!(rings.donors(&after), ["c", "b"]);
     }
 }

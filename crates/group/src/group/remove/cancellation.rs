@@ -8,15 +8,15 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// If a call takes longer than this, the whole process may have been suspended.
-const PROMPT: Duration = Duration::from_millis(100);
+const SUSPENSION_THRESHOLD: Duration = Duration::from_millis(100);
 
 /// How long connections need to report a cancellation.
-const NOTICE_TIME: Duration = Duration::from_millis(5);
+const CANCELLATION_DELAY: Duration = Duration::from_millis(5);
 
 /// After a possible suspension, gives the transport time to report that the caller has cancelled. If it has, this
 /// future is dropped and never returns.
-pub(in crate::group) async fn notice_departure(called: Instant) {
-    if called.elapsed() > PROMPT {
-        sleep(NOTICE_TIME).await;
+pub(in crate::group) async fn check_for_cancellation(called: Instant) {
+    if called.elapsed() > SUSPENSION_THRESHOLD {
+        sleep(CANCELLATION_DELAY).await;
     }
 }
