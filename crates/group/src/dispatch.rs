@@ -106,5 +106,5 @@ fn has_value(entry: &Entry) -> bool {
 }
 
 fn no_lease_error() -> PeerError {
-    PeerError::Refused("this node may serve no copies now; try again later".into())
+    PeerError::Refused("node has no read lease; retry later".into())
 }

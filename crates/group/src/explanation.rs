@@ -92,20 +92,20 @@ macro_rules! reasons {
 }
 
 reasons! {
-    NotServing, "not_serving": "the node keeps nothing while it is joining, or has no grants from the other nodes";
+    NotServing, "not_serving": "the node caches nothing while it is joining or has no read lease";
     Loading, "loading": "it is being loaded or fetched now";
     LoadFailed, "load_failed": "its last load failed, and failures are not cached";
     NoSuchKey, "no_such_key": "the source has no such key; set the group's negativeTtlSeconds to cache that answer";
     TooLarge, "too_large": "its value is over the group's maxValueBytes; raise that";
     NoRoom, "no_room": "its value would take too much of the group's memory; raise maxBytes";
-    ZeroTtl, "zero_ttl": "the loader allowed no time to keep it: a ttl of 0, or a header such as Cache-Control: no-store";
+    ZeroTtl, "zero_ttl": "the loader disabled caching: a TTL of 0, or a header such as Cache-Control: no-store";
     SourceLag, "source_lag": "it was loaded within the group's sourceLagSeconds after a Remove, or after the node's start";
-    Overtaken, "overtaken": "its last load may be outdated: a Remove or Set came during it, or a higher source version is known";
+    Overtaken, "overtaken": "its last load may be outdated: a Remove or Set arrived during the load, or a higher source version is known";
     Removed, "removed": "a Remove or Set dropped it after its last load";
-    Emptied, "emptied": "the whole group was dropped after its last load: by a Flush, a new maxBytes, or a loss of the grants";
-    Expired, "expired": "its ttl has run out; the next Get loads it again";
+    Emptied, "emptied": "the whole group was dropped after its last load: by a Flush, a new maxBytes, or lease expiry";
+    Expired, "expired": "its TTL has expired; the next Get loads it again";
     Evicted, "evicted": "it was evicted to make room for other keys; raise the group's maxBytes or maxKeys";
-    NotOwner, "not_owner": "the node does not own it, and keeps hot copies only of keys that it is asked for repeatedly";
-    NotLoaded, "not_loaded": "it was not asked for, or its last load is too long ago to be remembered";
-    NotSet, "not_set": "the group has no loader, and the key was never Set, or has expired, or was removed or evicted";
+    NotOwner, "not_owner": "the node does not own it, and keeps hot copies only of keys that are requested repeatedly";
+    NotLoaded, "not_loaded": "it was never requested, or its last load is no longer on record";
+    NotSet, "not_set": "this is a key-value group, and the key was never Set, or has expired, or was removed or evicted";
 }

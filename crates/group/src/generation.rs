@@ -89,7 +89,7 @@ pub(crate) struct PurgeEffect {
 
 /// A Set failed because the record of its purge was evicted, so a later purge cannot be ruled out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("too many keys are being changed at once; set this one again")]
+#[error("too many concurrent writes; retry the Set")]
 pub struct TooManyChanges;
 
 /// The generations of one group's keys. Keys are identified by a 64-bit hash. Two keys with the same hash share their

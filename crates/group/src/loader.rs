@@ -42,7 +42,7 @@ pub trait Loader: Send + Sync + 'static {
         request: LoadManyRequest,
     ) -> BoxFuture<'_, Result<Vec<Result<Loaded, LoadError>>, LoadError>> {
         let message = format!(
-            "loader {} answers one key a call, and was asked for {} in group {}; ask for max_keys at most",
+            "loader {} loads one key per call, but was asked for {} in group {}; do not exceed max_keys",
             self.name(),
             request.keys.len(),
             request.group
@@ -232,7 +232,7 @@ mod tests {
         };
         assert_eq!(code, UNIMPLEMENTED);
         assert!(
-            message.contains("loader one answers one key a call, and was asked for 2 in group users"),
+            message.contains("loader one loads one key per call, but was asked for 2 in group users"),
             "{message}"
         );
     }

@@ -69,10 +69,10 @@ pub struct Effect {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum AddError {
     /// The value is not a 64-bit decimal integer.
-    #[error("the value is no whole number of 64 bits in decimal digits; nothing was changed")]
+    #[error("value is not a 64-bit integer; nothing was changed")]
     NotANumber,
     /// The sum overflows.
-    #[error("the sum does not fit into 64 bits; nothing was changed")]
+    #[error("the sum overflows a 64-bit integer; nothing was changed")]
     Overflow,
 }
 

@@ -77,42 +77,42 @@ macro_rules! counters {
 }
 
 counters! {
-    StaleHits => stale_hits: "Gets answered with an expired value, of this node or of the owner: while it is refreshed, or because the load or fetch that they started failed";
-    Fetches => fetches: "Gets answered by another node, which they were the first to ask: its owner, or its former owner";
+    StaleHits => stale_hits: "Gets served an expired value by this node or the owner, during a refresh or because their load or fetch failed";
+    Fetches => fetches: "Gets served by a fetch that they started, from the key's owner or previous owner";
     Loaded => loaded: "Gets answered by a load that they started";
-    Joined => joined: "Gets that ended with the result of a load or fetch that another Get had started";
+    Joined => joined: "Gets coalesced into a load or fetch that another Get had started";
     Failed => failed: "Gets that ended with an error, because the load or fetch that they started failed, or could not be started";
-    NotReady => not_ready: "Gets refused because no membership is known yet";
-    DeadlineExceeded => deadline_exceeded: "Gets that ended at their deadline";
-    Abandoned => abandoned: "Gets whose caller went away first";
+    NotReady => not_ready: "Gets rejected because no membership is known yet";
+    DeadlineExceeded => deadline_exceeded: "Gets that timed out";
+    Abandoned => abandoned: "Gets that the caller cancelled";
     NotFound => not_found, "groupcache_not_found_total": "Gets answered with no such key, wherever it was found";
     GetManys => get_manys, "groupcache_get_many_total": "GetManys from applications; each of their keys is a Get";
-    FetchFailures => fetch_failures, "groupcache_fetch_failures_total": "Fetches that the other node could not answer";
-    SecondOwnerFetches => second_owner_fetches, "groupcache_second_owner_fetches_total": "Fetches answered by the key's second owner because the first could not be asked";
-    Loads => loads, "groupcache_loads_total": "Loads that answered, with a value or with no such key";
+    FetchFailures => fetch_failures, "groupcache_fetch_failures_total": "Fetches from a peer that failed";
+    SecondOwnerFetches => second_owner_fetches, "groupcache_second_owner_fetches_total": "Fetches answered by the key's second owner because the first was unavailable";
+    Loads => loads, "groupcache_loads_total": "Loads that returned a value or no such key";
     LoadFailures => load_failures, "groupcache_load_failures_total": "Loads that failed";
-    LoadManys => load_manys, "groupcache_load_many_total": "Calls of the loader for several keys at once";
-    LoadManyKeys => load_many_keys, "groupcache_load_many_keys_total": "Keys in calls of the loader for several keys; each of them is a load";
-    LoadsShed => loads_shed: "Loads, fetches and refreshes that were refused because a bound was met";
-    StaleOnError => stale_on_error, "groupcache_stale_on_error_total": "Failed loads and fetches that ended with an expired value instead";
+    LoadManys => load_manys, "groupcache_load_many_total": "Batched loader calls";
+    LoadManyKeys => load_many_keys, "groupcache_load_many_keys_total": "Keys in batched loader calls; each counts as a load";
+    LoadsShed => loads_shed: "Loads, fetches and refreshes that were rejected because a concurrency limit was reached";
+    StaleOnError => stale_on_error, "groupcache_stale_on_error_total": "Failed loads and fetches for which an expired value was served instead";
     Refreshes => refreshes, "groupcache_refreshes_total": "Refreshes started in the background";
     RefreshFailures => refresh_failures, "groupcache_refresh_failures_total": "Refreshes that failed: the entry stayed as it was";
-    Fenced => fenced, "groupcache_fenced_total": "Results answered but not kept, because a purge came between, the source may lag, or something newer is known of";
-    Oversize => oversize, "groupcache_oversize_total": "Values over the group's size limit: answered, not kept";
-    NoRoom => no_room, "groupcache_no_room_total": "Results answered but not kept, because they would take too much of the cache";
+    Fenced => fenced, "groupcache_fenced_total": "Results served but not cached, because they failed the generation check, the source may lag, or a newer version is known";
+    Oversize => oversize, "groupcache_oversize_total": "Values over the group's size limit: served but not cached";
+    NoRoom => no_room, "groupcache_no_room_total": "Results served but not cached, because they would exceed the memory budget";
     Removes => removes: "Removes that this node coordinated and every node acknowledged";
     RemovesPartial => removes_partial: "Removes that this node coordinated and not every node acknowledged";
-    RemovesBarred => removes_barred, "groupcache_removes_barred_total": "Removes, Sets and Flushes that succeeded although a node could not be reached: it was barred from serving copies";
+    RemovesBarred => removes_barred, "groupcache_removes_barred_total": "Removes, Sets and Flushes that succeeded after fencing an unreachable node";
     PurgedKeys => purged_keys, "groupcache_purged_keys_total": "Keys purged here, by the Remove of any node";
-    Lapses => lapses, "groupcache_lapses_total": "Times that every entry was dropped because this node held no grants any more, or had held none";
-    PassedThrough => passed_through, "groupcache_passed_through_total": "Gets that this node answered while it had no grants, so that it kept nothing";
+    Lapses => lapses, "groupcache_lapses_total": "Lease expiries: times that all entries were dropped because this node lost its read lease or had been without one";
+    PassedThrough => passed_through, "groupcache_passed_through_total": "Gets that this node answered without a read lease, and therefore without caching";
     Flushes => flushes, "groupcache_flushes_total": "Flushes that purged every key here, by any node";
     Sets => sets: "Sets that this node coordinated and that succeeded";
     SetsFailed => sets_failed: "Sets that this node coordinated and that failed";
-    Peeks => peeks, "groupcache_peeks_total": "Keys that this node asked a former owner for before the loader, after a change of the ring";
+    Peeks => peeks, "groupcache_peeks_total": "Keys requested from their previous owner before calling the loader, during handoff";
     PeekHits => peek_hits, "groupcache_peek_hits_total": "Peeks that found the key, and so saved a load";
-    Offered => offered, "groupcache_offered_total": "Keys that other nodes offered this one after a change of the ring, because it owns them now";
-    TakenOver => taken_over, "groupcache_taken_over_total": "Entries that this node took over from other nodes after a change of the ring";
+    Offered => offered, "groupcache_offered_total": "Keys that previous owners offered to this node for handoff";
+    TakenOver => taken_over, "groupcache_taken_over_total": "Entries that this node received by handoff after a ring change";
 }
 
 /// The current size of a group's caches.
@@ -188,13 +188,13 @@ const COMBINED_METRICS: &[Metric] = &[
     Metric {
         name: "groupcache_peer_gets_total",
         labels: &[GROUP],
-        help: "Gets from other nodes that take this one for the owner",
+        help: "Gets from peers that consider this node the owner",
         read: |s, _| vec![s.peer_gets],
     },
     Metric {
         name: "groupcache_removes_total",
         labels: &[GROUP, ("outcome", &["ok", "partial"])],
-        help: "Removes and Flushes coordinated here: ok, or partial if a node did not acknowledge and could not be barred",
+        help: "Removes and Flushes coordinated here: ok, or partial if a node did not acknowledge and could not be fenced",
         read: |s, _| vec![s.removes, s.removes_partial],
     },
     Metric {
@@ -212,25 +212,25 @@ const COMBINED_METRICS: &[Metric] = &[
     Metric {
         name: "groupcache_evictions_total",
         labels: &[GROUP],
-        help: "Entries that left a cache to make room",
+        help: "Entries evicted to free memory",
         read: |s, _| vec![s.evictions],
     },
     Metric {
         name: "groupcache_cache_entries",
         labels: &[GROUP, CACHES],
-        help: "Entries held",
+        help: "Cached entries",
         read: |_, sizes| vec![sizes.main_entries, sizes.hot_entries],
     },
     Metric {
         name: "groupcache_cache_bytes",
         labels: &[GROUP, CACHES],
-        help: "Bytes held: keys, values and overhead",
+        help: "Cached bytes: keys, values and overhead",
         read: |_, sizes| vec![sizes.main_bytes, sizes.hot_bytes],
     },
     Metric {
         name: "groupcache_flights",
         labels: &[GROUP],
-        help: "Loads and fetches that Gets wait for",
+        help: "Loads and fetches in flight",
         read: |_, sizes| vec![sizes.flights],
     },
 ];

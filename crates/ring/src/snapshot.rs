@@ -64,19 +64,19 @@ pub enum SnapshotError {
         second: String,
     },
     /// More voters than allowed. The variant names say `Grantor` for voter and `Prior` for previous membership.
-    #[error("{0} grantors; at most {MAX_VOTERS} are allowed")]
+    #[error("{0} voters; at most {MAX_VOTERS} are allowed")]
     TooManyGrantors(usize),
     /// A voter that is not an Active member.
-    #[error("the grantor {0} is not an Active member")]
+    #[error("the voter {0} is not an Active member")]
     BadGrantor(String),
     /// A voter that occurs twice.
-    #[error("the grantor {0} is listed twice, and would count twice in a majority")]
+    #[error("the voter {0} is listed twice, and would count twice in a majority")]
     DuplicateGrantor(String),
     /// More previous memberships than a snapshot may list.
-    #[error("{0} earlier memberships; at most {MAX_PREVIOUS_MEMBERSHIPS} are allowed")]
+    #[error("{0} previous memberships; at most {MAX_PREVIOUS_MEMBERSHIPS} are allowed")]
     TooManyPriors(usize),
     /// A previous membership that is out of order, or not between the settled version and this one.
-    #[error("the earlier membership {0} is not in order between the settled version and this one")]
+    #[error("the previous membership {0} is not in order between the settled version and this one")]
     BadPrior(Version),
 }
 
@@ -332,6 +332,6 @@ mod tests {
         assert!(messages.iter().any(|message| message.contains("the invalid name \"A\"")));
         assert!(messages.iter().any(|message| message.contains("the invalid address \"x\"")));
         assert!(messages.iter().any(|message| message.contains("member name b is used twice")));
-        assert!(messages.iter().any(|message| message.contains("grantor c is not an Active member")));
+        assert!(messages.iter().any(|message| message.contains("voter c is not an Active member")));
     }
 }

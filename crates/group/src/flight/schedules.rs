@@ -60,7 +60,7 @@ impl World {
             (policy, value)
         };
         let joined = self.flights.join_or_start(&self.key, HASH, start, policy);
-        let (waiter, leader) = joined.unwrap_or_else(|_| panic!("there is room"));
+        let (waiter, leader) = joined.unwrap_or_else(|_| panic!("below the limit"));
         spawn_flight(leader, run);
         waiter
     }

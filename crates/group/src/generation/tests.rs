@@ -218,7 +218,7 @@ fn a_full_stripe_still_records_a_version() {
         generations.purge_state(0, now).in_window,
         "the key whose record was replaced is still in its window"
     );
-    assert!(!is_current(&generations, 0, before), "and still fenced");
+    assert!(!is_current(&generations, 0, before), "and still invalidated");
 }
 
 /// Fails if the stated version can only rise.
@@ -237,7 +237,7 @@ fn a_purge_without_a_version_forgets_the_stated_version() {
         assert_eq!(generations.store(7, generation, Some(5), now, || ()), Ok(true));
         assert!(!accepts_version(&generations, 7, Some(4), now), "a Set does not change the stated version");
         generations.raise_all();
-        assert!(!accepts_version(&generations, 7, Some(4), now), "nor does a lapse");
+        assert!(!accepts_version(&generations, 7, Some(4), now), "nor does lease expiry");
         purge();
         assert!(accepts_version(&generations, 7, Some(1), now) && !generations.is_outdated(7, Some(1)));
     }

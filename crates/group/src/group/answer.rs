@@ -44,7 +44,7 @@ pub struct Answer {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum GetError {
     /// The node has no membership yet or, in a key-value group, no reachable node is in sync.
-    #[error("this node knows no membership yet, or no node that holds the whole group; try another node")]
+    #[error("node has no membership yet, or no reachable node is in sync; try another node")]
     NotReady,
     /// The loader failed or is overloaded, here or on the owner. Other nodes are not asked.
     #[error(transparent)]

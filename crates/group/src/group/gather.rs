@@ -117,6 +117,6 @@ mod tests {
         batch.set_value_bytes(&[2], 1);
         assert_eq!(batch.len(), 4, "the value that is asked for twice is answered twice");
         batch.set_value_bytes(&[0], 100);
-        assert_eq!(batch.len(), 1, "the first always has room");
+        assert_eq!(batch.len(), 1, "the first always fits");
     }
 }

@@ -221,7 +221,7 @@ impl Group {
     }
 
     fn retry_later(&self, donor: &str, error: &PeerError) -> PullOutcome {
-        tracing::debug!(group = %self.name, donor, %error, "cannot take entries over yet");
+        tracing::debug!(group = %self.name, donor, %error, "handoff call failed, will retry");
         PullOutcome::Later
     }
 }
@@ -240,7 +240,7 @@ async fn handoff(group: &Weak<Group>, donors: &[String]) {
     let in_time = timeout(PREVIOUS_RING_LIFETIME, all).await.is_ok();
     let (taken, seconds) = (taken.into_inner(), began.elapsed().as_secs_f64());
     if let Some(group) = group.upgrade().filter(|_| taken > 0) {
-        tracing::info!(group = %group.name, entries = taken, seconds, in_time, "took over the entries that this node owns now");
+        tracing::info!(group = %group.name, entries = taken, seconds, in_time, "handoff finished");
     }
 }
 

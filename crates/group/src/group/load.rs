@@ -165,7 +165,7 @@ impl Group {
         }
         let (name, results, keys) = (loader.name(), answers.len(), misses.len());
         let message = format!(
-            "{name}: {results} results for {keys} keys in one call, so it is unknown which belongs to which key; fix the loader"
+            "{name}: {results} results for {keys} keys in one call; the loader must return one result per key"
         );
         Err(LoadError::internal(message))
     }

@@ -149,7 +149,7 @@ impl Removal {
             let permits = self.group.remove_permits.clone();
             let Ok(Ok(permit)) = timeout_at(self.deadline, permits.acquire_owned()).await else {
                 let most = max_concurrent(self.group.is_key_value());
-                let reason = format!("{most} Removes are running at this node; try again later");
+                let reason = format!("{most} Removes are already running on this node; retry later");
                 return Err(RemoveError::Partial(vec![NodeFailure { node: self.me().to_owned(), reason }]));
             };
             self.permit = Some(permit);
@@ -236,7 +236,7 @@ impl Removal {
         if self.group.may_change() {
             return Ok(());
         }
-        let reason = "it was cut off from the other nodes; try again".to_owned();
+        let reason = "node lost its read lease; try again".to_owned();
         Err(AttemptError::Failed(vec![NodeFailure { node: self.me().to_owned(), reason }]))
     }
 }

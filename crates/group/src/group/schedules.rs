@@ -104,7 +104,7 @@ fn granted() -> Arc<Leases> {
         epoch
     }));
     leases.adopt(&view(1, "alone"), || ());
-    let asking = leases.heartbeat_plan().expect("one grantor");
+    let asking = leases.heartbeat_plan().expect("one voter");
     leases.add_lease("alone", asking.term, epoch, Duration::from_secs(5), || (), || ());
     leases
 }

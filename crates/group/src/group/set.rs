@@ -37,7 +37,7 @@ pub enum SetError {
     },
     /// The value is outdated: a Remove or Set has specified a higher version of the source.
     #[error(
-        "version {version} is older than what a Remove or Set of this key has stated; if the source counts anew, remove the key without a version first"
+        "version {version} is older than that of an earlier Remove or Set of this key; if the source's versions were reset, remove the key without a version first"
     )]
     Outdated {
         /// The value's version.
@@ -45,7 +45,7 @@ pub enum SetError {
     },
     /// The key belongs to a Go process that can never store it.
     #[error(
-        "this key can never be Set, so do not try again: its owner {owner} is a Go process whose library knows no Set. The nodes have removed the old value, as by a Remove"
+        "this key can never be Set, so do not try again: its owner {owner} is a Go process whose library does not support Set. The nodes have removed the old value, as by a Remove"
     )]
     NeverStored {
         /// The URL of the process.

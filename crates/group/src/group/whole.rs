@@ -121,7 +121,7 @@ impl KeyValueEngine {
         // In this order, so that no copy is requested as if this node were still in sync after the expiry.
         self.is_whole.store(false, Ordering::Release);
         self.lapses.fetch_add(1, Ordering::AcqRel);
-        "the grants of the other nodes".clone_into(&mut memory.waits_for);
+        "a read lease".clone_into(&mut memory.waits_for);
     }
 }
 

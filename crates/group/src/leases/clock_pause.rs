@@ -63,7 +63,7 @@ mod tests {
         assert!(!was_paused(51_000, 2_000, 2_001));
         assert!(!was_paused(53_000, 3_000, 4_100), "it answered late");
         assert!(!was_paused(3_660_000, 3_600_000, 3_600_001), "an hour in which the clocks drifted apart");
-        assert!(!was_paused(1_000, 3_601_000, 3_601_001), "the grantor has restarted");
+        assert!(!was_paused(1_000, 3_601_000, 3_601_001), "the voter has restarted");
         assert!(!was_paused(2_070, 3_602_000, 3_602_001), "too short to do harm");
         assert!(was_paused(9_000, 3_603_000, 3_603_001));
         assert!(!was_paused(10_000, 3_604_000, 3_604_001), "the clock runs again");

@@ -93,9 +93,9 @@ async fn send_heartbeat(groups: Arc<Groups>, voter: Member, term: u64, version: 
                     groups.granted(&voter.name, term, sent, length.min(bound));
                 }
                 HeartbeatOutcome::Barred => leases.revoke_lease(&voter.name),
-                outcome => tracing::debug!(voter = voter.name, ?outcome, "got no grant"),
+                outcome => tracing::debug!(voter = voter.name, ?outcome, "lease not renewed"),
             }
         }
-        Err(error) => tracing::debug!(voter = voter.name, %error, "a heartbeat was not answered"),
+        Err(error) => tracing::debug!(voter = voter.name, %error, "heartbeat failed"),
     }
 }

@@ -246,7 +246,7 @@ impl World {
             lease_holder.covered_until().map_or(Duration::ZERO, |until| until.saturating_duration_since(now));
         assert!(
             excess <= ROUNDING,
-            "barred by {:?}, but serves copies for another {excess:?}",
+            "fenced by {:?}, but serves copies for another {excess:?}",
             remove.fenced_by
         );
     }
@@ -351,7 +351,7 @@ async fn a_short_bound_replaces_the_default_for_startup_delay_and_fences() {
     leases.set_bounds(second, second);
     assert_eq!(fence(&leases), second + second / 64);
     tokio::time::advance(second * 3 + second / 32).await;
-    assert_eq!(leases.fenced(), 0, "the bar has ended");
+    assert_eq!(leases.fenced(), 0, "the fence has expired");
 }
 
 /// Fails if a node that missed the version with the lower bound keeps a longer lease: its voter may have restarted, and

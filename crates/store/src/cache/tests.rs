@@ -86,7 +86,7 @@ fn entries_displaced_by_others_count_as_evictions() {
         cache.bytes()
     );
     assert!(keep(&cache, &key("new"), &entry(1_000)));
-    assert!(get(&cache, "new", 0, Instant::now()).is_some(), "the newest is not refused");
+    assert!(get(&cache, "new", 0, Instant::now()).is_some(), "the newest is not rejected");
 }
 
 #[test]

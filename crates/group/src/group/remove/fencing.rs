@@ -127,7 +127,7 @@ impl Removal {
         if let Some(failure) = self.newer_membership() {
             return vec![failure];
         }
-        let consequence = "and too few grantors can be reached to keep it from serving copies";
+        let consequence = "and too few voters are reachable to fence it";
         failures(unreachable, reasons, consequence)
     }
 }
@@ -138,7 +138,7 @@ fn deadline_failures(
     remaining: Duration,
 ) -> Vec<NodeFailure> {
     let consequence = format!(
-        "and it may serve copies for another {} ms, which is beyond the deadline: allow more time",
+        "and its read lease lasts another {} ms, past the deadline: use a longer timeout",
         remaining.as_millis()
     );
     failures(unreachable, reasons, &consequence)

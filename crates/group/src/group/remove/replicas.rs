@@ -53,7 +53,7 @@ impl Removal {
         }
         if stored == 0 {
             sleep_until(self.deadline.min(after(Instant::now(), PAUSE))).await;
-            let reason = "no node can hold the value at the moment; try again".to_owned();
+            let reason = "no replica is available to store the value; try again".to_owned();
             return Err(AttemptError::Retry(vec![NodeFailure { node: self.me().to_owned(), reason }]));
         }
         self.proposal.iter_mut().for_each(|proposal| proposal.is_stored = true);

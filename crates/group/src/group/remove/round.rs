@@ -243,5 +243,5 @@ impl Removal {
 
 /// The error for a node that answers, but knows the group by other names.
 fn unknown_group_error() -> PeerError {
-    PeerError::Refused("it knows the group by other names: its configuration is older or newer".into())
+    PeerError::Refused("it has different names for the group: its configuration is older or newer".into())
 }
