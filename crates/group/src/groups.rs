@@ -225,7 +225,8 @@ impl Groups {
     }
 
     /// As a voter: answers a heartbeat. This node has already adopted the sender's version if it could (G3).
-    pub(crate) fn answer_heartbeat(&self, asker: &str, version: Version) -> HeartbeatReply {
+    #[must_use]
+    pub fn answer_heartbeat(&self, asker: &str, version: Version) -> HeartbeatReply {
         match self.view() {
             Some(view) => self.leases.answer_heartbeat(asker, version, &view),
             None => HeartbeatReply { outcome: HeartbeatOutcome::NotYet(Duration::ZERO), uptime: None },

@@ -67,6 +67,7 @@
 
 mod activity;
 pub mod clock;
+mod deprecated;
 mod dispatch;
 mod expiry;
 pub mod explanation;
@@ -89,4 +90,5 @@ mod sync;
 pub mod trace;
 pub mod view;
 
+pub use deprecated::*;
 pub use groupcache_store::value;

@@ -10,6 +10,7 @@
 //! compared.
 
 pub mod continuum;
+mod deprecated;
 pub mod etag;
 pub mod fleet;
 pub mod hash;
@@ -21,10 +22,14 @@ pub mod snapshot;
 pub mod version;
 
 pub use continuum::Library;
+pub use deprecated::*;
 pub use fleet::SharedRing;
 pub use member::{Member, State};
 pub use placement::Placement;
 pub use previous::PreviousMembership;
 pub use rendezvous::Ring;
+#[deprecated(note = "renamed to `SnapshotError`")]
+#[doc(hidden)]
+pub use snapshot::SnapshotError as Fault;
 pub use snapshot::{Snapshot, SnapshotError};
 pub use version::Version;

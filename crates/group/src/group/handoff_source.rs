@@ -13,10 +13,10 @@ use crate::group::{Group, Origin};
 use crate::simulation::USES_BLOCKING_THREADS;
 use crate::view::{Place, View};
 
-/// The maximum number of bytes of values in an answer for several keys; a single value may be larger.
+/// The size limit for the values in an answer for several keys; a single value may be larger.
 const MAX_VALUE_BYTES: usize = 256 << 10;
 
-/// The maximum number of bytes of keys in one list.
+/// The size limit for the keys in one list.
 const MAX_KEY_BYTES: usize = 4 << 20;
 
 /// The limit on concurrent key listings. Each scans all entries, and when a node leaves, all others request one at the

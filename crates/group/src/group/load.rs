@@ -28,7 +28,7 @@ const DEADLINE_EXCEEDED: i32 = 4;
 /// The limit on concurrent loader calls for one batch of misses: what a caller with as many single Gets would cause.
 const CONCURRENT_CALLS: usize = 64;
 
-/// The maximum number of bytes of keys in one call of the loader: enough for a thousand of the longest keys, and far
+/// The size limit for the keys in one call of the loader: enough for a thousand of the longest keys, and far
 /// below the limit of gRPC servers.
 const MAX_KEY_BYTES_PER_CALL: usize = 1 << 20;
 

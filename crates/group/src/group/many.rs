@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::activity::recent::Event;
 use crate::group::gather::{Batch, ValueBudget, value_bytes};
+use crate::group::key_list::KeyList;
 use crate::group::{Answer, FlightResult, GetError, Group, Origin, count_for_answer, miss_count};
 use crate::loader::LoadError;
 use crate::stats::{Count, GetInProgress};
@@ -88,7 +89,7 @@ impl Group {
     /// If the values together exceed `budget`, only the leading keys have a result. The first key always has one.
     pub async fn get_many<K: Borrow<[u8]> + Sync>(
         self: &Arc<Self>,
-        keys: &[K],
+        keys: impl AsRef<[K]>,
         origin: Origin,
         deadline: Instant,
         budget: impl ValueBudget,
@@ -99,9 +100,11 @@ impl Group {
         if origin == Origin::Client {
             self.counters.add(Count::GetManys);
         }
+        let keys = keys.as_ref();
         let mut first =
             FirstResults { results: Vec::with_capacity(keys.len()), bytes: 0, budget, is_full: false };
-        let rest = &keys[self.see_first_hits(keys, origin, |hit| first.add(Ok(hit)))..];
+        let (hits, _) = self.see_first_hits(keys, origin, |hit| first.add(Ok(hit)));
+        let rest = &keys[hits..];
         // The futures are boxed, so that a call with only hits does not reserve space for them.
         if first.is_full || rest.is_empty() {
             first.results
@@ -179,29 +182,33 @@ impl Group {
     /// call counts as the GetMany.
     ///
     /// `keys` is a slice of keys or an iterator of byte slices. A slice is faster, because its entries are prefetched.
-    pub fn cached_first(&self, keys: &[impl Borrow<[u8]>], origin: Origin, see: impl FnMut(Answer) -> bool) {
-        if self.see_first_hits(keys, origin, see) == keys.len() && origin == Origin::Client {
+    pub fn cached_first<'a>(&self, keys: impl KeyList<'a>, origin: Origin, see: impl FnMut(Answer) -> bool) {
+        let (_, is_complete) = self.see_first_hits(keys, origin, see);
+        if is_complete && origin == Origin::Client {
             self.counters.add(Count::GetManys);
         }
     }
 
-    /// The same without counting a GetMany. Returns the number of answers.
-    fn see_first_hits(
+    /// The same without counting a GetMany. Returns the number of hits, and whether they were all the keys.
+    fn see_first_hits<'a>(
         &self,
-        keys: &[impl Borrow<[u8]>],
+        keys: impl KeyList<'a>,
         origin: Origin,
         mut see: impl FnMut(Answer) -> bool,
-    ) -> usize {
+    ) -> (usize, bool) {
         let state = self.state.load();
-        let Some(at) = state.lookup_time(origin) else { return 0 };
-        state.caches.prefetch(keys);
-        for (seen, key) in keys.iter().enumerate() {
-            let Some(answer) = self.cached_at(&state, key.borrow(), origin, at) else { return seen };
+        let at = state.lookup_time(origin);
+        let mut keys = keys.prefetched(&state.caches);
+        let Some(at) = at else { return (0, keys.next().is_none()) };
+        let mut hits = 0;
+        for key in keys.by_ref() {
+            let Some(answer) = self.cached_at(&state, key, origin, at) else { return (hits, false) };
+            hits += 1;
             if !see(answer) {
-                return seen + 1;
+                return (hits, keys.next().is_none());
             }
         }
-        keys.len()
+        (hits, true)
     }
 
     /// Looks up the keys that follow the `first` results. Also returns the missing ones: each once, in order.

@@ -60,8 +60,8 @@ impl GroupState {
         self.may_serve_to(Origin::Client, now)
     }
 
-    /// Like [`GroupState::serves`], for Gets of this origin. A node that is partitioned serves stale copies only to its own
-    /// clients: a peer that is not partitioned would pass them on as fresh.
+    /// Like [`GroupState::serves`], for Gets of this origin. A node that is partitioned serves stale copies only to its
+    /// own clients: a peer that is not partitioned would pass them on as fresh.
     pub(super) fn may_serve_to(&self, origin: Origin, now: Instant) -> bool {
         (self.leases.serves(now) || (origin == Origin::Client && self.serves_stale()))
             && self.view.as_ref().is_some_and(|view| view.may_keep())

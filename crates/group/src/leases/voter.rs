@@ -66,7 +66,8 @@ impl Voter {
         self.longest_ever = self.longest_ever.max(self.longest);
     }
 
-    /// Answers a heartbeat of the node `lease_holder`, which has adopted `version` (G3, G4). `mine` is this node's view.
+    /// Answers a heartbeat of the node `lease_holder`, which has adopted `version` (G3, G4). `mine` is this node's
+    /// view.
     pub fn answer_heartbeat(
         &mut self,
         lease_holder: &str,

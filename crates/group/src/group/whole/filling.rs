@@ -46,7 +46,7 @@ pub enum FillError {
     /// The token does not belong to this key.
     #[error("this is no fill token of this key: use the token that the Get of this key returned")]
     Foreign,
-    /// The token belongs to this key, but it or a later one was used, or another caller has the turn now.
+    /// The token belongs to this key, but it or a later one was used, or another caller holds the fill lock now.
     #[error(
         "the fill token is not valid any more: the key was filled in, or the node has restarted; get the key again"
     )]
@@ -61,7 +61,7 @@ pub enum FillError {
 pub enum GetOrLock {
     /// An answer: a value, or "no such key".
     Answer(Answer),
-    /// The key is missing, and this caller has the turn to fill it in.
+    /// The key is missing, and this caller holds its fill lock.
     Turn(FillLock),
 }
 
