@@ -90,11 +90,12 @@ impl Report {
         )
     }
 
-    /// Fails the scenario if a Get failed.
+    /// Fails the scenario if a Get failed, or if none was sent.
     ///
     /// # Errors
     /// With the errors by kind.
     pub fn ensure_no_errors(&self, when: &str) -> Result<()> {
+        ensure!(self.gets() > 0 && self.0["errors"].is_u64(), "{when}: the load checked nothing: {}", self.0);
         if self.errors() > 0 {
             bail!("{when}: {}: {}", self.summary(), self.error_summary());
         }

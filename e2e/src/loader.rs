@@ -118,7 +118,9 @@ impl ProcessLoader {
     /// # Errors
     /// When it does not answer.
     pub fn set_faults(&self, faults: &Value) -> Result<()> {
-        http::send_body("PUT", self.admin, "/faults", &faults.to_string()).map(drop)
+        let response = http::send_body("PUT", self.admin, "/faults", &faults.to_string())?;
+        ensure!(response.status < 300, "the loader rejected the faults {faults}: {response:?}");
+        Ok(())
     }
 }
 

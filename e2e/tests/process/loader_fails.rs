@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use groupcache_e2e::caller::Caller;
 use groupcache_e2e::counting::{Behaviour, CountingSource};
 use groupcache_e2e::node::Nodes;
@@ -104,7 +104,8 @@ fn faults() -> Result<String> {
     let resident = || -> Result<f64> {
         let mut most: f64 = 0.0;
         for node in &nodes.nodes {
-            most = most.max(node.metric("process_resident_memory_bytes")?.unwrap_or_default());
+            let bytes = node.metric("process_resident_memory_bytes")?;
+most = most.max(bytes.context("the node does not report its memory")?);
         }
         Ok(most)
     };

@@ -70,7 +70,7 @@ fn check(name: &'static str, count: usize) -> Result<()> {
     verdict.ensure_most_answered()?;
     assert!(verdict.removes > 100 && least > 0, "{}", verdict.summary());
     scenario.end(&format!(
-        "{count} nodes, {rounds} rounds of a rolling restart, a freeze of 3 s, a cut of 5 s ({cut_off} Removes meanwhile) and a kill: {}; {} loads",
+        "{count} nodes, {rounds} rounds of a rolling restart, a freeze of 3 s, a cut of 4 s ({cut_off} Removes meanwhile) and a kill: {}; {} loads",
         verdict.summary(),
         source.loads()
     ));

@@ -24,6 +24,8 @@ use self::watch::{Readers, Writers, get};
 const NODES: usize = 5;
 const ROWS: usize = 1_000;
 const LIMIT: Duration = Duration::from_secs(120);
+/// Generous, because a change may wait behind a transaction of a million rows.
+const MAX_CHANGE_TIME: Duration = Duration::from_secs(600);
 const LONG_WAIT: Duration = Duration::from_millis(200);
 
 const TABLE: &str = "create table items (id int primary key, version bigint);
@@ -118,6 +120,7 @@ impl Fed {
         let committed = Instant::now();
         for caller in callers {
             while get(caller, key)? != version {
+                ensure!(committed.elapsed() < MAX_CHANGE_TIME, "row {key} is still stale at a node");
                 // In a long wait these Gets would take one core from the database that they wait for.
                 if committed.elapsed() > LONG_WAIT {
                     thread::sleep(LONG_WAIT / 10);
