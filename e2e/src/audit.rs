@@ -22,13 +22,13 @@ pub struct Write {
 ///
 /// # Errors
 /// When the audit log does not exist.
-pub fn writes_since(address: &str, moment: &str) -> Result<Vec<Write>> {
+pub fn writes_since(address: &str, timestamp: &str) -> Result<Vec<Write>> {
     let path = settings::path("CLUSTER_LOGS")?.join("audit.log");
     let text = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
     let events = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let writes = events.filter(|event| {
         let from = event["sourceIPs"].as_array().into_iter().flatten().any(|ip| ip == address);
-        let later = event["requestReceivedTimestamp"].as_str().is_some_and(|at| at > moment);
+        let later = event["requestReceivedTimestamp"].as_str().is_some_and(|at| at > timestamp);
         from && later && event["stage"] == "ResponseComplete"
     });
     Ok(writes.filter_map(|event| write(&event)).collect())

@@ -183,10 +183,10 @@ impl<'a> CacheCluster<'a> {
     ///
     /// # Errors
     /// When all are on one.
-    pub fn machines(&self) -> Result<(String, String)> {
+    pub fn emptiest_and_fullest_host(&self) -> Result<(String, String)> {
         let mut nodes: BTreeMap<String, usize> = BTreeMap::new();
         for pod in self.pods()? {
-            *nodes.entry(pod.machine).or_default() += 1;
+            *nodes.entry(pod.host).or_default() += 1;
         }
         let few = nodes.iter().min_by_key(|(_, count)| **count).context("a machine")?.0.clone();
         let many = nodes.iter().rev().max_by_key(|(_, count)| **count).context("a machine")?.0.clone();
@@ -228,7 +228,7 @@ pub struct Pod {
     /// Whether it is ready.
     pub ready: bool,
     /// The machine that it runs on; empty if it has none yet.
-    pub machine: String,
+    pub host: String,
 }
 
 impl Pod {
@@ -245,7 +245,7 @@ impl Pod {
                 .and_then(Value::as_u64)
                 .unwrap_or(0),
             ready: condition_holds(pod, "Ready"),
-            machine: text("/spec/nodeName").unwrap_or_default(),
+            host: text("/spec/nodeName").unwrap_or_default(),
         })
     }
 }

@@ -63,11 +63,11 @@ impl Caller {
     /// # Errors
     /// When the node cannot be reached or the connection breaks.
     pub fn call(&mut self, method: &str, target: &str, time: Duration) -> Result<(u16, String)> {
-        let answer = self.exchange(method, target, time);
-        if answer.is_err() {
+        let response = self.exchange(method, target, time);
+        if response.is_err() {
             self.stream = None;
         }
-        answer
+        response
     }
 
     fn exchange(&mut self, method: &str, target: &str, time: Duration) -> Result<(u16, String)> {

@@ -31,7 +31,7 @@ const MAX_EXAMPLES: usize = 10;
 
 /// The keys and callers of a check.
 #[derive(Clone, Copy, Debug)]
-pub struct Load {
+pub struct Workload {
     /// The number of keys; few, so that they are contended.
     pub keys: usize,
     /// Removers per key.
@@ -47,15 +47,15 @@ pub struct Load {
 /// A running check.
 #[derive(Debug)]
 pub struct Check {
-    shared: Arc<Shared>,
+    shared: Arc<CheckState>,
     threads: Vec<JoinHandle<()>>,
     /// Threads that Remove.
     removers: u64,
-    began: Instant,
+    started: Instant,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct CheckState {
     stopped: AtomicBool,
     floors: Vec<AtomicU64>,
     reads: AtomicU64,
@@ -99,13 +99,13 @@ pub struct Verdict {
 impl Check {
     /// Starts readers and removers at every node of `nodes`, for keys of the group `group`.
     #[must_use]
-    pub fn begin<A>(source: &CountingSource, nodes: &[A], group: &str, load: Load) -> Self
+    pub fn begin<A>(source: &CountingSource, nodes: &[A], group: &str, load: Workload) -> Self
     where
         A: Into<Address> + Clone,
     {
         let nodes: Vec<Address> = nodes.iter().cloned().map(Into::into).collect();
         let floors = (0..load.keys).map(|_| AtomicU64::new(0)).collect();
-        let shared = Arc::new(Shared { floors, ..Shared::default() });
+        let shared = Arc::new(CheckState { floors, ..CheckState::default() });
         let mut threads = Vec::new();
         for key in 0..load.keys {
             for remover in 0..load.removers {
@@ -125,7 +125,7 @@ impl Check {
             }
         }
         let removers = (load.keys * load.removers) as u64;
-        Self { shared, threads, removers, began: Instant::now() }
+        Self { shared, threads, removers, started: Instant::now() }
     }
 
     /// Successful Removes so far.
@@ -140,11 +140,11 @@ impl Check {
     /// # Errors
     /// When Removes do not succeed.
     pub fn wait_for_removes(&self) -> Result<Duration> {
-        let (began, before) = (Instant::now(), self.removes());
+        let (started, before) = (Instant::now(), self.removes());
         wait::until("Removes to succeed", REMOVES_LIMIT, || {
             let now = self.removes() - before;
             ensure!(now > self.removers, "{now} did");
-            Ok(began.elapsed())
+            Ok(started.elapsed())
         })
     }
 
@@ -166,19 +166,19 @@ impl Check {
             violations: examples(&self.shared.violations),
             failed_remove_examples: examples(&self.shared.failed_remove_examples),
             failed_read_examples: examples(&self.shared.failed_read_examples),
-            took: self.began.elapsed(),
+            took: self.started.elapsed(),
         }
     }
 }
 
-impl Shared {
+impl CheckState {
     fn remove(
         &self,
         source: &CountingSource,
         nodes: &[Address],
         group: &str,
         (key, seed): (usize, usize),
-        load: Load,
+        load: Workload,
     ) {
         let caller = |node: &Address| Caller::with_token(node.clone(), load.token);
         let mut callers: Vec<Caller> = nodes.iter().map(caller).collect();
@@ -188,18 +188,18 @@ impl Shared {
         while !self.stopped.load(Ordering::Relaxed) {
             thread::sleep(load.pause);
             let counter = source.bump(&name);
-            let began = Instant::now();
-            let answer =
+            let started = Instant::now();
+            let response =
                 callers[at].call("DELETE", &format!("/v1/groups/{group}/keys/{name}"), REMOVE_TIMEOUT);
-            if matches!(answer, Ok((204, _))) {
+            if matches!(response, Ok((204, _))) {
                 self.floors[key].fetch_max(counter, Ordering::SeqCst);
                 self.removes.fetch_add(1, Ordering::Relaxed);
-                let took = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+                let took = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
                 self.longest_remove_ms.fetch_max(took, Ordering::Relaxed);
             } else {
                 self.failed_removes.fetch_add(1, Ordering::Relaxed);
-                let (node, took) = (nodes[at].now(), began.elapsed());
-                let why = answer
+                let (node, took) = (nodes[at].now(), started.elapsed());
+                let why = response
                     .map_or_else(|error| format!("{error:#}"), |(status, body)| format!("{status} {body}"));
                 add_example(&self.failed_remove_examples, || {
                     format!("{name} at {node} after {took:.1?}: {why}")
@@ -210,7 +210,7 @@ impl Shared {
         }
     }
 
-    fn read(&self, node: &Address, group: &str, seed: usize, load: Load) {
+    fn read(&self, node: &Address, group: &str, seed: usize, load: Workload) {
         let mut caller = Caller::with_token(node.clone(), load.token);
         let mut at = seed;
         while !self.stopped.load(Ordering::Relaxed) {
@@ -218,8 +218,8 @@ impl Shared {
             at = (at * 31 + 17) % 10_007;
             let key = at % self.floors.len();
             let floor = self.floors[key].load(Ordering::SeqCst);
-            let answer = caller.call("GET", &format!("/v1/groups/{group}/keys/key-{key}"), GET_TIMEOUT);
-            match answer {
+            let response = caller.call("GET", &format!("/v1/groups/{group}/keys/key-{key}"), GET_TIMEOUT);
+            match response {
                 Ok((200, body)) => self.check_value(node, key, floor, &body),
                 other => {
                     self.failed_reads.fetch_add(1, Ordering::Relaxed);

@@ -18,33 +18,33 @@ use crate::http;
 pub struct CountingSource {
     /// The address of the loader: `http://<address>/{key}`.
     pub address: SocketAddr,
-    shared: Arc<Shared>,
+    shared: Arc<SourceState>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct SourceState {
     counters: Mutex<HashMap<String, u64>>,
     loads: AtomicU64,
     /// The duration of a load, in milliseconds.
     delay_ms: AtomicU64,
     /// The least number of digits in an answer.
     width: AtomicUsize,
-    behaviour: Mutex<Behaviour>,
+    mode: Mutex<SourceMode>,
 }
 
 /// How the source behaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Behaviour {
+pub enum SourceMode {
     /// It answers after its delay.
     #[default]
-    Answers,
+    Healthy,
     /// It closes every connection without an answer.
     Down,
     /// It sends a body that never ends, as fast as the client reads.
     Endless,
     /// It breaks off in the middle of an answer: in turn in the header, in a body of known length, and in a chunked
     /// body.
-    Panicking,
+    Truncating,
 }
 
 impl CountingSource {
@@ -61,15 +61,15 @@ impl CountingSource {
     /// # Errors
     /// When no port is free.
     pub fn start_at(address: IpAddr, delay: Duration) -> Result<Self> {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SourceState {
             counters: Mutex::default(),
             loads: AtomicU64::new(0),
             delay_ms: AtomicU64::new(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)),
             width: AtomicUsize::new(0),
-            behaviour: Mutex::default(),
+            mode: Mutex::default(),
         });
         let handler = Arc::clone(&shared);
-        let address = http::serve(address, move |key, answers| handler.answer(key, answers))?;
+        let address = http::serve(address, move |key, stream| handler.answer(key, stream))?;
         Ok(Self { address, shared })
     }
 
@@ -107,8 +107,8 @@ impl CountingSource {
     }
 
     /// Changes how the source behaves.
-    pub fn set_behaviour(&self, behaviour: Behaviour) {
-        *self.shared.behaviour.lock().unwrap_or_else(PoisonError::into_inner) = behaviour;
+    pub fn set_mode(&self, mode: SourceMode) {
+        *self.shared.mode.lock().unwrap_or_else(PoisonError::into_inner) = mode;
     }
 
     /// Sets the least number of digits in an answer; the counter is padded with zeros.
@@ -122,17 +122,17 @@ impl CountingSource {
     }
 }
 
-impl Shared {
-    fn answer(&self, key: &str, answers: &mut TcpStream) -> Result<()> {
+impl SourceState {
+    fn answer(&self, key: &str, stream: &mut TcpStream) -> Result<()> {
         let load = self.loads.fetch_add(1, Ordering::Relaxed);
-        let behaviour = *self.behaviour.lock().unwrap_or_else(PoisonError::into_inner);
-        match behaviour {
-            Behaviour::Answers => {}
-            Behaviour::Down => bail!("the source is down"),
-            Behaviour::Endless => return endless(answers),
-            Behaviour::Panicking => {
-                answers.write_all(
-                    INCOMPLETE_ANSWERS[usize::try_from(load)? % INCOMPLETE_ANSWERS.len()].as_bytes(),
+        let mode = *self.mode.lock().unwrap_or_else(PoisonError::into_inner);
+        match mode {
+            SourceMode::Healthy => {}
+            SourceMode::Down => bail!("the source is down"),
+            SourceMode::Endless => return endless(stream),
+            SourceMode::Truncating => {
+                stream.write_all(
+                    TRUNCATED_RESPONSES[usize::try_from(load)? % TRUNCATED_RESPONSES.len()].as_bytes(),
                 )?;
                 bail!("the source breaks off its answer");
             }
@@ -144,24 +144,24 @@ impl Shared {
         // This sleep is the delay that a test asked for.
         thread::sleep(Duration::from_millis(self.delay_ms.load(Ordering::Relaxed)));
         let body = format!("{counter:0width$}", width = self.width.load(Ordering::Relaxed));
-        Ok(write!(answers, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())?)
+        Ok(write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())?)
     }
 }
 
 /// Answers that break off. A node that took one of them for complete would return a wrong value.
-const INCOMPLETE_ANSWERS: [&str; 3] = [
+const TRUNCATED_RESPONSES: [&str; 3] = [
     "HTTP/1.1 200 OK\r\nContent-Le",
     "HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\n1234",
     "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\n1234\r\n",
 ];
 
 /// Sends until the client closes the connection.
-fn endless(answers: &mut TcpStream) -> Result<()> {
-    answers.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")?;
+fn endless(stream: &mut TcpStream) -> Result<()> {
+    stream.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")?;
     let mut chunk = b"10000\r\n".to_vec();
     chunk.resize(chunk.len() + 0x10000, b'x');
     chunk.extend(b"\r\n");
     loop {
-        answers.write_all(&chunk)?;
+        stream.write_all(&chunk)?;
     }
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::cluster_network::ClusterNetwork;
 use crate::lan;
-use crate::machines::Machines;
 use crate::program;
 use crate::stopped;
 use crate::wait;
@@ -40,9 +40,9 @@ impl DelayedWrite {
     ///
     /// # Errors
     /// When the packet filter refuses.
-    pub fn large_requests(machines: &Machines, machine: &str, pod: IpAddr) -> Result<Self> {
+    pub fn large_requests(network: &ClusterNetwork, host: &str, pod: IpAddr) -> Result<Self> {
         // If a step fails, the rules are removed when this value is dropped.
-        let delayed_write = Self { namespace: machines.network_of(machine), pod };
+        let delayed_write = Self { namespace: network.namespace_of(host), pod };
         // The rule that is inserted last is checked first.
         delayed_write.filter("--insert", &delayed_write.dropping_rule())?;
         delayed_write.filter("--insert", &delayed_write.marking_rule())?;

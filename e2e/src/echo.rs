@@ -12,12 +12,12 @@ use crate::http;
 /// # Errors
 /// When no port is free.
 pub fn start() -> Result<SocketAddr> {
-    http::serve(Ipv4Addr::LOCALHOST.into(), |key, answers| {
+    http::serve(Ipv4Addr::LOCALHOST.into(), |key, stream| {
         let status = match key {
             "none" => "404 Not Found",
             "fail" => "500 Internal Server Error",
             _ => "200 OK",
         };
-        Ok(write!(answers, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{key}", key.len())?)
+        Ok(write!(stream, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{key}", key.len())?)
     })
 }

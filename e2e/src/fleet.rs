@@ -27,14 +27,14 @@ const LINE: &str = "{.metadata.name} {.metadata.uid} {.status.podIP}";
 /// Follows the pods of the scenario's cluster until it is dropped.
 #[derive(Debug)]
 pub struct Fleet {
-    shared: Arc<Shared>,
+    shared: Arc<FleetState>,
     follower: Option<JoinHandle<()>>,
     _watch: Watch,
 }
 
 /// The newest pod of each node, by the node's name.
 #[derive(Debug, Default)]
-struct Shared {
+struct FleetState {
     stopped: AtomicBool,
     nodes: Mutex<BTreeMap<String, NewestPod>>,
 }
@@ -58,7 +58,7 @@ pub struct PodAddress {
 
 /// The addresses, for other threads.
 #[derive(Clone, Debug)]
-pub struct PodAddresses(Arc<Shared>);
+pub struct PodAddresses(Arc<FleetState>);
 
 impl Fleet {
     /// Starts the watch, and waits until so many nodes have an address.
@@ -69,7 +69,7 @@ impl Fleet {
         let label = format!("{LABEL}={NAME}");
         let watch = Watch::begin(kubectl, "pods", &["pods", "--selector", &label], LINE)?;
         let lines = BufReader::new(File::open(watch.log()).context("opening the log of the watch")?);
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(FleetState::default());
         let reader = Arc::clone(&shared);
         let follower = thread::spawn(move || reader.read_lines(lines));
         let fleet = Self { shared, follower: Some(follower), _watch: watch };
@@ -103,7 +103,7 @@ impl PodAddresses {
     }
 }
 
-impl Shared {
+impl FleetState {
     fn nodes(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, NewestPod>> {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn an_address_follows_its_node_to_the_next_pod() {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(FleetState::default());
         shared.note("quickstart-0 a 10.0.0.1\n");
         let data = shared.nodes()["quickstart-0"].data.clone();
 

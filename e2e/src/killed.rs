@@ -25,8 +25,8 @@ impl KilledProgram {
     ///
     /// # Errors
     /// When the machine does not exist, or its kubelet has ended already.
-    pub fn kubelet(machine: &str) -> Result<Self> {
-        let name = format!("kubelet-{machine}");
+    pub fn kubelet(host: &str) -> Result<Self> {
+        let name = format!("kubelet-{host}");
         let pid = pid_of(&name)?;
         ensure!(is_running(&pid), "{name} has ended before it was killed");
         program::output(Command::new("kill").args(["-s", "KILL", &pid]), None)?;

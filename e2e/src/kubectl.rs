@@ -70,7 +70,7 @@ impl Kubectl {
     ///
     /// # Errors
     /// When it is accepted.
-    pub fn apply_refused(&self, yaml: &str) -> Result<String> {
+    pub fn apply_rejected(&self, yaml: &str) -> Result<String> {
         let output = program::run(&mut self.command(&["apply", "--filename", "-"]), Some(yaml))?;
         if output.success {
             bail!("the API server accepted an object that it should refuse:\n{yaml}");

@@ -7,8 +7,8 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use crate::child_process::ChildProcess;
+use crate::cluster_network::ClusterNetwork;
 use crate::kubectl::Kubectl;
-use crate::machines::Machines;
 use crate::scenario::format_count;
 use crate::settings;
 use crate::wait;
@@ -74,7 +74,7 @@ impl Report {
 
     /// A summary of single tries. A failed try does not fail its Get if the retry succeeds.
     #[must_use]
-    pub fn tries(&self) -> String {
+    pub fn attempts(&self) -> String {
         let (failed, all) = (self.number("/raw_failed"), self.number("/raw_attempts"));
         format!("{} of {} single tries failed", format_count(failed), format_count(all))
     }
@@ -86,7 +86,7 @@ impl Report {
             "{} Gets, {} failed ({})",
             format_count(self.gets()),
             format_count(self.errors()),
-            self.tries()
+            self.attempts()
         )
     }
 
@@ -140,11 +140,11 @@ impl<'a> PodLoad<'a> {
     pub fn start_on(
         kubectl: &'a Kubectl,
         pod: &str,
-        machine: &str,
+        host: &str,
         address: &str,
         arguments: &[&str],
     ) -> Result<Self> {
-        Self::create(kubectl, pod, &manifest(pod, machine, None, address, arguments)?)
+        Self::create(kubectl, pod, &manifest(pod, host, None, address, arguments)?)
     }
 
     /// The same with a token from the key `token` of this Secret.
@@ -233,12 +233,12 @@ pub fn start_process(name: &str, address: &str, arguments: &[&str]) -> Result<Ch
 /// # Errors
 /// When it cannot be started.
 pub fn start_inside(
-    machines: &Machines,
+    network: &ClusterNetwork,
     name: &str,
     address: &str,
     arguments: &[&str],
 ) -> Result<ChildProcess> {
-    let mut command = machines.inside(settings::path("GROUPCACHECTL")?);
+    let mut command = network.inside(settings::path("GROUPCACHECTL")?);
     command.args(["--address", address, "--output", "json", "load", "--quiet"]).args(arguments);
     ChildProcess::start(name, &mut command)
 }
@@ -302,7 +302,7 @@ fn seconds(output: &str) -> u64 {
 
 fn manifest(
     pod: &str,
-    machine: &str,
+    host: &str,
     secret: Option<&str>,
     address: &str,
     arguments: &[&str],
@@ -318,7 +318,7 @@ kind: Pod
 metadata: {{name: {pod}, labels: {{app: load}}}}
 spec:
   restartPolicy: Never
-  nodeName: {machine:?}
+  nodeName: {host:?}
   terminationGracePeriodSeconds: 15
   securityContext: {{runAsNonRoot: true, runAsUser: 65532, seccompProfile: {{type: RuntimeDefault}}}}
   containers:
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn the_summary_counts_tries_also_if_none_failed() {
+    fn the_summary_counts_attempts_even_if_none_failed() {
         let report = report("{\"gets\":1000,\"errors\":0,\"raw_attempts\":1000,\"raw_failed\":0}").unwrap();
 
         assert_eq!(report.summary(), "1,000 Gets, 0 failed (0 of 1,000 single tries failed)");

@@ -127,12 +127,12 @@ impl ProcessLoader {
 /// Reads `listen=127.0.0.1:9000` from a line of a log, without colour codes.
 fn address_in(log: &str, name: &str) -> Option<SocketAddr> {
     let mut plain = String::new();
-    let mut coloured = false;
+    let mut colored = false;
     for letter in log.chars() {
         match letter {
-            '\u{1b}' => coloured = true,
-            'm' if coloured => coloured = false,
-            letter if !coloured => plain.push(letter),
+            '\u{1b}' => colored = true,
+            'm' if colored => colored = false,
+            letter if !colored => plain.push(letter),
             _ => {}
         }
     }
@@ -141,9 +141,9 @@ fn address_in(log: &str, name: &str) -> Option<SocketAddr> {
 }
 
 fn loads(json: &str) -> Result<u64> {
-    let answer: Value =
+    let response: Value =
         serde_json::from_str(json).with_context(|| format!("the loader answered {json:?}"))?;
-    answer["loads"].as_u64().with_context(|| format!("the loader answered {json:?}"))
+    response["loads"].as_u64().with_context(|| format!("the loader answered {json:?}"))
 }
 
 #[cfg(test)]
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_from_a_log_with_and_without_colours() {
+    fn addresses_are_read_from_a_log_with_and_without_colors() {
         let log = "INFO serving rows=4 \u{1b}[3mlisten\u{1b}[0m\u{1b}[2m=\u{1b}[0m127.0.0.1:9000 admin=127.0.0.1:9001\n";
 
         assert_eq!(address_in(log, "listen"), Some("127.0.0.1:9000".parse().unwrap()));

@@ -356,8 +356,8 @@ impl Node {
     /// When it does not get ready; the error quotes its log.
     pub fn wait_ready(&self) -> Result<()> {
         wait::until(&format!("node {} to be ready", self.name), START_LIMIT, || {
-            let answer = http::send("GET", self.ports.admin, "/readyz")?;
-            ensure!(answer.status == 200, "{answer:?}");
+            let response = http::send("GET", self.ports.admin, "/readyz")?;
+            ensure!(response.status == 200, "{response:?}");
             Ok(())
         })
         .with_context(|| {

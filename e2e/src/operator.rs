@@ -67,23 +67,23 @@ impl Operator {
     ///
     /// # Errors
     /// When it does not start on another machine.
-    pub fn move_off(machine: &str) -> Result<()> {
+    pub fn move_off(host: &str) -> Result<()> {
         let kubectl = Kubectl::in_namespace(&settings::text("OPERATOR_NAMESPACE")?)?;
         let pods = || kubectl.list("pods", SELECTOR);
-        if pods()?.iter().all(|pod| pod["spec"]["nodeName"] != machine) {
+        if pods()?.iter().all(|pod| pod["spec"]["nodeName"] != host) {
             return Ok(());
         }
-        kubectl.run(&["cordon", machine])?;
+        kubectl.run(&["cordon", host])?;
         let moved = kubectl.run(&["delete", "pod", "--selector", SELECTOR]).and_then(|_| {
-            wait::until(&format!("an operator off {machine}"), LIMIT, || {
+            wait::until(&format!("an operator off {host}"), LIMIT, || {
                 let pods = pods()?;
-                let there = pods.iter().any(|pod| pod["spec"]["nodeName"] == machine);
+                let there = pods.iter().any(|pod| pod["spec"]["nodeName"] == host);
                 let ready = pods.iter().any(|pod| condition_holds(pod, "Ready"));
                 ensure!(ready && !there, "{pods:?}");
                 Ok(())
             })
         });
-        kubectl.run(&["uncordon", machine])?;
+        kubectl.run(&["uncordon", host])?;
         moved
     }
 

@@ -48,8 +48,8 @@ pub fn script(page: &str, fence: &str) -> Result<String> {
         if expected.is_empty() {
             writeln!(script, "{command}").ok();
         } else {
-            let (expected, shown_command) = (quote(&expected.join("\n")), quote(command));
-            writeln!(script, "output=$({command}); expect \"$output\" {expected} {shown_command}").ok();
+            let (expected, quoted_command) = (quote(&expected.join("\n")), quote(command));
+            writeln!(script, "output=$({command}); expect \"$output\" {expected} {quoted_command}").ok();
         }
     }
     Ok(script)

@@ -18,13 +18,13 @@ const GET_TIMEOUT: Duration = Duration::from_secs(2);
 /// Threads that read until [`Readers::end`].
 #[derive(Debug)]
 pub struct Readers {
-    shared: Arc<Shared>,
+    shared: Arc<ReadersState>,
     threads: Vec<JoinHandle<()>>,
 }
 
 #[derive(Debug)]
-struct Shared {
-    began: Instant,
+struct ReadersState {
+    started: Instant,
     stopped: AtomicBool,
     slices: Vec<AtomicU64>,
     longest_us: AtomicU64,
@@ -36,8 +36,8 @@ impl Readers {
     /// Starts so many readers, spread over these nodes, of the keys `0..keys` of a group.
     #[must_use]
     pub fn begin(nodes: &[SocketAddr], readers: usize, group: &str, keys: usize) -> Self {
-        let shared = Arc::new(Shared {
-            began: Instant::now(),
+        let shared = Arc::new(ReadersState {
+            started: Instant::now(),
             stopped: AtomicBool::new(false),
             slices: (0..MAX_SLICES).map(|_| AtomicU64::new(0)).collect(),
             longest_us: AtomicU64::new(0),
@@ -56,7 +56,7 @@ impl Readers {
     /// The present slice.
     #[must_use]
     pub fn slice(&self) -> usize {
-        slice_at(self.shared.began)
+        slice_at(self.shared.started)
     }
 
     /// The average number of answered Gets per slice, in this range of slices.
@@ -89,19 +89,19 @@ impl Readers {
     }
 }
 
-impl Shared {
+impl ReadersState {
     fn read(&self, node: SocketAddr, group: &str, keys: usize, seed: usize) {
         let mut caller = Caller::of(node);
         let mut at = seed;
         while !self.stopped.load(Ordering::Relaxed) {
             at = (at * 31 + 17) % 1_000_003;
             let key = at % keys;
-            let began = Instant::now();
-            let answer = caller.call("GET", &format!("/v1/groups/{group}/keys/key-{key}"), GET_TIMEOUT);
-            let took = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
-            match answer {
+            let started = Instant::now();
+            let response = caller.call("GET", &format!("/v1/groups/{group}/keys/key-{key}"), GET_TIMEOUT);
+            let took = u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX);
+            match response {
                 Ok((200, _)) => {
-                    self.slices[slice_at(self.began)].fetch_add(1, Ordering::Relaxed);
+                    self.slices[slice_at(self.started)].fetch_add(1, Ordering::Relaxed);
                     self.longest_us.fetch_max(took, Ordering::Relaxed);
                 }
                 other => {
@@ -113,8 +113,8 @@ impl Shared {
     }
 }
 
-fn slice_at(began: Instant) -> usize {
-    let slice = began.elapsed().as_millis() / SLICE.as_millis();
+fn slice_at(started: Instant) -> usize {
+    let slice = started.elapsed().as_millis() / SLICE.as_millis();
     usize::try_from(slice).unwrap_or(MAX_SLICES).min(MAX_SLICES - 1)
 }
 

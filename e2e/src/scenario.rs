@@ -13,19 +13,19 @@ const DURATIONS: &str = "seconds.txt";
 #[derive(Debug)]
 pub struct Scenario {
     name: &'static str,
-    began: Instant,
+    started: Instant,
 }
 
 impl Scenario {
     /// Starts the scenario of this name.
     #[must_use]
     pub fn begin(name: &'static str) -> Self {
-        Self { name, began: Instant::now() }
+        Self { name, started: Instant::now() }
     }
 
     /// Prints the name, the summary and the duration of the scenario.
     pub fn end(self, summary: &str) {
-        println!("\nscenario {}: {summary} [{:.1} s]", self.name, self.began.elapsed().as_secs_f64());
+        println!("\nscenario {}: {summary} [{:.1} s]", self.name, self.started.elapsed().as_secs_f64());
     }
 }
 
@@ -35,7 +35,7 @@ impl Drop for Scenario {
         let Ok(folder) = settings::path("LOGS") else { return };
         if let Ok(mut durations) = File::options().create(true).append(true).open(folder.join(DURATIONS)) {
             // A scenario must not fail because of this file; only the total is too low then.
-            writeln!(durations, "{} {:.1}", self.name, self.began.elapsed().as_secs_f64()).ok();
+            writeln!(durations, "{} {:.1}", self.name, self.started.elapsed().as_secs_f64()).ok();
         }
     }
 }
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_times_are_written_for_people() {
+    fn numbers_and_durations_are_human_readable() {
         assert_eq!(
             (format_count(7), format_count(1000), format_count(1_234_567)),
             ("7".into(), "1,000".into(), "1,234,567".into())

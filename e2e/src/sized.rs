@@ -19,14 +19,14 @@ pub const SLOW_TIME: Duration = Duration::from_secs(4);
 /// # Errors
 /// When no port is free.
 pub fn start() -> Result<SocketAddr> {
-    http::serve(Ipv4Addr::LOCALHOST.into(), |key, answers| {
+    http::serve(Ipv4Addr::LOCALHOST.into(), |key, stream| {
         let sized = key.strip_prefix(SLOW_PREFIX).unwrap_or(key);
         if sized.len() < key.len() {
             // This sleep is the delay that the key asks for.
             thread::sleep(SLOW_TIME);
         }
         let bytes = sized.split('-').next().and_then(|bytes| bytes.parse().ok()).unwrap_or_default();
-        write!(answers, "HTTP/1.1 200 OK\r\nContent-Length: {bytes}\r\n\r\n")?;
-        Ok(answers.write_all(&key.repeat(bytes / key.len() + 1).as_bytes()[..bytes])?)
+        write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {bytes}\r\n\r\n")?;
+        Ok(stream.write_all(&key.repeat(bytes / key.len() + 1).as_bytes()[..bytes])?)
     })
 }

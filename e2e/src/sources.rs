@@ -7,11 +7,11 @@ use anyhow::Result;
 
 use crate::cachecluster::ClusterSpec;
 use crate::caller::Address;
-use crate::checker::{Check, Load};
+use crate::checker::{Check, Workload};
+use crate::cluster_network::ClusterNetwork;
 use crate::counting::CountingSource;
 use crate::fleet::Fleet;
 use crate::load;
-use crate::machines::Machines;
 use crate::readers;
 
 /// Long enough for a load to overlap Removes.
@@ -19,15 +19,15 @@ const LOAD_TIME: Duration = Duration::from_millis(5);
 /// The time limit for loading a million keys on two busy cores.
 const FILL_LIMIT: Duration = Duration::from_secs(900);
 /// The calls of the checker. They are few, because the scenario shares its processors with all of Kubernetes.
-const CHECK_LOAD: Load =
-    Load { keys: 4, removers: 1, readers: 1, pause: Duration::from_millis(20), token: None };
+const CHECK_LOAD: Workload =
+    Workload { keys: 4, removers: 1, readers: 1, pause: Duration::from_millis(20), token: None };
 /// The same with longer pauses.
-const SLOW_CHECK_LOAD: Load = Load { pause: Duration::from_millis(100), ..CHECK_LOAD };
+const SLOW_CHECK_LOAD: Workload = Workload { pause: Duration::from_millis(100), ..CHECK_LOAD };
 
 /// The sources of one scenario.
 #[derive(Debug)]
 pub struct Sources {
-    machines: Machines,
+    network: ClusterNetwork,
     /// The source of the group `unicode`. It has every key.
     pub keys: CountingSource,
     /// The source of the group `counters`, which only the checker uses.
@@ -39,10 +39,10 @@ impl Sources {
     ///
     /// # Errors
     /// When the cluster's network cannot be entered.
-    pub fn start(machines: &Machines) -> Result<Self> {
-        let address = machines.address()?;
-        let start = |delay| machines.run_inside(|| CountingSource::start_at(address, delay));
-        Ok(Self { machines: machines.clone(), keys: start(Duration::ZERO)?, counters: start(LOAD_TIME)? })
+    pub fn start(network: &ClusterNetwork) -> Result<Self> {
+        let address = network.address()?;
+        let start = |delay| network.run_inside(|| CountingSource::start_at(address, delay));
+        Ok(Self { network: network.clone(), keys: start(Duration::ZERO)?, counters: start(LOAD_TIME)? })
     }
 
     /// A cluster of three nodes that uses these sources. The nodes drain for a short time, because these scenarios do
@@ -66,7 +66,7 @@ impl Sources {
     /// # Errors
     /// As [`Sources::check`].
     pub fn check_group(&self, fleet: &Fleet, group: &str) -> Result<Check> {
-        self.machines.run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), group, CHECK_LOAD)))
+        self.network.run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), group, CHECK_LOAD)))
     }
 
     /// The same with a token, for nodes that require one now or later.
@@ -74,8 +74,8 @@ impl Sources {
     /// # Errors
     /// As [`Sources::check`].
     pub fn check_with_token(&self, fleet: &Fleet, token: &'static str) -> Result<Check> {
-        let load = Load { token: Some(token), ..CHECK_LOAD };
-        self.machines.run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), "counters", load)))
+        let load = Workload { token: Some(token), ..CHECK_LOAD };
+        self.network.run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), "counters", load)))
     }
 
     /// The same with fewer calls, to leave processor time for the rest of the scenario.
@@ -83,7 +83,7 @@ impl Sources {
     /// # Errors
     /// As [`Sources::check`].
     pub fn check_slowly(&self, fleet: &Fleet) -> Result<Check> {
-        self.machines
+        self.network
             .run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), "counters", SLOW_CHECK_LOAD)))
     }
 
@@ -93,7 +93,7 @@ impl Sources {
     /// When a node does not answer.
     pub fn fill(&self, fleet: &Fleet, keys: usize) -> Result<()> {
         let nodes: Vec<SocketAddr> = fleet.data().iter().map(Address::now).collect();
-        self.machines.run_inside(|| readers::fill(&nodes, "unicode", keys))
+        self.network.run_inside(|| readers::fill(&nodes, "unicode", keys))
     }
 
     /// The same in batches, for very many keys with values of so many bytes.
@@ -108,7 +108,7 @@ impl Sources {
             "--group unicode --keys {keys} --gets {keys} --in-turn --batch 32 --callers 10 --deadline 20s"
         );
         let arguments: Vec<&str> = line.split(' ').collect();
-        let load = load::start_inside(&self.machines, "fill", &nodes.join(","), &arguments)?;
+        let load = load::start_inside(&self.network, "fill", &nodes.join(","), &arguments)?;
         load::finish_within(load, FILL_LIMIT)?.ensure_no_errors("while the cache was filled")
     }
 }

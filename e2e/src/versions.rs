@@ -12,10 +12,10 @@ use anyhow::{Context, Result, anyhow, ensure};
 use serde_json::Value;
 
 use crate::cachecluster::NAME;
+use crate::cluster_network::ClusterNetwork;
 use crate::fleet::{Fleet, PodAddresses};
 use crate::http;
 use crate::kubectl::Kubectl;
-use crate::machines::Machines;
 use crate::scenario::format_count;
 use crate::wait;
 use crate::watch::Watch;
@@ -76,11 +76,11 @@ impl Versions {
     ///
     /// # Errors
     /// When the cluster's network cannot be entered.
-    pub fn watch(kubectl: &Kubectl, machines: &Machines, fleet: &Fleet) -> Result<Self> {
+    pub fn watch(kubectl: &Kubectl, network: &ClusterNetwork, fleet: &Fleet) -> Result<Self> {
         let status = Watch::begin(kubectl, "versions", &["cc", NAME], LINE)?;
         let stopped = Arc::new(AtomicBool::new(false));
         let (reader_stopped, pod_addresses) = (Arc::clone(&stopped), fleet.pod_addresses());
-        let reader = machines
+        let reader = network
             .run_inside(|| Ok(thread::spawn(move || read_versions(&pod_addresses, &reader_stopped))))?;
         Ok(Self { stopped, reader, status })
     }

@@ -23,13 +23,13 @@ pub fn set_check_interval(pause: Duration) {
 /// # Errors
 /// After `limit`, with the last state.
 pub fn until<T>(what: &str, limit: Duration, mut check: impl FnMut() -> Result<T>) -> Result<T> {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         let last = match check() {
             Ok(value) => return Ok(value),
             Err(last) => last,
         };
-        if began.elapsed() >= limit {
+        if started.elapsed() >= limit {
             bail!("waited {} s for {what}; the last state: {last:#}", limit.as_secs());
         }
         // A pause between two checks, not a fixed wait.

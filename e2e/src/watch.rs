@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub struct Watch {
     log: PathBuf,
     stopped: Arc<AtomicBool>,
-    keeper: Option<JoinHandle<()>>,
+    supervisor: Option<JoinHandle<()>>,
 }
 
 impl Watch {
@@ -35,9 +35,9 @@ impl Watch {
         let name = format!("{}-{name}", kubectl.namespace());
         let mut process = ChildProcess::start(&name, &mut command)?;
         let (log, stopped) = (process.log().to_owned(), Arc::new(AtomicBool::new(false)));
-        let keeper_stopped = Arc::clone(&stopped);
-        let keeper = thread::spawn(move || {
-            while !keeper_stopped.load(Ordering::Relaxed) {
+        let supervisor_stopped = Arc::clone(&stopped);
+        let supervisor = thread::spawn(move || {
+            while !supervisor_stopped.load(Ordering::Relaxed) {
                 thread::sleep(PAUSE);
                 if !process.is_running().unwrap_or(true)
                     && let Ok(next) = ChildProcess::start(&name, &mut command)
@@ -46,7 +46,7 @@ impl Watch {
                 }
             }
         });
-        Ok(Self { log, stopped, keeper: Some(keeper) })
+        Ok(Self { log, stopped, supervisor: Some(supervisor) })
     }
 
     /// The output so far, including errors of kubectl.
@@ -73,8 +73,8 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         self.stopped.store(true, Ordering::Relaxed);
-        if let Some(keeper) = self.keeper.take() {
-            keeper.join().ok();
+        if let Some(supervisor) = self.supervisor.take() {
+            supervisor.join().ok();
         }
     }
 }

@@ -94,8 +94,8 @@ fn send(method: &str, url: &str, body: &Value) -> Result<Value> {
         method,
         url,
     ]);
-    let answer = program::output(curl.args(["--json", &body.to_string()]), None)?;
-    Ok(serde_json::from_str::<Value>(&answer)?["value"].take())
+    let response = program::output(curl.args(["--json", &body.to_string()]), None)?;
+    Ok(serde_json::from_str::<Value>(&response)?["value"].take())
 }
 
 /// Catches: a script or style that the page's own policy forbids; keys without a token; a key that becomes markup; a

@@ -21,9 +21,9 @@ const NODES: usize = 3;
 /// Callers of a round, half of them Redis clients. Each changes a key of its own.
 const CALLERS: usize = 36;
 /// How long a caller waits before it makes a newer change at another node.
-const PATIENCE: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long callers work before a fault begins.
-const CALM: Duration = Duration::from_millis(500);
+const WARM_UP: Duration = Duration::from_millis(500);
 /// How long a caller tries to make its last change: longer than grants last.
 const LIMIT: Duration = Duration::from_secs(60);
 /// One group has a loader, the others exist only in the cache.
@@ -50,7 +50,7 @@ pub(crate) const FAULTS: [Fault; 5] = [
 ];
 
 impl Fault {
-    pub(crate) fn happen(self, lan: &Lan, nodes: &mut Nodes, at: usize) -> Result<()> {
+    pub(crate) fn inject(self, lan: &Lan, nodes: &mut Nodes, at: usize) -> Result<()> {
         match self {
             Fault::Pause(time) => {
                 nodes.nodes[at].process()?.signal("STOP")?;
@@ -86,31 +86,32 @@ impl Key {
     }
 
     /// Sets or deletes the key at a node; false if the node refuses that.
-    fn change(&self, node: SocketAddr, value: Option<&str>) -> Result<bool> {
+    fn write(&self, node: SocketAddr, value: Option<&str>) -> Result<bool> {
         if self.by_redis {
             let (node, name) =
                 (SocketAddr::new(node.ip(), OWN_PORTS[3]), format!("{}:{}", self.group, self.name));
             let reply = match value {
-                Some(value) => redis::send_within(node, &["SET", &name, value], PATIENCE)?,
-                None => redis::send_within(node, &["DEL", &name], PATIENCE)?,
+                Some(value) => redis::send_within(node, &["SET", &name, value], WRITE_TIMEOUT)?,
+                None => redis::send_within(node, &["DEL", &name], WRITE_TIMEOUT)?,
             };
             return Ok(matches!(&*reply, "+OK" | ":0" | ":1"));
         }
         let method = if value.is_some() { "PUT" } else { "DELETE" };
-        let answer = http::send_within(method, node, &self.target(), value.unwrap_or_default(), PATIENCE)?;
-        Ok(answer.status == 204)
+        let response =
+            http::send_within(method, node, &self.target(), value.unwrap_or_default(), WRITE_TIMEOUT)?;
+        Ok(response.status == 204)
     }
 }
 
 /// A key, and its last change that was acknowledged. No change came after it.
-struct Changed {
+struct LastWrite {
     key: Key,
     number: u32,
     /// The results of its last changes.
     results: Vec<String>,
 }
 
-impl Changed {
+impl LastWrite {
     /// The value of a change; `None` if it deletes the key.
     fn value(number: u32) -> Option<String> {
         (!number.is_multiple_of(DELETES)).then(|| format!("set-{number}"))
@@ -122,9 +123,9 @@ impl Changed {
         // A node on a busy machine may lose its grants for a moment, and then answers no Get.
         let read = |node: &SocketAddr| {
             wait::until(&format!("{} at {node}", self.key.target()), LIMIT, || {
-                let answer = http::send("GET", *node, &self.key.target())?;
-                ensure!(matches!(answer.status, 200 | 404), "{answer:?}");
-                Ok((answer.status == 200).then_some(answer.body))
+                let response = http::send("GET", *node, &self.key.target())?;
+                ensure!(matches!(response.status, 200 | 404), "{response:?}");
+                Ok((response.status == 200).then_some(response.body))
             })
         };
         let values = nodes.iter().map(read).collect::<Result<Vec<_>>>()?;
@@ -143,18 +144,18 @@ impl Changed {
 
 /// Changes a key at one node until the round is over, or until a change fails. Then the caller makes a newer one at the
 /// other nodes until it succeeds.
-fn change_key(data: &[SocketAddr], first: usize, key: Key, is_over: &AtomicBool) -> Result<Changed> {
-    let (began, mut at, mut results) = (Instant::now(), first, Vec::new());
+fn write_key(data: &[SocketAddr], first: usize, key: Key, is_over: &AtomicBool) -> Result<LastWrite> {
+    let (started, mut at, mut results) = (Instant::now(), first, Vec::new());
     for number in 1.. {
-        let changed = key.change(data[at], Changed::value(number).as_deref());
-        results.push(format!("{number} at node {at} after {:?}: {changed:?}", began.elapsed()));
+        let written = key.write(data[at], LastWrite::value(number).as_deref());
+        results.push(format!("{number} at node {at} after {:?}: {written:?}", started.elapsed()));
         results.drain(..results.len().saturating_sub(SHOWN_RESULTS));
-        if matches!(changed, Ok(true)) {
+        if matches!(written, Ok(true)) {
             if at != first || is_over.load(Ordering::Relaxed) {
-                return Ok(Changed { key, number, results });
+                return Ok(LastWrite { key, number, results });
             }
         } else {
-            ensure!(began.elapsed() < LIMIT, "{} at {}: {changed:?}", key.target(), data[at]);
+            ensure!(started.elapsed() < LIMIT, "{} at {}: {written:?}", key.target(), data[at]);
             at = (at + 1) % data.len();
         }
     }
@@ -162,25 +163,25 @@ fn change_key(data: &[SocketAddr], first: usize, key: Key, is_over: &AtomicBool)
 }
 
 /// Lets callers change their keys during a fault of one node.
-fn run_round(lan: &Lan, nodes: &mut Nodes, round: usize) -> Result<Vec<Changed>> {
+fn run_round(lan: &Lan, nodes: &mut Nodes, round: usize) -> Result<Vec<LastWrite>> {
     let (data, is_over) = (nodes.data(), AtomicBool::new(false));
     thread::scope(|scope| {
         let call = |caller: usize| {
             let (group, by_redis) = (GROUPS[caller % 3], caller % 2 == 1);
             let key = Key { group, name: format!("{round}-{caller}"), by_redis };
             let (data, is_over) = (&data, &is_over);
-            scope.spawn(move || change_key(data, caller / 6 % NODES, key, is_over))
+            scope.spawn(move || write_key(data, caller / 6 % NODES, key, is_over))
         };
         let callers: Vec<_> = (0..CALLERS).map(call).collect();
-        thread::sleep(CALM);
-        let fault = FAULTS[round % FAULTS.len()].happen(lan, nodes, round % NODES);
+        thread::sleep(WARM_UP);
+        let fault = FAULTS[round % FAULTS.len()].inject(lan, nodes, round % NODES);
         is_over.store(true, Ordering::Relaxed);
-        let changed = callers.into_iter().map(|caller| caller.join().expect("a caller panicked")).collect();
-        fault.and(changed)
+        let written = callers.into_iter().map(|caller| caller.join().expect("a caller panicked")).collect();
+        fault.and(written)
     })
 }
 
-fn change_and_check() -> Result<String> {
+fn write_and_check() -> Result<String> {
     let lan = Lan::create("changes-stay", NODES)?;
     lan.enter()?;
     let source = CountingSource::start_at(lan.clients.address, Duration::ZERO)?;
@@ -195,30 +196,30 @@ fn change_and_check() -> Result<String> {
         "invalidation": {"stalenessBoundSeconds": 2, "purgeTimeoutMilliseconds": 500},
     });
     let mut nodes = Nodes::start_at(&lan.nodes, "changes_stay", &configuration)?;
-    let lasts = settings::number("SECONDS").map_or(Duration::ZERO, Duration::from_secs);
-    let (began, mut rounds, mut changed) = (Instant::now(), 0, Vec::new());
-    while rounds < FAULTS.len() || began.elapsed() < lasts {
+    let duration = settings::number("SECONDS").map_or(Duration::ZERO, Duration::from_secs);
+    let (started, mut rounds, mut written) = (Instant::now(), 0, Vec::new());
+    while rounds < FAULTS.len() || started.elapsed() < duration {
         let round = run_round(&lan, &mut nodes, rounds)?;
-        round.iter().try_for_each(|changed| changed.check(&nodes.data()))?;
-        changed.extend(round);
+        round.iter().try_for_each(|written| written.check(&nodes.data()))?;
+        written.extend(round);
         rounds += 1;
     }
     // Late effects of earlier rounds count, too.
     let data: Vec<SocketAddr> = nodes.data();
-    changed.iter().try_for_each(|changed| changed.check(&data))?;
-    let changes: u32 = changed.iter().map(|changed| changed.number).sum();
+    written.iter().try_for_each(|written| written.check(&data))?;
+    let writes: u32 = written.iter().map(|written| written.number).sum();
     Ok(format!(
-        "{NODES} nodes, {rounds} pauses, kills and cuts: of {changes} changes, the last acknowledged one of each of {} keys holds at every node",
-        changed.len()
+        "{NODES} nodes, {rounds} pauses, kills and cuts: of {writes} changes, the last acknowledged one of each of {} keys holds at every node",
+        written.len()
     ))
 }
 
 /// Catches: a node that goes on with a change after its caller has left, and undoes a newer one; changes that are lost
 /// with the node that made them.
 #[test]
-fn acknowledged_changes_stay_although_nodes_fail_and_callers_repeat_them_elsewhere() {
+fn acknowledged_writes_survive_node_failures_and_retries_at_other_nodes() {
     let scenario = Scenario::begin("changes_stay");
     // On a thread of its own, because a thread cannot leave the namespace that it enters.
-    let line = thread::spawn(change_and_check).join().expect("the scenario's thread ends").unwrap();
+    let line = thread::spawn(write_and_check).join().expect("the scenario's thread ends").unwrap();
     scenario.end(&line);
 }

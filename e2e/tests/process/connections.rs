@@ -164,13 +164,13 @@ fn loaders() -> Result<String> {
     ))
 }
 
-fn silent_address() -> Result<String> {
+fn unresponsive_address() -> Result<String> {
     let lan = Lan::create("silent", 3)?;
     lan.enter()?;
     // The third address is that of a cache node: without a loader it refuses connections.
-    let (node, machines) = lan.nodes.split_at(1);
+    let (node, loader_hosts) = lan.nodes.split_at(1);
     let mut running = Vec::new();
-    for host in machines {
+    for host in loader_hosts {
         for (protocol, port) in PROTOCOLS.into_iter().zip(PORTS) {
             let (name, address) = (format!("silent-{}", host.name), SocketAddr::new(host.address, port));
             running.push(Language::Go.loader(&name, protocol, Some(host), address)?);
@@ -212,8 +212,8 @@ fn loaders_that_end_their_connections_fail_no_load() {
 
 /// Catches: loads that wait for a connection to an address that does not answer.
 #[test]
-fn no_load_fails_when_a_loaders_machine_stops_answering() {
+fn no_load_fails_when_a_loader_host_stops_responding() {
     let scenario = Scenario::begin("silent_loader");
     // On a thread of its own, because a thread cannot leave the namespace that it enters.
-    scenario.end(&thread::spawn(silent_address).join().expect("the scenario's thread ends").unwrap());
+    scenario.end(&thread::spawn(unresponsive_address).join().expect("the scenario's thread ends").unwrap());
 }

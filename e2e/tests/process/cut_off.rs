@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use groupcache_e2e::checker::{Check, Load};
+use groupcache_e2e::checker::{Check, Workload};
 use groupcache_e2e::counting::CountingSource;
 use groupcache_e2e::lan::Lan;
 use groupcache_e2e::node::{Nodes, OWN_PORTS};
@@ -17,14 +17,15 @@ const NODES: usize = 3;
 /// The node that is cut off.
 const CUT_NODE: usize = 2;
 /// With pauses: otherwise the callers take the processor from the nodes on a busy machine, and Gets run out of time.
-const LOAD: Load = Load { keys: 16, removers: 1, readers: 4, pause: Duration::from_millis(20), token: None };
+const LOAD: Workload =
+    Workload { keys: 16, removers: 1, readers: 4, pause: Duration::from_millis(20), token: None };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// The staleness bound. It is short, so that grants run out within seconds, but longer than a busy machine delays a
 /// heartbeat.
 const BOUND: &str = "2s";
 /// Removes may wait for one staleness bound, the purge timeout, heartbeats and a busy machine.
-const MAX_STANDSTILL: Duration = Duration::from_secs(5);
+const MAX_STALL: Duration = Duration::from_secs(5);
 /// The duration of a phase.
 const PHASE: Duration = Duration::from_secs(3);
 const LIMIT: Duration = Duration::from_secs(30);
@@ -52,7 +53,7 @@ fn cut_off() -> Result<String> {
     let passed_before = passed()?;
     lan.cut_off(CUT_NODE, &[OWN_PORTS[1]])?;
     let readers = Readers::begin(&data[CUT_NODE..=CUT_NODE], LOAD.readers, "counters", LOAD.keys);
-    let standstill = check.wait_for_removes()?;
+    let stall = check.wait_for_removes()?;
     cut.wait_serving(false)?;
     let removed_before = check.removes();
     thread::sleep(PHASE);
@@ -80,13 +81,13 @@ fn cut_off() -> Result<String> {
         failures.len()
     );
     ensure!(gets > 0 && passed > 0.0, "{gets} Gets at the node that was cut off, {passed} passed through");
-    ensure!(standstill < MAX_STANDSTILL, "Removes stood still for {}", format_time(standstill));
+    ensure!(stall < MAX_STALL, "Removes stood still for {}", format_time(stall));
     ensure!(removed > 0, "no Remove succeeded once the staleness bound had passed");
     Ok(format!(
         "one of {NODES} nodes cut off from its peers by a packet filter, staleness bound {BOUND}: Removes stood still for {}, then {} succeeded in {}; \
          {} more Gets at the node that was cut off, longest {}, 0 failed, {passed} passed through; it served copies {} after the end of the cut, and all \
          {} keys were cached everywhere again after {}; {}; {} loads",
-        format_time(standstill),
+        format_time(stall),
         format_count(removed),
         format_time(PHASE),
         format_count(gets),
@@ -114,7 +115,7 @@ fn wait_until_cached(data: &[SocketAddr], source: &CountingSource, since: Instan
 /// Catches: a node that serves copies without grants; a Remove that waits for an unreachable node for ever; a packet
 /// filter without effect.
 #[test]
-fn a_node_that_a_packet_filter_cuts_off_serves_nothing_stale_and_goes_on_answering() {
+fn a_partitioned_node_serves_nothing_stale_and_keeps_responding() {
     let scenario = Scenario::begin("cut_off");
     // On a thread of its own, because a thread cannot leave the namespace that it enters.
     let line = thread::spawn(cut_off).join().expect("the scenario's thread ends").unwrap();

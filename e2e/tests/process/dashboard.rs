@@ -122,7 +122,7 @@ fn legend_labels(legend: &str) -> impl Iterator<Item = &str> {
 
 /// Catches: an expression that does not parse; an unknown variable; a metric or a label that no page documents.
 #[test]
-fn the_dashboard_asks_only_for_metrics_that_there_are() {
+fn the_dashboard_queries_only_metrics_that_exist() {
     let scenario = Scenario::begin("dashboard");
     let dashboard = dashboard();
     let documented = documented();
@@ -166,7 +166,7 @@ fn the_dashboard_asks_only_for_metrics_that_there_are() {
 /// Catches: a panel without an explanation or a data source; two panels with the same number or in the same place; a
 /// missing row.
 #[test]
-fn every_panel_has_a_description_and_a_place_of_its_own() {
+fn every_panel_has_a_description_and_overlaps_no_other() {
     let dashboard = dashboard();
     let panels = panels(&dashboard);
     let rows: Vec<&str> =

@@ -81,12 +81,12 @@ fn dev_runs_a_file_and_follows_its_changes() {
     }
 
     edit(&file, "ttlSeconds: 300", "ttlSeconds: 0");
-    let refused =
+    let rejected =
         wait::until("the error", LIMIT, || last_event(&dev, "refused").with_context(|| dev.log_text()));
-    let refused = refused.unwrap()["error"].to_string();
+    let rejected = rejected.unwrap()["error"].to_string();
     assert!(
-        refused.contains("spec.groups[1].ttlSeconds in body should be greater than or equal to 1"),
-        "{refused}"
+        rejected.contains("spec.groups[1].ttlSeconds in body should be greater than or equal to 1"),
+        "{rejected}"
     );
     edit(&file, "ttlSeconds: 0", "ttlSeconds: 300");
     edit(&file, "replicas: 4", "replicas: 2");

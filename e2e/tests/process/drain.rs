@@ -19,11 +19,11 @@ fn no_get_fails_when_a_node_gets_sigterm() {
     let load = load::start_process("drain-load", &nodes.addresses(), &load::CALLERS).unwrap();
     load::wait_running(|| loader.loads()).unwrap();
 
-    let began = Instant::now();
+    let started = Instant::now();
     let leaving = nodes.nodes[1].process().unwrap();
     leaving.signal("TERM").unwrap();
     let status = leaving.wait(LIMIT).unwrap();
-    let took = began.elapsed();
+    let took = started.elapsed();
     let report = load::stop_process(load).unwrap();
 
     assert_eq!(status.code(), Some(0), "{status}");

@@ -36,9 +36,9 @@ fn random_bytes_at_every_port_do_not_stop_a_node() {
     for address in node.addresses() {
         for garbage in GARBAGE {
             for cut in [garbage.len(), garbage.len() / 2] {
-                let began = Instant::now();
+                let started = Instant::now();
                 http::send_bytes(address, &garbage[..cut]).unwrap();
-                slowest = slowest.max(began.elapsed());
+                slowest = slowest.max(started.elapsed());
                 sent += 1;
             }
         }

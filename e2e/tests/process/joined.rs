@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use groupcache_e2e::checker::{Check, Load};
+use groupcache_e2e::checker::{Check, Workload};
 use groupcache_e2e::counting::CountingSource;
 use groupcache_e2e::lan::Lan;
 use groupcache_e2e::node::{Nodes, OWN_PORTS};
@@ -14,7 +14,8 @@ use groupcache_e2e::scenario::{Scenario, format_time};
 use groupcache_e2e::wait;
 
 const NODES: usize = 3;
-const LOAD: Load = Load { keys: 16, removers: 2, readers: 4, pause: Duration::from_millis(2), token: None };
+const LOAD: Workload =
+    Workload { keys: 16, removers: 2, readers: 4, pause: Duration::from_millis(2), token: None };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// The duration of the cut: longer than the other nodes need to change the ring.
@@ -23,7 +24,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// Waits until each of these nodes has a membership with so many owners.
 pub(crate) fn wait_for_owners(nodes: &Nodes, count: usize, at: &[usize]) -> Result<Duration> {
-    let began = Instant::now();
+    let started = Instant::now();
     wait::until(&format!("{count} owners"), LIMIT, || {
         let owners = |at: &usize| nodes.nodes[*at].metric("groupcache_members{state=\"active\"}");
         let found = at.iter().map(owners).collect::<Result<Vec<_>>>()?;
@@ -31,17 +32,17 @@ pub(crate) fn wait_for_owners(nodes: &Nodes, count: usize, at: &[usize]) -> Resu
         ensure!(all, "{found:?}");
         Ok(())
     })?;
-    Ok(began.elapsed())
+    Ok(started.elapsed())
 }
 
 fn joined() -> Result<String> {
     let lan = Lan::create("joined", NODES)?;
     lan.enter()?;
     let source = CountingSource::start_at(lan.clients.address, LOAD_TIME)?;
-    let began = Instant::now();
+    let started = Instant::now();
     let mut nodes = Nodes::join_at(&lan.nodes, "joined", &source.configuration("2s"))?;
     wait_for_owners(&nodes, NODES, &[0, 1, 2])?;
-    let ready = began.elapsed();
+    let ready = started.elapsed();
     let data: Vec<SocketAddr> = nodes.data();
     let check = Check::begin(&source, &data, "counters", LOAD);
     check.wait_for_removes()?;
@@ -89,7 +90,7 @@ fn joined() -> Result<String> {
 /// Catches: two writers at a time; a node that is cut off and goes on by its own membership; a restarted node that
 /// founds a ring of its own.
 #[test]
-fn nodes_that_find_each_other_keep_their_word() {
+fn a_gossip_cluster_serves_no_stale_value_through_faults() {
     let scenario = Scenario::begin("joined");
     // On a thread of its own, because a thread cannot leave the namespace that it enters.
     let line = thread::spawn(joined).join().expect("the scenario's thread ends").unwrap();

@@ -34,12 +34,12 @@ fn call_all(
         let target = format!("/v1/groups/sessions/keys/key-{n}");
         // A node that has just come back may refuse until it has everything.
         wait::until(&format!("{method} of key-{n} at {address}"), LIMIT, || {
-            let answer = http::send_body(method, address, &target, "value")?;
-            ensure!(answer.status != 503, "{answer:?}");
-            Ok(answer)
+            let response = http::send_body(method, address, &target, "value")?;
+            ensure!(response.status != 503, "{response:?}");
+            Ok(response)
         })
-        .and_then(|answer| {
-            ensure!(answer.status == status, "{method} of key-{n} at {address}: {answer:?}");
+        .and_then(|response| {
+            ensure!(response.status == status, "{method} of key-{n} at {address}: {response:?}");
             Ok(())
         })
     };
@@ -95,7 +95,7 @@ fn delete_everywhere() -> Result<String> {
 
 /// Catches: a node that brings back what was deleted while it was away.
 #[test]
-fn no_deleted_key_comes_back_where_nodes_find_each_other() {
+fn no_deleted_key_comes_back_in_a_gossip_cluster() {
     let scenario = Scenario::begin("joined_replicated");
     scenario.end(&delete_everywhere().unwrap());
 }

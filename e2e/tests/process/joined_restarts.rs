@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::joined::wait_for_owners;
 
 /// How long a node that is ready may refuse Gets: the default staleness bound, and a second.
-const MAX_REFUSAL: Duration = Duration::from_secs(6);
+const MAX_UNAVAILABLE: Duration = Duration::from_secs(6);
 /// The pause between two calls of one caller.
 const PAUSE: Duration = Duration::from_millis(50);
 const LIMIT: Duration = Duration::from_secs(60);
@@ -36,7 +36,7 @@ struct Ring<'a> {
     /// The number of keys whose Sets were acknowledged.
     keys: usize,
     /// The longest time that Sets took after a fault.
-    standstill: Duration,
+    stall: Duration,
 }
 
 impl Ring<'_> {
@@ -48,28 +48,28 @@ impl Ring<'_> {
 
     /// Sets a new key at each node in service.
     fn set_everywhere(&mut self) -> Result<()> {
-        let (began, addresses) = (Instant::now(), self.serving().map(|(_, data)| data).collect::<Vec<_>>());
+        let (started, addresses) = (Instant::now(), self.serving().map(|(_, data)| data).collect::<Vec<_>>());
         for data in addresses {
             wait::until(&format!("a Set at {data}"), LIMIT, || {
-                let answer = http::send_body("PUT", data, &target(self.keys), "value")?;
-                ensure!(answer.status == 204, "{answer:?}");
+                let response = http::send_body("PUT", data, &target(self.keys), "value")?;
+                ensure!(response.status == 204, "{response:?}");
                 Ok(())
             })?;
             self.keys += 1;
         }
-        self.standstill = self.standstill.max(began.elapsed());
+        self.stall = self.stall.max(started.elapsed());
         Ok(())
     }
 
     fn ensure_all_values(&self) -> Result<()> {
         for ((node, data), key) in self.serving().flat_map(|node| (0..self.keys).map(move |key| (node, key)))
         {
-            let answer = wait::until(&format!("a Get at {data}"), LIMIT, || {
-                let answer = http::send("GET", data, &target(key))?;
-                ensure!(answer.status != 503, "{answer:?}");
-                Ok(answer)
+            let response = wait::until(&format!("a Get at {data}"), LIMIT, || {
+                let response = http::send("GET", data, &target(key))?;
+                ensure!(response.status != 503, "{response:?}");
+                Ok(response)
             })?;
-            ensure!(answer.status == 200, "key {key} of {} at {}: {answer:?}", self.keys, node.name);
+            ensure!(response.status == 200, "key {key} of {} at {}: {response:?}", self.keys, node.name);
         }
         Ok(())
     }
@@ -81,14 +81,14 @@ impl Ring<'_> {
 
     /// Starts these nodes, and waits until all are ready; returns how long that took.
     fn start(&mut self, nodes: &[usize]) -> Result<Duration> {
-        let began = Instant::now();
+        let started = Instant::now();
         nodes.iter().try_for_each(|at| self.nodes.launch(*at))?;
         for at in nodes {
             self.nodes.nodes[*at].wait_ready()?;
             self.in_service[*at].store(true, Ordering::Relaxed);
         }
         self.serving().try_for_each(|(node, _)| node.wait_ready())?;
-        Ok(began.elapsed())
+        Ok(started.elapsed())
     }
 
     /// A rolling restart; then a node is killed and restarted, and `lost` are killed. Returns the longest start.
@@ -111,14 +111,14 @@ impl Ring<'_> {
 }
 
 /// Gets a key at a node until `is_over`; returns the longest time in service without its value.
-fn longest_refusal(data: SocketAddr, in_service: &AtomicBool, is_over: &AtomicBool) -> Duration {
+fn longest_unavailability(data: SocketAddr, in_service: &AtomicBool, is_over: &AtomicBool) -> Duration {
     let (mut longest, mut since) = (Duration::ZERO, None);
     while !is_over.load(Ordering::Relaxed) {
         let (sent, was_in_service) = (Instant::now(), in_service.load(Ordering::Relaxed));
         let has_value =
-            http::get_within(data, &target(0), MAX_REFUSAL).is_ok_and(|answer| answer.status == 200);
-        let is_refused = was_in_service && !has_value && in_service.load(Ordering::Relaxed);
-        since = is_refused.then(|| since.unwrap_or(sent));
+            http::get_within(data, &target(0), MAX_UNAVAILABLE).is_ok_and(|response| response.status == 200);
+        let is_unavailable = was_in_service && !has_value && in_service.load(Ordering::Relaxed);
+        since = is_unavailable.then(|| since.unwrap_or(sent));
         longest = longest.max(since.map_or(Duration::ZERO, |since| since.elapsed()));
         thread::sleep(PAUSE);
     }
@@ -141,24 +141,29 @@ fn run(
     let nodes = Nodes::join_at(&lan.nodes, name, &configuration)?;
     let (data, is_over) = (nodes.data(), AtomicBool::new(false));
     let in_service: Vec<AtomicBool> = (0..count).map(|_| AtomicBool::new(true)).collect();
-    let mut ring = Ring { nodes, in_service: &in_service, keys: 0, standstill: Duration::ZERO };
+    let mut ring = Ring { nodes, in_service: &in_service, keys: 0, stall: Duration::ZERO };
     ring.set_everywhere()?;
-    let (start, refusal) = thread::scope(|scope| {
+    let (start, unavailable) = thread::scope(|scope| {
         let (in_service, is_over) = (&in_service, &is_over);
-        let read = |(data, in_service)| scope.spawn(move || longest_refusal(data, in_service, is_over));
+        let read =
+            |(data, in_service)| scope.spawn(move || longest_unavailability(data, in_service, is_over));
         let readers: Vec<_> = data.into_iter().zip(in_service).map(read).collect();
         let start = ring.restart_and_lose(lost);
         is_over.store(true, Ordering::Relaxed);
         (start, readers.into_iter().map(|reader| reader.join().expect("a reader panicked")).max())
     });
-    let (start, refusal) = (start?, refusal.unwrap_or_default());
-    ensure!(refusal <= MAX_REFUSAL, "a node that was ready refused Gets for {}", format_time(refusal));
+    let (start, unavailable) = (start?, unavailable.unwrap_or_default());
+    ensure!(
+        unavailable <= MAX_UNAVAILABLE,
+        "a node that was ready refused Gets for {}",
+        format_time(unavailable)
+    );
     let summary = format!(
         "{count} nodes: a rolling restart, a kill and a restart, then {} killed as soon as all were ready; ready after {} at most; Gets refused for {}, Sets stood still for {}; 0 of {} values lost",
         lost.len(),
         format_time(start),
-        format_time(refusal),
-        format_time(ring.standstill),
+        format_time(unavailable),
+        format_time(ring.stall),
         ring.keys
     );
     Ok(summary + &afterwards(&mut ring)?)
@@ -169,8 +174,8 @@ fn lose_the_majority(ring: &mut Ring<'_>) -> Result<String> {
     wait_for_owners(&ring.nodes, 2, &[1, 2])?;
     ring.kill(1)?;
     wait::until("/readyz to name the missing node", LIMIT, || {
-        let answer = http::send("GET", ring.nodes.nodes[2].addresses()[2], "/readyz")?;
-        ensure!(answer.body.contains("before more of these members respond"), "{answer:?}");
+        let response = http::send("GET", ring.nodes.nodes[2].addresses()[2], "/readyz")?;
+        ensure!(response.body.contains("before more of these members respond"), "{response:?}");
         Ok(())
     })?;
     ensure!(ring.nodes.nodes[2].metric("groupcache_missing_processes")? > Some(0.0), "no metric tells");

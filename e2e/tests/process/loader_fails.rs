@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::caller::Caller;
-use groupcache_e2e::counting::{Behaviour, CountingSource};
+use groupcache_e2e::counting::{CountingSource, SourceMode};
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::readers::warm;
 use groupcache_e2e::scenario::{Scenario, format_time};
@@ -35,10 +35,10 @@ fn slowest_unaffected(node: SocketAddr, round: &str) -> Result<Duration> {
             format!("/v1/groups/sound/keys/key-{n}"),
             format!("/v1/groups/sound/keys/cold-{round}-{n}"),
         ] {
-            let began = Instant::now();
+            let started = Instant::now();
             let (status, body) = caller.call("GET", &target, GET_TIMEOUT)?;
             anyhow::ensure!(status == 200, "{target}: {status} {body}");
-            slowest = slowest.max(began.elapsed());
+            slowest = slowest.max(started.elapsed());
         }
     }
     Ok(slowest)
@@ -51,15 +51,15 @@ fn slowest_failure(node: SocketAddr, round: &str) -> Result<Duration> {
         .map(|n| {
             let target = format!("/v1/groups/failing/keys/cold-{round}-{n}");
             std::thread::spawn(move || {
-                let began = Instant::now();
-                (Caller::of(node).call("GET", &target, GET_TIMEOUT), began.elapsed())
+                let started = Instant::now();
+                (Caller::of(node).call("GET", &target, GET_TIMEOUT), started.elapsed())
             })
         })
         .collect();
     let mut slowest = Duration::ZERO;
     for caller in callers {
-        let (answer, took) = caller.join().map_err(|_| anyhow::anyhow!("a caller panicked"))?;
-        let (status, body) = answer?;
+        let (response, took) = caller.join().map_err(|_| anyhow::anyhow!("a caller panicked"))?;
+        let (status, body) = response?;
         anyhow::ensure!([502, 503, 504].contains(&status), "{round}: {status} {body}");
         slowest = slowest.max(took);
     }
@@ -85,7 +85,7 @@ fn wait_until_recovered(node: SocketAddr, round: &str) -> Result<Duration> {
 }
 
 fn faults() -> Result<String> {
-    let (failing, sound) = (CountingSource::start(Duration::ZERO)?, CountingSource::start(Duration::ZERO)?);
+    let (failing, healthy) = (CountingSource::start(Duration::ZERO)?, CountingSource::start(Duration::ZERO)?);
     let configuration = json!({
         "groups": [
             {"name": "failing", "loader": "failing", "maxBytes": "16Mi"},
@@ -93,7 +93,7 @@ fn faults() -> Result<String> {
         ],
         "loaders": [
             {"name": "failing", "http": {"url": failing.url()}},
-            {"name": "sound", "http": {"url": sound.url()}},
+            {"name": "sound", "http": {"url": healthy.url()}},
         ],
     });
     let nodes = Nodes::start_with("loader_fails", 3, &configuration)?;
@@ -105,19 +105,19 @@ fn faults() -> Result<String> {
         let mut most: f64 = 0.0;
         for node in &nodes.nodes {
             let bytes = node.metric("process_resident_memory_bytes")?;
-most = most.max(bytes.context("the node does not report its memory")?);
+            most = most.max(bytes.context("the node does not report its memory")?);
         }
         Ok(most)
     };
     let before = resident()?;
     let mut summaries = Vec::new();
-    for (round, behaviour, delay) in [
-        ("down", Behaviour::Down, Duration::ZERO),
-        ("slow", Behaviour::Answers, Duration::from_secs(30)),
-        ("endless", Behaviour::Endless, Duration::ZERO),
-        ("panicking", Behaviour::Panicking, Duration::ZERO),
+    for (round, mode, delay) in [
+        ("down", SourceMode::Down, Duration::ZERO),
+        ("slow", SourceMode::Healthy, Duration::from_secs(30)),
+        ("endless", SourceMode::Endless, Duration::ZERO),
+        ("panicking", SourceMode::Truncating, Duration::ZERO),
     ] {
-        failing.set_behaviour(behaviour);
+        failing.set_mode(mode);
         failing.set_delay(delay);
         let herd = std::thread::spawn({
             let (node, round) = (data[0], round.to_owned());
@@ -125,16 +125,16 @@ most = most.max(bytes.context("the node does not report its memory")?);
         });
         let slowest = slowest_unaffected(data[0], round)?;
         anyhow::ensure!(slowest < MAX_UNAFFECTED, "{round}: an unaffected Get took {}", format_time(slowest));
-        let refused = herd.join().map_err(|_| anyhow::anyhow!("the herd panicked"))??;
+        let rejected = herd.join().map_err(|_| anyhow::anyhow!("the herd panicked"))??;
         let growth = resident()? - before;
         anyhow::ensure!(growth < MAX_GROWTH, "{round}: memory grew by {growth:.0} bytes");
-        failing.set_behaviour(Behaviour::Answers);
+        failing.set_mode(SourceMode::Healthy);
         failing.set_delay(Duration::ZERO);
         let recovery = wait_until_recovered(data[0], round)?;
         summaries.push(format!(
             "{round}: others at most {}, {HERD} cold Gets refused within {}, memory +{:.0} MiB, recovered after {}",
             format_time(slowest),
-            format_time(refused),
+            format_time(rejected),
             growth / 1024.0 / 1024.0,
             format_time(recovery)
         ));

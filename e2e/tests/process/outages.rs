@@ -104,14 +104,14 @@ fn freeze_node() -> Result<String> {
 /// Catches: a fetch that waits for its deadline although the connection is refused; second owners that load a key more
 /// than once.
 #[test]
-fn a_killed_owner_costs_no_get_and_few_loads() {
+fn a_killed_owner_fails_no_get_and_adds_few_loads() {
     let scenario = Scenario::begin("owner_killed");
     scenario.end(&kill_owner().unwrap());
 }
 
 /// Catches: peers that wait for a frozen node until their callers' deadlines.
 #[test]
-fn a_frozen_node_costs_the_others_milliseconds() {
+fn a_frozen_node_delays_the_others_by_milliseconds() {
     let scenario = Scenario::begin("frozen");
     scenario.end(&freeze_node().unwrap());
 }

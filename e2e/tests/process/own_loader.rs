@@ -9,7 +9,7 @@ use groupcache_e2e::scenario::Scenario;
 
 /// Catches: a loader on the page that does not start, or returns something else than the page shows.
 #[test]
-fn the_loader_of_the_page_runs_as_the_page_says() {
+fn the_tutorial_loader_works_as_documented() {
     let scenario = Scenario::begin("own_loader");
     let page = page::file("docs/your-own-loader.md").unwrap();
     let port = ports::free(1).unwrap()[0].port().to_string();

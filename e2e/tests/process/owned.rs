@@ -38,9 +38,9 @@ fn count(nodes: &Nodes, keys: usize, (method, status): (&str, u16)) -> Result<us
     let call = |n: usize| {
         let target = format!("/v1/groups/{GROUP}/keys/key-{n}");
         wait::until(&format!("{method} {target}"), LIMIT, || {
-            let answer = http::send_body(method, data[n % NODES], &target, &value)?;
-            ensure!(answer.status < 500, "{answer:?}");
-            Ok(usize::from(answer.status == status))
+            let response = http::send_body(method, data[n % NODES], &target, &value)?;
+            ensure!(response.status < 500, "{response:?}");
+            Ok(usize::from(response.status == status))
         })
     };
     thread::scope(|scope| {
@@ -74,7 +74,7 @@ fn fill_and_restart() -> Result<String> {
 
 /// Catches: entries that stay behind when the ring changes, or that crowd out others at their former owners.
 #[test]
-fn the_entries_of_a_cluster_outlast_a_rolling_restart() {
+fn entries_survive_a_rolling_restart() {
     let scenario = Scenario::begin("owned_restart");
     // On a thread of its own, because a thread cannot leave the namespace that it enters.
     scenario.end(&thread::spawn(fill_and_restart).join().expect("the scenario's thread ends").unwrap());
@@ -112,7 +112,7 @@ fn add_through_faults() -> Result<String> {
                 ensure!(acknowledged.load(Ordering::Relaxed) > before + 500);
                 Ok(())
             })?;
-            FAULTS[round % FAULTS.len()].happen(&lan, &mut nodes, round % NODES)
+            FAULTS[round % FAULTS.len()].inject(&lan, &mut nodes, round % NODES)
         });
         is_over.store(true, Ordering::Relaxed);
         result
@@ -127,7 +127,7 @@ fn add_through_faults() -> Result<String> {
 
 /// Catches: an addition that is lost with a node, or made twice.
 #[test]
-fn additions_add_up_while_one_node_after_the_other_fails() {
+fn increments_add_up_while_nodes_fail_one_at_a_time() {
     let scenario = Scenario::begin("owned_additions");
     scenario.end(&thread::spawn(add_through_faults).join().expect("the scenario's thread ends").unwrap());
 }

@@ -14,7 +14,7 @@ use groupcache_e2e::settings;
 
 /// Catches: a command on the page that fails, or another answer than the page shows.
 #[test]
-fn the_page_leads_from_a_table_to_a_cached_row() {
+fn the_postgres_tutorial_works_as_documented() {
     let scenario = Scenario::begin("postgres");
     let port = |count| ports::free(count).unwrap()[0].port();
     let (data, admin) = (port(3), port(3));

@@ -69,7 +69,7 @@ fn run_caches() -> Result<()> {
 
 /// Catches: an answer at connect that a client does not expect; a failed load that looks like a missing key.
 #[test]
-fn clients_of_redis_are_clients_of_the_cache() {
+fn redis_clients_work_with_the_cache() {
     let scenario = Scenario::begin("redis_clients");
     let line = run().unwrap();
     run_caches().unwrap();

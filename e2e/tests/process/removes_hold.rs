@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use groupcache_e2e::checker::{Check, Load};
+use groupcache_e2e::checker::{Check, Workload};
 use groupcache_e2e::counting::CountingSource;
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::scenario::Scenario;
@@ -30,10 +30,10 @@ fn check(name: &'static str, count: usize) -> Result<()> {
     let source = CountingSource::start(LOAD)?;
     let mut nodes = Nodes::start_with(name, count, &source.configuration(BOUND))?;
     let data: Vec<SocketAddr> = nodes.data();
-    let load = Load { keys: 16, removers: 2, readers: 4, pause: Duration::ZERO, token: None };
+    let load = Workload { keys: 16, removers: 2, readers: 4, pause: Duration::ZERO, token: None };
     let check = Check::begin(&source, &data, "counters", load);
-    let began = Instant::now();
-    let lasts = settings::number("SECONDS").map_or(Duration::ZERO, Duration::from_secs);
+    let started = Instant::now();
+    let duration = settings::number("SECONDS").map_or(Duration::ZERO, Duration::from_secs);
     let (mut rounds, mut least, mut cut_off) = (0, u64::MAX, 0);
     loop {
         least = least.min(wait_for_removes(&check)?);
@@ -61,7 +61,7 @@ fn check(name: &'static str, count: usize) -> Result<()> {
         nodes.nodes[1].wait_ready()?;
         wait_for_removes(&check)?;
         rounds += 1;
-        if began.elapsed() >= lasts {
+        if started.elapsed() >= duration {
             break;
         }
     }

@@ -33,21 +33,21 @@ impl Sessions {
     }
 
     /// Sets or deletes a key at a node.
-    fn change(&mut self, at: usize, key: String, value: Option<String>) -> Result<()> {
-        let answer = match &value {
+    fn write(&mut self, at: usize, key: String, value: Option<String>) -> Result<()> {
+        let response = match &value {
             Some(value) => self.send(at, "PUT", &key, value)?,
             None => self.send(at, "DELETE", &key, "")?,
         };
-        ensure!(answer.status == 204, "{key} at node {at}: {answer:?}");
+        ensure!(response.status == 204, "{key} at node {at}: {response:?}");
         self.expected.insert(key, value);
         Ok(())
     }
 
     /// Changes every key, at these nodes in turn; every third is deleted.
-    fn change_all(&mut self, nodes: &[usize], round: usize) -> Result<()> {
+    fn write_all(&mut self, nodes: &[usize], round: usize) -> Result<()> {
         for n in 0..KEYS {
             let value = (!(n + round).is_multiple_of(3)).then(|| format!("{n} of round {round}"));
-            self.change(nodes[n % nodes.len()], format!("key-{n}"), value)?;
+            self.write(nodes[n % nodes.len()], format!("key-{n}"), value)?;
         }
         Ok(())
     }
@@ -55,7 +55,7 @@ impl Sessions {
     /// Waits until a node that was cut off accepts changes again. Until then other nodes answer its Gets.
     fn wait_until_writable(&mut self, at: usize) -> Result<()> {
         wait::until("the node to take a Set again", LIMIT, || {
-            self.change(at, "key-30".to_owned(), Some("of the whole cluster".to_owned()))
+            self.write(at, "key-30".to_owned(), Some("of the whole cluster".to_owned()))
         })
     }
 
@@ -66,11 +66,11 @@ impl Sessions {
         }
         for at in 0..self.nodes.nodes.len() {
             for (key, value) in &self.expected {
-                let answer = self.send(at, "GET", key, "")?;
-                let value_read = match answer.status {
-                    200 => Some(answer.body.clone()),
+                let response = self.send(at, "GET", key, "")?;
+                let value_read = match response.status {
+                    200 => Some(response.body.clone()),
                     404 => None,
-                    _ => anyhow::bail!("{key} at node {at}: {answer:?}"),
+                    _ => anyhow::bail!("{key} at node {at}: {response:?}"),
                 };
                 ensure!(
                     value_read == *value,
@@ -103,7 +103,7 @@ pub(crate) fn count_fills(nodes: &[SocketAddr]) -> Result<usize> {
 
 /// Catches: a node that is ready before it holds everything; one that keeps what it has missed; a fill for each node.
 #[test]
-fn all_nodes_hold_the_same_after_a_kill_a_restart_and_a_cut() {
+fn all_nodes_agree_after_a_kill_a_restart_and_a_partition() {
     let scenario = Scenario::begin("replicated");
     let configuration = json!({
         "resources": {"limits": {"memory": "512Mi"}},
@@ -112,7 +112,7 @@ fn all_nodes_hold_the_same_after_a_kill_a_restart_and_a_cut() {
     });
     let nodes = Nodes::start_with("replicated", 3, &configuration).unwrap();
     let mut sessions = Sessions { nodes, expected: BTreeMap::new() };
-    sessions.change_all(&[0, 1, 2], 0).unwrap();
+    sessions.write_all(&[0, 1, 2], 0).unwrap();
     sessions.check_all_nodes().unwrap();
     let data: Vec<SocketAddr> = sessions.nodes.data();
     let fills = count_fills(&data).unwrap();
@@ -123,31 +123,31 @@ fn all_nodes_hold_the_same_after_a_kill_a_restart_and_a_cut() {
     sessions.nodes.nodes[1].process().unwrap().signal("KILL").unwrap();
     for n in 0..10 {
         sessions
-            .change([0, 2][n % 2], format!("key-{n}"), (n % 2 == 0).then(|| "while b is away".to_owned()))
+            .write([0, 2][n % 2], format!("key-{n}"), (n % 2 == 0).then(|| "while b is away".to_owned()))
             .unwrap();
     }
     sessions.nodes.launch(1).unwrap();
     sessions.check_all_nodes().unwrap();
-    sessions.change_all(&[1, 2, 0], 1).unwrap();
+    sessions.write_all(&[1, 2, 0], 1).unwrap();
 
     sessions.nodes.nodes[2].proxy().unwrap().cut();
     for n in 10..20 {
         sessions
-            .change(n % 2, format!("key-{n}"), (n % 2 == 0).then(|| "while c is cut off".to_owned()))
+            .write(n % 2, format!("key-{n}"), (n % 2 == 0).then(|| "while c is cut off".to_owned()))
             .unwrap();
     }
-    let refused = wait::until("the node that is cut off to refuse a Set", LIMIT, || {
-        let answer = sessions.send(2, "PUT", "key-30", "of a minority")?;
-        ensure!(answer.status == 503, "{answer:?}");
-        Ok(answer)
+    let rejected = wait::until("the node that is cut off to refuse a Set", LIMIT, || {
+        let response = sessions.send(2, "PUT", "key-30", "of a minority")?;
+        ensure!(response.status == 503, "{response:?}");
+        Ok(response)
     });
-    refused.unwrap();
+    rejected.unwrap();
     // The node may have counted as part of a majority until it was barred, so the key may have any value.
-    sessions.change(0, "key-30".to_owned(), None).unwrap();
+    sessions.write(0, "key-30".to_owned(), None).unwrap();
     sessions.nodes.nodes[2].proxy().unwrap().restore();
     sessions.wait_until_writable(2).unwrap();
     sessions.check_all_nodes().unwrap();
-    sessions.change_all(&[2, 0, 1], 2).unwrap();
+    sessions.write_all(&[2, 0, 1], 2).unwrap();
     sessions.check_all_nodes().unwrap();
     scenario.end(&format!(
         "3 nodes answer the same {} keys after Sets and Deletes anywhere, a kill and a cut; {CALLERS} callers that miss a key at once make {fills} fill",

@@ -180,7 +180,7 @@ fn a_thousand_gets_link_to_the_one_span_of_their_load() {
 
 /// Catches: a node that waits for its collector, or does not start because of it; spans that are lost at the end.
 #[test]
-fn calls_go_on_whatever_the_collector_does() {
+fn calls_succeed_whatever_the_collector_does() {
     let scenario = Scenario::begin("traces_collector");
     let loader = Collector::start("traces_loader", &[]).unwrap();
     let run = |name: &str, flags: &[&str], logged: &str| {
@@ -188,7 +188,7 @@ fn calls_go_on_whatever_the_collector_does() {
         // More spans than a batch has, so that the export begins.
         let answers: Vec<_> =
             (1..=600).map(|number| call("GET", nodes.data()[0], "a", number).unwrap()).collect();
-        assert!(answers.iter().all(|answer| answer.status == 200));
+        assert!(answers.iter().all(|response| response.status == 200));
         let process = nodes.nodes[0].process().unwrap();
         let is_logged =
             || process.log_text().contains(logged).then_some(()).ok_or_else(|| anyhow::anyhow!("not yet"));

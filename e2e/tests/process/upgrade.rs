@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use groupcache_e2e::caller::Address;
-use groupcache_e2e::checker::{Check, Load};
+use groupcache_e2e::checker::{Check, Workload};
 use groupcache_e2e::counting::CountingSource;
 use groupcache_e2e::entries::Entries;
 use groupcache_e2e::lan::Lan;
@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 use crate::joined::wait_for_owners;
 
 const NODES: usize = 3;
-const LOAD: Load = Load { keys: 8, removers: 1, readers: 2, pause: Duration::from_millis(5), token: None };
+const LOAD: Workload =
+    Workload { keys: 8, removers: 1, readers: 2, pause: Duration::from_millis(5), token: None };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// The Owned and the Replicated read-through group in which the checker looks for stale reads.

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, NAME};
+use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::fleet::Fleet;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::load;
-use groupcache_e2e::machines::Machines;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scenario::{format_count, format_time};
 use groupcache_e2e::sources::Sources;
@@ -25,32 +25,32 @@ const LIMIT: Duration = Duration::from_secs(120);
 #[test]
 fn the_api_server_does_not_answer_for_a_minute() {
     scenario("api_server_down", |kubectl| -> Result<String> {
-        let machines = Machines::of_the_cluster()?;
-        let sources = Sources::start(&machines)?;
+        let network = ClusterNetwork::from_settings()?;
+        let sources = Sources::start(&network)?;
         let mut spec = sources.spec();
         let cluster = CacheCluster::create(kubectl, &spec)?;
         let before = cluster.pods()?;
         let fleet = Fleet::follow(kubectl, 3)?;
-        let versions = Versions::watch(kubectl, &machines, &fleet)?;
+        let versions = Versions::watch(kubectl, &network, &fleet)?;
         let check = sources.check(&fleet)?;
         // The load uses addresses, not names: DNS depends on the API server.
         let nodes: Vec<String> = fleet.data().iter().map(|node| node.now().to_string()).collect();
         let load =
-            load::start_inside(&machines, "api_server_down-callers", &nodes.join(","), &load::FEW_CALLERS)?;
+            load::start_inside(&network, "api_server_down-callers", &nodes.join(","), &load::FEW_CALLERS)?;
         load::wait_running(|| Ok(sources.keys.loads()))?;
 
         let stopped = stopped::api_server()?;
-        let (began, removes) = (Instant::now(), check.removes());
+        let (started, removes) = (Instant::now(), check.removes());
         ensure!(!answers(kubectl)?, "the API server answers though it is stopped");
-        thread::sleep(DURATION.saturating_sub(began.elapsed()));
+        thread::sleep(DURATION.saturating_sub(started.elapsed()));
         let removes = check.removes() - removes;
         drop(stopped);
-        let began = Instant::now();
+        let started = Instant::now();
         spec.groups.push(("second", 3600));
         spec.replicas = 4;
         wait::until("the API server to take a change", LIMIT, || cluster.apply(&spec))?;
         cluster.wait_converged(4)?;
-        let recovered = began.elapsed();
+        let recovered = started.elapsed();
         let (report, verdict) = (load::stop_process(load)?, check.end());
         report.ensure_no_errors("while the API server did not answer")?;
         verdict.ensure_none_stale()?;

@@ -4,62 +4,62 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::cachecluster::NAME;
+use groupcache_e2e::fixture::Fixture;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::operator::Operator;
 use groupcache_e2e::program;
 use groupcache_e2e::scenario::format_time;
-use groupcache_e2e::trial::Trial;
 use groupcache_e2e::versions;
 use serde_json::Value;
 
 /// Catches: an operator that continues from an old ledger, or starts again without asking the nodes; a node that adopts
 /// an older membership; pods of a deleted cluster that are replaced all at once.
 #[test]
-fn a_ledger_that_is_lost_or_restored_takes_no_node_back() {
+fn versions_only_increase_when_the_ledger_is_lost_or_restored() {
     scenario("ledger_lost", |kubectl| -> Result<String> {
-        let mut trial = Trial::begin(kubectl, |_| {})?;
-        let before = trial.cluster.pods()?;
+        let mut fixture = Fixture::begin(kubectl, |_| {})?;
+        let before = fixture.cluster.pods()?;
 
         let earlier = ledger(kubectl)?;
-        trial.spec.groups.push(("second", 3600));
-        trial.apply()?;
+        fixture.spec.groups.push(("second", 3600));
+        fixture.apply()?;
         let newer = versions::wait_ledger_above(kubectl, versions::version_in(&earlier)?)?;
-        trial.cluster.wait_converged(3)?;
-        let began = Instant::now();
+        fixture.cluster.wait_converged(3)?;
+        let started = Instant::now();
         kubectl.run(&["delete", "configmap", &name()])?;
         let recreated = versions::wait_ledger_above(kubectl, newer)?;
-        trial.cluster.wait_converged(3)?;
-        let lost = began.elapsed();
+        fixture.cluster.wait_converged(3)?;
+        let lost = started.elapsed();
 
         // Without an operator that remembers the last version, only the status and the nodes have it.
         let operator = Operator::stop_all()?;
         restore(kubectl, earlier)?;
-        let began = Instant::now();
+        let started = Instant::now();
         drop(operator);
         versions::wait_ledger_above(kubectl, recreated)?;
-        trial.cluster.wait_converged(3)?;
-        let restored = began.elapsed();
+        fixture.cluster.wait_converged(3)?;
+        let restored = started.elapsed();
         ensure!(
-            before == trial.cluster.pods()?,
+            before == fixture.cluster.pods()?,
             "pods changed: before {before:?}, after {:?}",
-            trial.cluster.pods()?
+            fixture.cluster.pods()?
         );
 
         // Until the last pod is replaced there are two rings, and a Remove reaches only the nodes of one.
-        trial.end_check()?;
-        let began = Instant::now();
+        fixture.end_check()?;
+        let started = Instant::now();
         kubectl.run(&["delete", "cc", NAME, "--cascade=orphan", "--wait=true", "--timeout=60s"])?;
-        trial.apply()?;
-        trial.cluster.wait_all_replaced(&before)?;
-        trial.cluster.wait_converged(3)?;
-        let replaced = began.elapsed();
+        fixture.apply()?;
+        fixture.cluster.wait_all_replaced(&before)?;
+        fixture.cluster.wait_converged(3)?;
+        let replaced = started.elapsed();
         Ok(format!(
             "deleted: converged in {}; restored from an old copy: in {}; its CacheCluster created again while pods ran: in {}; {}",
             format_time(lost),
             format_time(restored),
             format_time(replaced),
-            trial.end("while the ledger was lost")?
+            fixture.end("while the ledger was lost")?
         ))
     });
 }

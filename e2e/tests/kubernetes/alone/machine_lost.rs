@@ -4,15 +4,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, NAME};
+use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::fleet::Fleet;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::load::PodLoad;
-use groupcache_e2e::machines::Machines;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::operator::Operator;
 use groupcache_e2e::scenario::{format_count, format_time};
+use groupcache_e2e::scraper::MetricsScraper;
 use groupcache_e2e::sources::Sources;
-use groupcache_e2e::tally::Tally;
 use groupcache_e2e::undo::Undo;
 use groupcache_e2e::versions::Versions;
 use groupcache_e2e::wait;
@@ -21,7 +21,7 @@ use serde_json::Value;
 
 const LIMIT: Duration = Duration::from_secs(180);
 /// Callers with a deadline of one second, which report their failures second by second.
-const IMPATIENT: [&str; 9] = [
+const SHORT_DEADLINE: [&str; 9] = [
     "--group",
     "unicode",
     "--keys=1000",
@@ -43,25 +43,25 @@ const CLOCK_DIFFERENCE: u64 = 1;
 /// Catches: a client or a node that goes on waiting for a lost machine; an operator that ignores the disruption budget;
 /// nodes that cannot join when their machine is back.
 #[test]
-fn a_machine_is_cut_off_and_another_is_drained() {
+fn one_host_is_partitioned_and_another_is_drained() {
     scenario("machine_lost", |kubectl| -> Result<String> {
-        let machines = Machines::of_the_cluster()?;
-        let sources = Sources::start(&machines)?;
+        let network = ClusterNetwork::from_settings()?;
+        let sources = Sources::start(&network)?;
         let cluster = CacheCluster::create(kubectl, &sources.spec())?;
-        let (few, many) = cluster.machines()?;
+        let (few, many) = cluster.emptiest_and_fullest_host()?;
         Operator::move_off(&few)?;
         let fleet = Fleet::follow(kubectl, 3)?;
         sources.fill(&fleet, 1000)?;
-        let versions = Versions::watch(kubectl, &machines, &fleet)?;
+        let versions = Versions::watch(kubectl, &network, &fleet)?;
         let check = sources.check(&fleet)?;
 
-        let tally = Tally::watch(kubectl, &machines, &fleet)?;
-        let lost = cluster.pods()?.into_iter().filter(|pod| pod.machine == few);
+        let scraper = MetricsScraper::watch(kubectl, &network, &fleet)?;
+        let lost = cluster.pods()?.into_iter().filter(|pod| pod.host == few);
         let entries =
-            |uid: &str| tally.of(uid, "groupcache_cache_entries", &["group=\"unicode\"", "cache=\"main\""]);
+            |uid: &str| scraper.of(uid, "groupcache_cache_entries", &["group=\"unicode\"", "cache=\"main\""]);
         let owned: u64 = lost.map(|pod| entries(&pod.uid)).sum();
         let loads = sources.keys.loads();
-        let cut = cut_off(kubectl, &machines, &cluster, (&few, &many))?;
+        let cut = cut_off(kubectl, &network, &cluster, (&few, &many))?;
         let added = sources.keys.loads() - loads;
         ensure!(
             added as f64 <= owned as f64 * MAX_LOADS_PER_KEY,
@@ -81,21 +81,21 @@ fn a_machine_is_cut_off_and_another_is_drained() {
 /// Disconnects a machine until the ring has changed, and connects it again.
 fn cut_off(
     kubectl: &Kubectl,
-    machines: &Machines,
+    network: &ClusterNetwork,
     cluster: &CacheCluster<'_>,
     (lost, stays): (&str, &str),
 ) -> Result<String> {
-    let load = PodLoad::start_on(kubectl, "impatient", stays, &cluster.address(), &IMPATIENT)?;
+    let load = PodLoad::start_on(kubectl, "impatient", stays, &cluster.address(), &SHORT_DEADLINE)?;
     wait_seconds(&load, 3)?;
-    let (second, began) = (load.seconds(), Instant::now());
-    let link = machines.cut_off(lost)?;
+    let (second, started) = (load.seconds(), Instant::now());
+    let link = network.cut_off(lost)?;
     let active = |cc: &Value| cc["status"]["membership"]["active"] == 2;
     kubectl.wait(("cc", NAME), "two nodes that own keys", LIMIT, active, |cc| cc["status"].to_string())?;
-    let without = began.elapsed();
+    let without = started.elapsed();
     drop(link);
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.wait_converged(3)?;
-    let back = began.elapsed();
+    let back = started.elapsed();
     let report = load.stop()?;
     let late = report.errors_after(second + RECOVERY_SECONDS + CLOCK_DIFFERENCE);
     ensure!(
@@ -111,23 +111,23 @@ fn cut_off(
         format_count(report.gets()),
         report.errors(),
         report.errors() as f64 / report.gets() as f64 * 100.0,
-        report.tries()
+        report.attempts()
     ))
 }
 
 /// Drains a machine as an administrator does. The disruption budget allows one missing node.
 fn drain(kubectl: &Kubectl, cluster: &CacheCluster<'_>, (from, to): (&str, &str)) -> Result<String> {
     let watch = Watch::begin(kubectl, "budget", &["pdb", NAME], "{.status.currentHealthy}")?;
-    let load = PodLoad::start_on(kubectl, "callers", to, &cluster.address(), &IMPATIENT[..7])?;
+    let load = PodLoad::start_on(kubectl, "callers", to, &cluster.address(), &SHORT_DEADLINE[..7])?;
     wait_seconds(&load, 1)?;
-    let moved = cluster.pods()?.into_iter().filter(|pod| pod.machine == from).count();
-    let began = Instant::now();
+    let moved = cluster.pods()?.into_iter().filter(|pod| pod.host == from).count();
+    let started = Instant::now();
     let cordoned =
         Undo::later(format!("{from} is still cordoned"), || kubectl.run(&["uncordon", from]).map(drop));
     let flags = ["--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout=180s"];
     kubectl.run(&[&["drain", from], &flags[..]].concat())?;
     cluster.wait_converged(3)?;
-    let took = began.elapsed();
+    let took = started.elapsed();
     drop(cordoned);
     let report = load.stop()?;
     report.ensure_no_errors("while a machine was drained")?;

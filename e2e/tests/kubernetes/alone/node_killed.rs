@@ -19,7 +19,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 /// Catches: a snapshot that is not written to disk before it is in force, or not read at the start; peers that do not
 /// notice the new process under the old name; a Get that fails with its owner.
 #[test]
-fn a_killed_node_is_back_with_the_membership_that_it_kept() {
+fn a_killed_node_restarts_with_its_stored_membership() {
     scenario("node_killed", |kubectl| -> Result<String> {
         let loader = PodLoader::deploy(kubectl)?;
         let cluster = CacheCluster::create(kubectl, &ClusterSpec::three_nodes(loader.target()))?;
@@ -28,7 +28,7 @@ fn a_killed_node_is_back_with_the_membership_that_it_kept() {
         let victim = cluster.pods()?.swap_remove(1);
         let operator = Operator::stop_all()?;
 
-        let began = Instant::now();
+        let started = Instant::now();
         kill(&victim)?;
         wait::until(&format!("{} to be ready again", victim.name), LIMIT, || {
             let pods = cluster.pods()?;
@@ -37,7 +37,7 @@ fn a_killed_node_is_back_with_the_membership_that_it_kept() {
             ensure!(back, "{pods:?}");
             Ok(())
         })?;
-        let took = began.elapsed();
+        let took = started.elapsed();
         let report = load.stop()?;
         drop(operator);
         cluster.wait_converged(3)?;

@@ -4,11 +4,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use groupcache_e2e::fixture::Fixture;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::operator::Operator;
 use groupcache_e2e::scenario::{format_count, format_time};
-use groupcache_e2e::trial::Trial;
 use groupcache_e2e::wait;
 use groupcache_e2e::wrong_flag;
 
@@ -20,11 +20,11 @@ const LIMIT: Duration = Duration::from_secs(180);
 /// peers that go on calling the address of the old pod; a Remove that fails because of a new pod that is no member yet;
 /// a chart that stops an operator before the next one is ready.
 #[test]
-fn no_get_fails_while_operators_cannot_start_or_are_away() {
+fn no_get_fails_while_operators_cannot_start_or_are_down() {
     scenario("operator_down", |kubectl| -> Result<String> {
-        let mut trial = Trial::begin(kubectl, |_| {})?;
-        let applied = apply_beside_a_wrong_flag(&mut trial)?;
-        let cluster = &trial.cluster;
+        let mut fixture = Fixture::begin(kubectl, |_| {})?;
+        let applied = apply_during_broken_rollout(&mut fixture)?;
+        let cluster = &fixture.cluster;
         let old = cluster.pods()?.swap_remove(1);
 
         let operator = Operator::stop_all()?;
@@ -33,20 +33,20 @@ fn no_get_fails_while_operators_cannot_start_or_are_away() {
             "{} operator was stopped; the scenario needs several",
             operator.replicas()
         );
-        let began = Instant::now();
+        let started = Instant::now();
         kubectl.run(&["delete", "pod", &old.name, "--wait=false"])?;
         let new = cluster.wait_replaced(&old)?;
-        let replaced = began.elapsed();
+        let replaced = started.elapsed();
         check_get(kubectl, &new.name)?;
-        let removes = trial.removes()?;
-        thread::sleep(DURATION.saturating_sub(began.elapsed()));
-        let removes = trial.removes()? - removes;
+        let removes = fixture.removes()?;
+        thread::sleep(DURATION.saturating_sub(started.elapsed()));
+        let removes = fixture.removes()? - removes;
         ensure!(removes > 0, "no Remove succeeded once the pod was replaced");
         let replicas = operator.replicas();
         drop(operator);
-        let began = Instant::now();
+        let started = Instant::now();
         cluster.wait_converged(3)?;
-        let back = began.elapsed();
+        let back = started.elapsed();
 
         Ok(format!(
             "an operator with a wrong flag replaced no running one, and a change took {} meanwhile; 60 s without any of {replicas} operators: a pod deleted meanwhile \
@@ -55,21 +55,21 @@ fn no_get_fails_while_operators_cannot_start_or_are_away() {
             format_time(replaced),
             format_count(removes),
             format_time(back),
-            trial.end("while no operator was running")?
+            fixture.end("while no operator was running")?
         ))
     });
 }
 
 /// Rolls out operators with a wrong flag while the old ones go on; returns how long a change of the cluster took
 /// meanwhile.
-fn apply_beside_a_wrong_flag(trial: &mut Trial<'_>) -> Result<Duration> {
+fn apply_during_broken_rollout(fixture: &mut Fixture<'_>) -> Result<Duration> {
     let _wrong_flag = wrong_flag::begin()?;
-    trial.spec.groups = vec![("unicode", 1800)];
-    let began = Instant::now();
-    trial.apply()?;
-    trial.cluster.wait_converged(3)?;
-    trial.cluster.wait_condition("ConfigurationApplied", "True", "Applied")?;
-    Ok(began.elapsed())
+    fixture.spec.groups = vec![("unicode", 1800)];
+    let started = Instant::now();
+    fixture.apply()?;
+    fixture.cluster.wait_converged(3)?;
+    fixture.cluster.wait_condition("ConfigurationApplied", "True", "Applied")?;
+    Ok(started.elapsed())
 }
 
 /// Sends a Get to the new pod itself, not to its Service.
@@ -79,8 +79,8 @@ fn check_get(kubectl: &Kubectl, pod: &str) -> Result<()> {
         kubectl.namespace()
     );
     wait::until(&format!("an answer of {pod}"), LIMIT, || {
-        let answer = kubectl.raw(&path)?;
-        ensure!(answer == "0", "it answered {answer:?}");
+        let response = kubectl.raw(&path)?;
+        ensure!(response == "0", "it answered {response:?}");
         Ok(())
     })
 }

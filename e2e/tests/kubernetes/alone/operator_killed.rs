@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, NAME, Pod, condition};
+use groupcache_e2e::fixture::Fixture;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::operator::Operator;
 use groupcache_e2e::scenario::format_time;
 use groupcache_e2e::settings;
-use groupcache_e2e::trial::Trial;
 use groupcache_e2e::versions::{self, Version};
 use groupcache_e2e::wait;
 use groupcache_e2e::watch::Watch;
@@ -28,8 +28,8 @@ const LIMIT: Duration = Duration::from_secs(120);
 fn a_rollout_continues_after_its_operator_was_killed() {
     scenario("operator_killed", |kubectl| -> Result<String> {
         // Every change of the ring takes about one staleness bound.
-        let trial = Trial::begin(kubectl, |spec| spec.bound_seconds = 2)?;
-        let cluster = &trial.cluster;
+        let fixture = Fixture::begin(kubectl, |spec| spec.bound_seconds = 2)?;
+        let cluster = &fixture.cluster;
         let before = cluster.pods()?;
 
         let ready = Watch::begin(kubectl, "ready", &["statefulset", NAME], "{.status.readyReplicas}")?;
@@ -56,7 +56,7 @@ fn a_rollout_continues_after_its_operator_was_killed() {
         Ok(format!(
             "killed {description}: the rest of the rollout converged in {}; {}",
             format_time(took),
-            trial.end("while the operator was killed in a rollout")?
+            fixture.end("while the operator was killed in a rollout")?
         ))
     });
 }

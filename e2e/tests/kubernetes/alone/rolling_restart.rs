@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME};
-use groupcache_e2e::causes::Causes;
 use groupcache_e2e::checker::Check;
+use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::fleet::Fleet;
 use groupcache_e2e::load::PodLoad;
-use groupcache_e2e::machines::Machines;
+use groupcache_e2e::load_causes::LoadCauses;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scenario::{format_count, format_time};
+use groupcache_e2e::scraper::MetricsScraper;
 use groupcache_e2e::settings;
 use groupcache_e2e::sources::Sources;
-use groupcache_e2e::tally::Tally;
 use groupcache_e2e::versions::Versions;
 use groupcache_e2e::wait;
 use groupcache_e2e::watch::Watch;
@@ -37,35 +37,36 @@ const VALUE_BYTES: usize = 40;
 #[test]
 fn a_rolling_restart_fails_no_get_and_adds_few_loads() {
     scenario("rolling_restart", |kubectl| -> Result<String> {
-        let machines = Machines::of_the_cluster()?;
-        let sources = Sources::start(&machines)?;
+        let network = ClusterNetwork::from_settings()?;
+        let sources = Sources::start(&network)?;
         let spec = ClusterSpec { replicas: NODES, drain_seconds: 10, ..sources.spec() };
         let custom = settings::number("KEYS");
-        let (keys, spec) = (custom.unwrap_or(KEYS), if custom.is_some() { with_room(spec) } else { spec });
+        let (keys, spec) =
+            (custom.unwrap_or(KEYS), if custom.is_some() { with_more_memory(spec) } else { spec });
         let cluster = CacheCluster::create(kubectl, &spec)?;
         let before = cluster.pods()?;
         let fleet = Fleet::follow(kubectl, before.len())?;
-        let began = Instant::now();
+        let started = Instant::now();
         if custom.is_some() {
             sources.fill_in_batches(&fleet, keys, VALUE_BYTES)?;
         } else {
             sources.fill(&fleet, usize::try_from(keys)?)?;
         }
-        let filled = began.elapsed();
-        let versions = Versions::watch(kubectl, &machines, &fleet)?;
+        let filled = started.elapsed();
+        let versions = Versions::watch(kubectl, &network, &fleet)?;
         let line = custom.map_or_else(|| LOAD.to_owned(), once_a_minute);
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &split(&line))?;
         let check = start_check(&sources, &fleet, custom.is_some())?;
-        let tally = Tally::watch(kubectl, &machines, &fleet)?;
-        let causes_before = Causes::of(&tally);
+        let scraper = MetricsScraper::watch(kubectl, &network, &fleet)?;
+        let causes_before = LoadCauses::of(&scraper);
         let loads = sources.keys.loads();
 
         let ready = Watch::begin(kubectl, "ready", &["statefulset", NAME], "{.status.readyReplicas}")?;
-        let began = Instant::now();
+        let started = Instant::now();
         kubectl.run(&["annotate", "cc", NAME, "groupcache.dev/restartedAt=now"])?;
         cluster.wait_all_replaced(&before)?;
         cluster.wait_converged(NODES)?;
-        let took = began.elapsed();
+        let took = started.elapsed();
         let added = sources.keys.loads() - loads;
         let (report, verdict) = (load.stop()?, check.end());
         verdict.ensure_none_stale()?;
@@ -74,10 +75,10 @@ fn a_rolling_restart_fails_no_get_and_adds_few_loads() {
             least == Some(MIN_READY),
             "one node may be missing at a time, and {MIN_READY} must be ready; the fewest were {least:?}"
         );
-        let (causes, rate) = (Causes::of(&tally), report.per_second());
+        let (causes, rate) = (LoadCauses::of(&scraper), report.per_second());
         // Each node's keys move to the others when it leaves, and back when it returns.
-        let handed_over = causes.taken_over_since(&causes_before) as f64 / (2 * keys) as f64;
-        let share = added as f64 / keys as f64;
+        let handed_off = causes.handed_off_since(&causes_before) as f64 / (2 * keys) as f64;
+        let fraction = added as f64 / keys as f64;
         let line = format!(
             "{NODES} nodes in {}, filled in {}: {}, {} keys/s, {:.1} reads of a key a minute; {} loads added for {} warm keys, {:.1} % ({:.1} % of \
              what changed its owner was handed over; {}); {}; {}",
@@ -88,14 +89,18 @@ fn a_rolling_restart_fails_no_get_and_adds_few_loads() {
             rate * 60.0 / keys as f64,
             format_count(added),
             format_count(keys),
-            share * 100.0,
-            handed_over * 100.0,
+            fraction * 100.0,
+            handed_off * 100.0,
             causes.summary_since(&causes_before),
             versions.end()?,
             verdict.summary()
         );
         report.ensure_no_errors(&format!("during a rolling restart: {line}"))?;
-        ensure!(share <= MAX_ADDED, "more than {:.0} % of the keys were loaded: {line}", MAX_ADDED * 100.0);
+        ensure!(
+            fraction <= MAX_ADDED,
+            "more than {:.0} % of the keys were loaded: {line}",
+            MAX_ADDED * 100.0
+        );
         Ok(line)
     });
 }
@@ -112,7 +117,7 @@ fn start_check(sources: &Sources, fleet: &Fleet, many: bool) -> Result<Check> {
 
 /// A spec with room for all keys, and for as many again that a node takes over while another one restarts. The time to
 /// take them over is the default, and the processor request fits the work with so many keys.
-fn with_room(spec: ClusterSpec) -> ClusterSpec {
+fn with_more_memory(spec: ClusterSpec) -> ClusterSpec {
     ClusterSpec { memory: "1Gi", max_bytes: "320Mi", cpu: "300m", drain_seconds: 35, ..spec }
 }
 

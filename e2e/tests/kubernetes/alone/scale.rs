@@ -4,15 +4,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME, Pod};
-use groupcache_e2e::causes::Causes;
+use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::fleet::Fleet;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::load::PodLoad;
-use groupcache_e2e::machines::Machines;
+use groupcache_e2e::load_causes::LoadCauses;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scenario::{format_count, format_time};
+use groupcache_e2e::scraper::MetricsScraper;
 use groupcache_e2e::sources::Sources;
-use groupcache_e2e::tally::Tally;
 use groupcache_e2e::versions::Versions;
 use groupcache_e2e::wait;
 
@@ -43,22 +43,22 @@ const LIMIT: Duration = Duration::from_secs(120);
 #[test]
 fn a_cluster_grows_and_shrinks_under_load() {
     scenario("scale", |kubectl| -> Result<String> {
-        let machines = Machines::of_the_cluster()?;
-        let sources = Sources::start(&machines)?;
+        let network = ClusterNetwork::from_settings()?;
+        let sources = Sources::start(&network)?;
         let spec = ClusterSpec { drain_seconds: 10, ..sources.spec() };
         let cluster = CacheCluster::create(kubectl, &spec)?;
         let first = cluster.pods()?;
         let fleet = Fleet::follow(kubectl, first.len())?;
         sources.fill(&fleet, KEYS)?;
-        let versions = Versions::watch(kubectl, &machines, &fleet)?;
-        let tally = Tally::watch(kubectl, &machines, &fleet)?;
+        let versions = Versions::watch(kubectl, &network, &fleet)?;
+        let scraper = MetricsScraper::watch(kubectl, &network, &fleet)?;
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &LOAD)?;
         let check = sources.check(&fleet)?;
 
-        let (up, more) = scale_to(kubectl, &cluster, (&sources, &tally), MANY)?;
+        let (up, more) = scale_to(kubectl, &cluster, (&sources, &scraper), MANY)?;
         let new: Vec<Pod> = cluster.pods()?.into_iter().filter(|pod| !first.contains(pod)).collect();
-        let (shared, least) = wait_for_shares(&cluster, &tally, &new, up)?;
-        let (down, less) = scale_to(kubectl, &cluster, (&sources, &tally), FEW)?;
+        let (shared, least) = wait_for_shares(&cluster, &scraper, &new, up)?;
+        let (down, less) = scale_to(kubectl, &cluster, (&sources, &scraper), FEW)?;
 
         let (report, verdict) = (load.stop()?, check.end());
         report.ensure_no_errors("while the cluster grew and shrank")?;
@@ -82,10 +82,10 @@ fn a_cluster_grows_and_shrinks_under_load() {
 fn scale_to(
     kubectl: &Kubectl,
     cluster: &CacheCluster<'_>,
-    (sources, tally): (&Sources, &Tally),
+    (sources, scraper): (&Sources, &MetricsScraper),
     nodes: u32,
 ) -> Result<(Duration, String)> {
-    let (began, loads, causes_before) = (Instant::now(), sources.keys.loads(), Causes::of(tally));
+    let (started, loads, causes_before) = (Instant::now(), sources.keys.loads(), LoadCauses::of(scraper));
     kubectl.run(&["scale", &format!("cc/{NAME}"), &format!("--replicas={nodes}")])?;
     cluster.wait_converged(nodes)?;
     // Leaving pods go on serving while they drain. That time counts, too.
@@ -94,32 +94,33 @@ fn scale_to(
         ensure!(pods == nodes as usize, "{pods} pods");
         Ok(())
     })?;
-    let (took, added) = (began.elapsed(), sources.keys.loads() - loads);
-    let (share, causes) = (added as f64 / KEYS as f64, Causes::of(tally).summary_since(&causes_before));
+    let (took, added) = (started.elapsed(), sources.keys.loads() - loads);
+    let (fraction, causes) =
+        (added as f64 / KEYS as f64, LoadCauses::of(scraper).summary_since(&causes_before));
     let line = format!(
         "{} loads added for {KEYS} warm keys, {:.1} % ({causes})",
         format_count(added),
-        share * 100.0
+        fraction * 100.0
     );
-    ensure!(share <= MAX_ADDED, "{nodes} nodes: {line}; at most {:.0} % may be", MAX_ADDED * 100.0);
+    ensure!(fraction <= MAX_ADDED, "{nodes} nodes: {line}; at most {:.0} % may be", MAX_ADDED * 100.0);
     Ok((took, line))
 }
 
 /// Waits until every new node gets its share of the Gets; returns the time and the smallest share.
 fn wait_for_shares(
     cluster: &CacheCluster<'_>,
-    tally: &Tally,
+    scraper: &MetricsScraper,
     new: &[Pod],
     before: Duration,
 ) -> Result<(Duration, f64)> {
     let all = cluster.pods()?;
     let client_gets = |pod: &Pod| {
-        let of = |name| tally.of(&pod.uid, name, &[GROUP]);
+        let of = |name| scraper.of(&pod.uid, name, &[GROUP]);
         of("groupcache_gets_total") - of("groupcache_peer_gets_total")
     };
     let count = || -> Vec<u64> { all.iter().map(client_gets).collect() };
-    let began = Instant::now();
-    let mut window = (began, count());
+    let started = Instant::now();
+    let mut window = (started, count());
     wait::until("new nodes to get their share of the Gets", SHARE_LIMIT, || {
         ensure!(window.0.elapsed() >= WINDOW, "still counting");
         let now = count();
@@ -129,6 +130,6 @@ fn wait_for_shares(
         let shares = all.iter().zip(&got).filter(|(pod, _)| new.contains(pod)).map(|(_, got)| got / part);
         let least = shares.fold(f64::INFINITY, f64::min);
         ensure!(least >= MIN_SHARE, "the pods {all:?} got {got:?} Gets");
-        Ok((before + began.elapsed(), least))
+        Ok((before + started.elapsed(), least))
     })
 }

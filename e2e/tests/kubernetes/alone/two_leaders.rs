@@ -9,13 +9,13 @@ use groupcache_e2e::audit::{self, Write};
 use groupcache_e2e::cachecluster::NAME;
 use groupcache_e2e::child_process::ChildProcess;
 use groupcache_e2e::delayed_write::DelayedWrite;
+use groupcache_e2e::fixture::Fixture;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::operator::Operator;
 use groupcache_e2e::program;
 use groupcache_e2e::scenario::format_time;
 use groupcache_e2e::stopped;
-use groupcache_e2e::trial::Trial;
 use groupcache_e2e::versions::{self, Version};
 use groupcache_e2e::wait;
 use groupcache_e2e::watch::Watch;
@@ -40,41 +40,41 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Catches: an operator that writes the ledger without having read its state, continues from a version that it
 /// remembers, or goes on without the Lease; a node that adopts an older membership.
 #[test]
-fn a_late_write_of_a_former_leader_is_refused() {
+fn a_late_write_of_a_former_leader_is_rejected() {
     scenario("two_leaders", |kubectl| -> Result<String> {
-        let mut trial = Trial::begin(kubectl, |spec| {
+        let mut fixture = Fixture::begin(kubectl, |spec| {
             spec.max_bytes = "4Mi";
             spec.groups.extend(FILLERS.map(|name| (name, 3600)));
         })?;
         let ledger =
             Watch::begin(kubectl, "ledger", &["configmap", &format!("{NAME}-ledger")], "{.data.version}")?;
         let former = Operator::leader()?;
-        let ((machine, address), restarts) = (Operator::location(&former)?, Operator::restarts(&former)?);
+        let ((host, address), restarts) = (Operator::location(&former)?, Operator::restarts(&former)?);
         let (process, log) = (format!("POD_NAME={former}"), Operator::follow_log(&former)?);
         wait_idle(kubectl, address)?;
-        let delayed_write = DelayedWrite::large_requests(&trial.machines, &machine, address)?;
-        change(&mut trial)?;
+        let delayed_write = DelayedWrite::large_requests(&fixture.network, &host, address)?;
+        change(&mut fixture)?;
         let bytes = delayed_write.wait(&process)?;
         let stopped = stopped::container(&process)?;
-        let began = Instant::now();
+        let started = Instant::now();
         let before = versions::ledger_version(kubectl)?;
         let successor = Operator::wait_successor(&former)?;
-        let taken_over = began.elapsed();
+        let taken_over = started.elapsed();
         versions::wait_ledger_above(kubectl, before)?;
         // The successor is still writing, and the liveness probe has not killed the stopped operator yet.
-        let old = trial.cluster.pods()?.swap_remove(1);
+        let old = fixture.cluster.pods()?.swap_remove(1);
         kubectl.run(&["delete", "pod", &old.name, "--wait=false"])?;
-        let moment = moment("now")?;
+        let timestamp = timestamp("now")?;
         drop(delayed_write);
-        wait_late_write(address, &moment)?;
-        let arrived = began.elapsed();
-        change(&mut trial)?;
+        wait_late_write(address, &timestamp)?;
+        let arrived = started.elapsed();
+        change(&mut fixture)?;
         drop(stopped);
         let noticed = wait_ended((&former, restarts), &log, &successor)?;
-        trial.cluster.wait_replaced(&old)?;
-        trial.spec.groups.push(("second", 3600));
-        trial.apply()?;
-        trial.cluster.wait_converged(3)?;
+        fixture.cluster.wait_replaced(&old)?;
+        fixture.spec.groups.push(("second", 3600));
+        fixture.apply()?;
+        fixture.cluster.wait_converged(3)?;
 
         Ok(format!(
             "the leader stopped with {bytes} bytes of the ledger under way: another one after {}, the bytes arrived after {}; it went on and ended \
@@ -82,9 +82,9 @@ fn a_late_write_of_a_former_leader_is_refused() {
             format_time(taken_over),
             format_time(arrived),
             format_time(noticed),
-            late_writes(address, &moment)?,
+            late_writes(address, &timestamp)?,
             check_versions(&ledger)?,
-            trial.end("while two operators acted as the leader")?
+            fixture.end("while two operators acted as the leader")?
         ))
     });
 }
@@ -93,7 +93,7 @@ fn a_late_write_of_a_former_leader_is_refused() {
 fn wait_idle(kubectl: &Kubectl, address: IpAddr) -> Result<()> {
     wait::until("a leader that has nothing to write", LIMIT, || {
         let clusters = kubectl.run(&["get", "cc", "--all-namespaces", "--output", "name"])?.lines().count();
-        let writes = audit::writes_since(&address.to_string(), &moment(IDLE_TIME)?)?;
+        let writes = audit::writes_since(&address.to_string(), &timestamp(IDLE_TIME)?)?;
         let quiet = clusters == 1 && writes.is_empty();
         ensure!(quiet, "{clusters} clusters, {writes:?}");
         Ok(())
@@ -101,39 +101,39 @@ fn wait_idle(kubectl: &Kubectl, address: IpAddr) -> Result<()> {
 }
 
 /// Changes a group's ttl, which changes only the ledger.
-fn change(trial: &mut Trial<'_>) -> Result<()> {
-    trial.spec.groups[0].1 += 1;
-    trial.apply()
+fn change(fixture: &mut Fixture<'_>) -> Result<()> {
+    fixture.spec.groups[0].1 += 1;
+    fixture.apply()
 }
 
 /// Waits until the former leader has ended because it lost the Lease; returns how long that took.
 fn wait_ended((former, restarts): (&str, u64), log: &ChildProcess, successor: &str) -> Result<Duration> {
-    let began = Instant::now();
+    let started = Instant::now();
     Operator::wait_restarted(former, restarts)?;
-    let (noticed, log) = (began.elapsed(), log.log_text());
+    let (noticed, log) = (started.elapsed(), log.log_text());
     ensure!(log.contains("no longer leads"), "{former} did not end because it lost the Lease: {log}");
     ensure!(Operator::leader()? == successor, "{successor} led and does not any more");
     Ok(noticed)
 }
 
 /// A time for `date`, in the format of the audit log.
-fn moment(when: &str) -> Result<String> {
+fn timestamp(when: &str) -> Result<String> {
     let format = "+%Y-%m-%dT%H:%M:%S.%6NZ";
     let output = program::output(Command::new("date").args(["--utc", "--date", when, format]), None)?;
     Ok(output.trim().to_owned())
 }
 
 /// The writes of the ledger from this address after a moment.
-fn ledger_writes(address: IpAddr, moment: &str) -> Result<(Vec<Write>, usize)> {
-    let writes = audit::writes_since(&address.to_string(), moment)?;
+fn ledger_writes(address: IpAddr, timestamp: &str) -> Result<(Vec<Write>, usize)> {
+    let writes = audit::writes_since(&address.to_string(), timestamp)?;
     let all = writes.len();
     Ok((writes.into_iter().filter(|write| write.name == format!("{NAME}-ledger")).collect(), all))
 }
 
 /// Waits until the API server has answered the stopped operator's write of the ledger.
-fn wait_late_write(address: IpAddr, moment: &str) -> Result<()> {
+fn wait_late_write(address: IpAddr, timestamp: &str) -> Result<()> {
     wait::until("the late write of the ledger", LIMIT, || {
-        let (ledger_writes, all) = ledger_writes(address, moment)?;
+        let (ledger_writes, all) = ledger_writes(address, timestamp)?;
         ensure!(!ledger_writes.is_empty(), "{all} other writes");
         Ok(())
     })
@@ -141,12 +141,12 @@ fn wait_late_write(address: IpAddr, moment: &str) -> Result<()> {
 
 /// A summary of the former leader's late writes. At least one must be of the ledger, and none of the ledger may have
 /// succeeded.
-fn late_writes(address: IpAddr, moment: &str) -> Result<String> {
-    let (ledger_writes, all) = ledger_writes(address, moment)?;
+fn late_writes(address: IpAddr, timestamp: &str) -> Result<String> {
+    let (ledger_writes, all) = ledger_writes(address, timestamp)?;
     let taken = ledger_writes.iter().find(|write| write.code < 300);
     ensure!(taken.is_none(), "a write of the ledger by the former leader succeeded: {ledger_writes:?}");
-    let refused = ledger_writes.iter().filter(|write| write.code == 409).count();
-    ensure!(refused > 0, "no late write of the ledger was refused with a conflict: {ledger_writes:?}");
+    let rejected = ledger_writes.iter().filter(|write| write.code == 409).count();
+    ensure!(rejected > 0, "no late write of the ledger was refused with a conflict: {ledger_writes:?}");
     Ok(format!(
         "{all} of its writes came late, {} of them of the ledger (answered {:?})",
         ledger_writes.len(),

@@ -7,11 +7,11 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME};
 use groupcache_e2e::checker::Check;
+use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::entries::Entries;
 use groupcache_e2e::fleet::Fleet;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::load::{self, PodLoad};
-use groupcache_e2e::machines::Machines;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::release::Release;
 use groupcache_e2e::scenario::format_time;
@@ -32,8 +32,8 @@ const KEY_VALUE_GROUPS: [&str; 2] = ["sessions", "flags"];
 #[test]
 fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() {
     scenario("upgraded", |kubectl| -> Result<String> {
-        let machines = Machines::of_the_cluster()?;
-        let sources = Sources::start(&machines)?;
+        let network = ClusterNetwork::from_settings()?;
+        let sources = Sources::start(&network)?;
         let previous = Release::previous()?;
         let _release = Undo::later("this release was not reinstalled", || Release::current()?.install());
         Release::uninstall(kubectl)?;
@@ -45,23 +45,23 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         let fleet = Fleet::follow(kubectl, 3)?;
         sources.fill(&fleet, 1000)?;
         let (nodes, mut entries) = (fleet.data(), Entries::of_groups(&KEY_VALUE_GROUPS));
-        machines.run_inside(|| entries.write_batch(&nodes))?;
-        let versions = Versions::watch(kubectl, &machines, &fleet)?;
+        network.run_inside(|| entries.write_batch(&nodes))?;
+        let versions = Versions::watch(kubectl, &network, &fleet)?;
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &load::FEW_CALLERS)?;
         let checks = [sources.check(&fleet)?, sources.check_group(&fleet, "replicated-counters")?];
 
         // Returns how long it took until all nodes ran the other release and the ring had converged.
         let mut change_release = |change: fn() -> Result<()>, when: &str| -> Result<String> {
-            let (before, began) = (cluster.pods()?, Instant::now());
+            let (before, started) = (cluster.pods()?, Instant::now());
             change()?;
             // A rollout begins with the highest ordinal.
             for pod in before.iter().rev() {
                 cluster.wait_replaced(pod)?;
-                machines.run_inside(|| entries.write_batch(&nodes))?;
+                network.run_inside(|| entries.write_batch(&nodes))?;
             }
             cluster.wait_converged(3)?;
-            let took = began.elapsed();
-            machines.run_inside(|| entries.ensure_readable(&nodes, when))?;
+            let took = started.elapsed();
+            network.run_inside(|| entries.ensure_readable(&nodes, when))?;
             Ok(format_time(took))
         };
         let upgrade = change_release(|| Release::current()?.install(), "after the upgrade")?;

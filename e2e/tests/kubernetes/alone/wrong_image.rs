@@ -23,7 +23,7 @@ const PODS: &str = "app.kubernetes.io/name=groupcache";
 /// Catches: clusters that all try an image that does not run; a new operator, or a pod that is replaced for another
 /// reason, that spreads it.
 #[test]
-fn an_image_that_does_not_run_costs_one_node_of_one_cluster() {
+fn a_broken_image_affects_one_node_of_the_canary_cluster() {
     scenario("wrong_image", |kubectl| -> Result<String> {
         let spec = ClusterSpec {
             replicas: 2,
@@ -44,8 +44,8 @@ fn an_image_that_does_not_run_costs_one_node_of_one_cluster() {
         // No registry listens there, so the pull fails at once.
         Release::current()?.with_node_image("127.0.0.1:1/none:0").install()?;
         wait::until("a cluster with the wrong image", LIMIT, || {
-            let faults = degraded(kubectl)?;
-            ensure!(faults == ["ImagePullFailed"], "{faults:?}");
+            let reasons = degraded(kubectl)?;
+            ensure!(reasons == ["ImagePullFailed"], "{reasons:?}");
             Ok(())
         })?;
         let waiting = wait::until("the others to wait", LIMIT, || {
@@ -65,13 +65,13 @@ fn an_image_that_does_not_run_costs_one_node_of_one_cluster() {
             Ok(())
         })?;
 
-        let began = Instant::now();
+        let started = Instant::now();
         Release::current()?.install()?;
         wait_ready(kubectl)?;
         Ok(format!(
             "one of {} nodes lost; all ready {} after the correction",
             2 * CLUSTERS,
-            format_time(began.elapsed())
+            format_time(started.elapsed())
         ))
     });
 }
@@ -86,9 +86,9 @@ fn clusters(kubectl: &Kubectl) -> Result<Vec<Value>> {
 
 /// The reasons of the clusters that are degraded.
 fn degraded(kubectl: &Kubectl) -> Result<Vec<String>> {
-    let faults = clusters(kubectl)?.into_iter().map(|cluster| condition(&cluster, "Degraded"));
-    let faults = faults.filter(|fault| fault["status"] == "True");
-    Ok(faults.map(|fault| fault["reason"].as_str().unwrap_or_default().to_owned()).collect())
+    let reasons = clusters(kubectl)?.into_iter().map(|cluster| condition(&cluster, "Degraded"));
+    let reasons = reasons.filter(|degraded| degraded["status"] == "True");
+    Ok(reasons.map(|degraded| degraded["reason"].as_str().unwrap_or_default().to_owned()).collect())
 }
 
 /// The names of the clusters that wait for another one.

@@ -23,7 +23,7 @@ const GARBAGE: [&[u8]; 5] = [
 /// Catches: a key whose length is not checked; an unknown group that is answered like a missing key; a panic on a
 /// connection that ends the process.
 #[test]
-fn invalid_requests_get_the_documented_answers_and_the_node_runs_on() {
+fn invalid_requests_get_the_documented_errors_and_crash_no_node() {
     scenario("bad_input", |kubectl| -> Result<String> {
         let loader = PodLoader::deploy(kubectl)?;
         let cluster = CacheCluster::create(kubectl, &ClusterSpec::three_nodes(loader.target()))?;
@@ -39,17 +39,17 @@ fn invalid_requests_get_the_documented_answers_and_the_node_runs_on() {
             ("/v1/groups/none/keys/a", 400, "unknown-group"),
             ("/v1/groups/unicode/keys/none", 404, ""),
         ] {
-            let answer = http::send("GET", data.address, target)?;
+            let response = http::send("GET", data.address, target)?;
             ensure!(
-                answer.status == status,
+                response.status == status,
                 "GET {target:.60}: {} instead of {status}: {}",
-                answer.status,
-                answer.body
+                response.status,
+                response.body
             );
             ensure!(
-                answer.body.contains(expected),
+                response.body.contains(expected),
                 "GET {target:.60}: {:?} does not say {expected:?}",
-                answer.body
+                response.body
             );
         }
         let address = data.address.to_string();
@@ -78,8 +78,8 @@ fn invalid_requests_get_the_documented_answers_and_the_node_runs_on() {
             }
         }
         let data = PortForward::open(kubectl, &pod, 8080)?;
-        let answer = http::send("GET", data.address, "/v1/groups/unicode/keys/U+1F980")?;
-        ensure!(answer.body == "CRAB", "after the garbage: {answer:?}");
+        let response = http::send("GET", data.address, "/v1/groups/unicode/keys/U+1F980")?;
+        ensure!(response.body == "CRAB", "after the garbage: {response:?}");
         let after = cluster.pods()?;
         ensure!(before == after, "pods changed: before {before:?}, after {after:?}");
         Ok(format!(

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec};
+use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::fleet::Fleet;
 use groupcache_e2e::http;
 use groupcache_e2e::load::{self, PodLoad};
 use groupcache_e2e::loader::PodLoader;
-use groupcache_e2e::machines::Machines;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scenario::format_time;
 use groupcache_e2e::settings;
@@ -39,10 +39,10 @@ const LOAD: [&str; 11] = [
 /// corrected; a status without the cause; nodes that drop cached values when the loader fails; a Remove that ignores
 /// the missing node.
 #[test]
-fn a_spec_that_cannot_run_costs_one_node_at_most_and_no_get() {
+fn a_broken_spec_stops_at_most_one_node_and_fails_no_get() {
     scenario("broken_spec", |kubectl| -> Result<String> {
         let loader = PodLoader::deploy(kubectl)?;
-        let sources = Sources::start(&Machines::of_the_cluster()?)?;
+        let sources = Sources::start(&ClusterNetwork::from_settings()?)?;
         let good = ClusterSpec { loader: loader.target(), bound_seconds: 2, ..sources.spec() };
         let cluster = CacheCluster::create(kubectl, &good)?;
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &LOAD)?;
@@ -106,10 +106,10 @@ fn break_and_correct(
     let untouched: Vec<_> = before.iter().filter(|pod| during.contains(pod)).cloned().collect();
     ensure!(untouched.len() + 1 == before.len(), "{reason}: before {before:?}, during {during:?}");
 
-    let began = Instant::now();
+    let started = Instant::now();
     cluster.apply(good)?;
     cluster.wait_converged(good.replicas)?;
-    let took = began.elapsed();
+    let took = started.elapsed();
     cluster.wait_condition("Degraded", "False", "AsExpected")?;
     let after = cluster.pods()?;
     ensure!(untouched.iter().all(|pod| after.contains(pod)), "{reason}: before {before:?}, after {after:?}");
@@ -126,10 +126,10 @@ fn check_missing_loader(
     /// A key that the load does not use.
     const COLD: &str = "/v1/groups/unicode/keys/U+1F980";
     let before = cluster.pods()?;
-    let machines = Machines::of_the_cluster()?;
+    let network = ClusterNetwork::from_settings()?;
     let ask = || {
         let node = fleet.data()[0].now();
-        machines.run_inside(|| http::get_within(node, COLD, LIMIT))
+        network.run_inside(|| http::get_within(node, COLD, LIMIT))
     };
     cluster.apply(missing_loader)?;
     // The nodes have the new configuration, but have not called the loader yet.
@@ -137,16 +137,16 @@ fn check_missing_loader(
     cluster.wait_condition("ConfigurationApplied", "True", "Applied")?;
     cluster.wait_condition("Degraded", "False", "AsExpected")?;
     wait::until("a cold key to fail", LIMIT, || {
-        let answer = ask()?;
-        let failed = answer.status >= 500 && answer.body.contains("names");
-        ensure!(failed, "{answer:?}");
+        let response = ask()?;
+        let failed = response.status >= 500 && response.body.contains("names");
+        ensure!(failed, "{response:?}");
         Ok(())
     })?;
     cluster.wait_condition("LoadersReachable", "False", "Failing")?;
     cluster.apply(good)?;
     wait::until("the cold key to be loaded", LIMIT, || {
-        let answer = ask()?;
-        ensure!(answer.body == "CRAB", "{answer:?}");
+        let response = ask()?;
+        ensure!(response.body == "CRAB", "{response:?}");
         Ok(())
     })?;
     cluster.wait_converged(good.replicas)?;

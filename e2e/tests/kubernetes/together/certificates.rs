@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, NAME, Pod, condition};
+use groupcache_e2e::fixture::Fixture;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scenario::format_time;
-use groupcache_e2e::trial::Trial;
 use groupcache_e2e::wait;
 use serde_json::{Value, json};
 
@@ -21,16 +21,16 @@ const EXPIRY_METRIC: &str = "groupcache_certificate_expiry_timestamp_seconds";
 #[test]
 fn the_cluster_ports_certificates_are_replaced_under_load() {
     scenario("certificates", |kubectl| -> Result<String> {
-        let trial = Trial::begin(kubectl, |_| {})?;
-        let cluster = &trial.cluster;
+        let fixture = Fixture::begin(kubectl, |_| {})?;
+        let cluster = &fixture.cluster;
         let before = cluster.pods()?;
         wait_certificates(kubectl, "True", "Issued")?;
         let response = kubectl.raw(&proxy(kubectl, &before[0], 8081, ""));
         ensure!(response.is_err(), "the cluster port answered a caller without a certificate: {response:?}");
 
         let renewed = renew_certificate(kubectl, cluster, &before)?;
-        let replaced = replace_authority(kubectl)?;
-        check_invalid_authorities(kubectl)?;
+        let replaced = rotate_ca(kubectl)?;
+        check_invalid_cas(kubectl)?;
         cluster.wait_converged(4)?;
         let after = cluster.pods()?;
         ensure!(before.iter().all(|pod| after.contains(pod)), "before {before:?}, after {after:?}");
@@ -39,7 +39,7 @@ fn the_cluster_ports_certificates_are_replaced_under_load() {
              reported, and changed nothing; {}",
             format_time(renewed),
             format_time(replaced),
-            trial.end("while certificates were replaced")?
+            fixture.end("while certificates were replaced")?
         ))
     });
 }
@@ -47,8 +47,8 @@ fn the_cluster_ports_certificates_are_replaced_under_load() {
 /// Deletes the Secret, as a user might; the nodes must get a new certificate of the same authority.
 fn renew_certificate(kubectl: &Kubectl, cluster: &CacheCluster<'_>, nodes: &[Pod]) -> Result<Duration> {
     let expiries = || nodes.iter().map(|pod| expiry(kubectl, pod)).collect::<Result<Vec<_>>>();
-    let (old, issuer) = (expiries()?, authority(kubectl)?);
-    let began = Instant::now();
+    let (old, issuer) = (expiries()?, ca(kubectl)?);
+    let started = Instant::now();
     kubectl.run(&["delete", "secret", &format!("{NAME}-peer-tls")])?;
     // The operator does not watch Secrets. Any change of the CacheCluster makes it check them.
     kubectl.run(&["annotate", "cc", NAME, "certificate-deleted=1"])?;
@@ -58,8 +58,8 @@ fn renew_certificate(kubectl: &Kubectl, cluster: &CacheCluster<'_>, nodes: &[Pod
         ensure!(is_new, "the expiry was {old:?}, and is {new:?}");
         Ok(())
     })?;
-    let took = began.elapsed();
-    ensure!(authority(kubectl)? == issuer, "the authority changed");
+    let took = started.elapsed();
+    ensure!(ca(kubectl)? == issuer, "the authority changed");
     ensure!(trusted(kubectl)? == issuer, "the nodes trust another authority than before");
     // Open connections go on, so a fourth node is added: it must connect to the others with the new certificate.
     kubectl.run(&["scale", &format!("cc/{NAME}"), "--replicas=4"])?;
@@ -68,14 +68,14 @@ fn renew_certificate(kubectl: &Kubectl, cluster: &CacheCluster<'_>, nodes: &[Pod
 }
 
 /// Replaces the authority with the annotation for users.
-fn replace_authority(kubectl: &Kubectl) -> Result<Duration> {
-    let old = authority(kubectl)?;
-    let began = Instant::now();
+fn rotate_ca(kubectl: &Kubectl) -> Result<Duration> {
+    let old = ca(kubectl)?;
+    let started = Instant::now();
     kubectl.run(&["annotate", "cc", NAME, "groupcache.dev/rotateCertificateAuthority=1"])?;
     wait_certificates(kubectl, "True", "Rotating")?;
     wait_certificates(kubectl, "True", "Issued")?;
-    let took = began.elapsed();
-    let new = authority(kubectl)?;
+    let took = started.elapsed();
+    let new = ca(kubectl)?;
     ensure!(old != new, "the authority did not change");
     ensure!(trusted(kubectl)? == new, "the nodes do not trust the new authority");
     Ok(took)
@@ -83,7 +83,7 @@ fn replace_authority(kubectl: &Kubectl) -> Result<Duration> {
 
 /// Configures a user's authority three times: with a missing Secret, with one that holds no authority, and with the one
 /// in use.
-fn check_invalid_authorities(kubectl: &Kubectl) -> Result<()> {
+fn check_invalid_cas(kubectl: &Kubectl) -> Result<()> {
     let ours = json!({"spec": {"tls": {"peer": {"mode": "CaSecret", "secretName": "ours"}}}}).to_string();
     kubectl.run(&["patch", "cc", NAME, "--type", "merge", "--patch", &ours])?;
     wait_certificates(kubectl, "False", "SecretMissing")?;
@@ -123,7 +123,7 @@ fn proxy(kubectl: &Kubectl, pod: &Pod, port: u16, path: &str) -> String {
     format!("/api/v1/namespaces/{}/pods/{}:{port}/proxy/{path}", kubectl.namespace(), pod.name)
 }
 
-fn authority(kubectl: &Kubectl) -> Result<Value> {
+fn ca(kubectl: &Kubectl) -> Result<Value> {
     Ok(data(kubectl, &format!("{NAME}-peer-ca"))?["tls.crt"].clone())
 }
 

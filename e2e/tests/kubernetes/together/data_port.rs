@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME};
+use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::fleet::Fleet;
 use groupcache_e2e::forward::PortForward;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::load::{self, PodLoad};
 use groupcache_e2e::loader::PodLoader;
-use groupcache_e2e::machines::Machines;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::program::{self, ProgramOutput};
 use groupcache_e2e::scenario::format_time;
@@ -38,7 +38,7 @@ const WRITER: &str = "writer-0123456789abcdef";
 fn tls_and_tokens_are_turned_on_once_their_secrets_exist() {
     scenario("data_port", |kubectl| -> Result<String> {
         let loader = PodLoader::deploy(kubectl)?;
-        let sources = Sources::start(&Machines::of_the_cluster()?)?;
+        let sources = Sources::start(&ClusterNetwork::from_settings()?)?;
         // All nodes are replaced twice, so the ring should settle quickly.
         let spec = ClusterSpec { loader: loader.target(), bound_seconds: 2, ..sources.spec() };
         let cluster = CacheCluster::create(kubectl, &spec)?;
@@ -46,7 +46,7 @@ fn tls_and_tokens_are_turned_on_once_their_secrets_exist() {
         let tokens = require_tokens(kubectl, &cluster, &loader, &sources)?;
         let (files, tls_time) = require_tls(kubectl, &cluster)?;
         let before = cluster.pods()?;
-        check_rights(kubectl, &before[0].name, &files)?;
+        check_permissions(kubectl, &before[0].name, &files)?;
         let replaced = replace_token(kubectl, &before[0].name, &files)?;
         let after = cluster.pods()?;
         ensure!(before == after, "pods changed with their tokens: before {before:?}, after {after:?}");
@@ -129,17 +129,17 @@ fn enable_before_secret(
         "pods changed although a Secret was missing: before {before:?}, after {waiting:?}"
     );
 
-    let began = Instant::now();
+    let started = Instant::now();
     make()?;
     cluster.wait_all_replaced(&before)?;
     cluster.wait_condition("ConfigurationApplied", "True", "Applied")?;
     cluster.wait_condition("Progressing", "False", "Complete")?;
     cluster.wait_converged(3)?;
-    Ok(began.elapsed())
+    Ok(started.elapsed())
 }
 
 /// Checks the rights of each token, and calls without a valid token.
-fn check_rights(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<()> {
+fn check_permissions(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<()> {
     let forward = PortForward::open(kubectl, pod, 8080)?;
     ensure!(get(&forward, Some(files), Some(FIRST))?.stdout == "CRAB", "the reader is not answered");
     for (token, call, reason) in [
@@ -160,7 +160,7 @@ fn check_rights(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<()> {
 
 /// Edits the Secret, and waits until the node accepts the new token and refuses the old one.
 fn replace_token(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<Duration> {
-    let began = Instant::now();
+    let started = Instant::now();
     apply_tokens(kubectl, SECOND)?;
     let forward = PortForward::open(kubectl, pod, 8080)?;
     wait::until("the new token to be accepted", LIMIT, || {
@@ -168,7 +168,7 @@ fn replace_token(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<Durati
         ensure!(output.success, "{}", output.stderr);
         Ok(())
     })?;
-    let took = began.elapsed();
+    let took = started.elapsed();
     let old = get(&forward, Some(files), Some(FIRST))?;
     ensure!(
         !old.success && old.stderr.contains("not known here"),
@@ -187,14 +187,13 @@ fn apply_tokens(kubectl: &Kubectl, reader: &str) -> Result<()> {
 
 /// Makes an authority and a certificate for the data port.
 fn certificate(files: &TempDir) -> Result<()> {
-    let (authority_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
+    let (ca_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = params.self_signed(&authority_key)?;
-    let issuer = Issuer::new(params, authority_key);
+    let ca = params.self_signed(&ca_key)?;
+    let issuer = Issuer::new(params, ca_key);
     let shown = CertificateParams::new(vec![SERVER.to_owned()])?.signed_by(&key, &issuer)?;
-    for (name, text) in
-        [("ca.pem", authority.pem()), ("shown.pem", shown.pem()), ("shown.key", key.serialize_pem())]
+    for (name, text) in [("ca.pem", ca.pem()), ("shown.pem", shown.pem()), ("shown.key", key.serialize_pem())]
     {
         std::fs::write(files.path().join(name), text)?;
     }

@@ -15,7 +15,7 @@ const KINDS: &str =
 
 /// Catches: a child object without an owner reference; a finalizer that is never removed.
 #[test]
-fn children_go_with_their_cluster() {
+fn children_are_deleted_with_their_cluster() {
     scenario("deletion", |kubectl| -> Result<String> {
         let loader = PodLoader::deploy(kubectl)?;
         let spec = ClusterSpec { drain_seconds: 1, ..ClusterSpec::three_nodes(loader.target()) };
@@ -25,7 +25,7 @@ fn children_go_with_their_cluster() {
         // The StatefulSet, three Services, the ledger and at least three pods.
         ensure!(children >= 8, "only {children} children carry the label {label}");
 
-        let began = Instant::now();
+        let started = Instant::now();
         kubectl.run(&["delete", "cc", NAME, "--wait=true", "--timeout=60s"])?;
         wait::until("the end of all children", LIMIT, || {
             // By label, and by name: a child may have lost its labels.
@@ -36,6 +36,6 @@ fn children_go_with_their_cluster() {
             Ok(())
         })?;
         ensure!(loader.loads().is_ok(), "the loader went too");
-        Ok(format!("{children} children gone {} after `kubectl delete cc`", format_time(began.elapsed())))
+        Ok(format!("{children} children gone {} after `kubectl delete cc`", format_time(started.elapsed())))
     });
 }

@@ -28,16 +28,16 @@ fn a_new_group_and_a_new_ttl_apply_without_a_restart() {
         );
 
         spec.groups = vec![("unicode", 2), ("second", 3600)];
-        let began = Instant::now();
+        let started = Instant::now();
         cluster.apply(&spec)?;
         for pod in &before {
             wait::until(&format!("group second at {}", pod.name), LIMIT, || {
-                let answer = get(kubectl, pod, "second", "U+0041")?;
-                ensure!(answer == "LATIN CAPITAL LETTER A", "it answered {answer:?}");
+                let response = get(kubectl, pod, "second", "U+0041")?;
+                ensure!(response == "LATIN CAPITAL LETTER A", "it answered {response:?}");
                 Ok(())
             })?;
         }
-        let took = began.elapsed();
+        let took = started.elapsed();
         // With the old ttl of an hour the key would be loaded only once.
         let loads = wait::until("a key to be loaded anew after 2 s", LIMIT, || {
             get(kubectl, &before[0], "unicode", "U+0042")?;
@@ -61,14 +61,14 @@ fn a_new_group_and_a_new_ttl_apply_without_a_restart() {
 /// Larger budgets that need more memory must be sent only when all pods are new. An old pod would refuse them, and with
 /// them every change of the ring.
 fn more_memory(cluster: &CacheCluster<'_>, spec: &mut ClusterSpec) -> Result<Duration> {
-    let (before, began) = (cluster.pods()?, Instant::now());
+    let (before, started) = (cluster.pods()?, Instant::now());
     (spec.memory, spec.max_bytes) = ("256Mi", "80Mi");
     cluster.apply(spec)?;
     cluster.wait_condition("ConfigurationApplied", "False", "MemoryPending")?;
     cluster.wait_all_replaced(&before)?;
     cluster.wait_converged(3)?;
     cluster.wait_condition("ConfigurationApplied", "True", "Applied")?;
-    Ok(began.elapsed())
+    Ok(started.elapsed())
 }
 
 fn get(kubectl: &Kubectl, pod: &Pod, group: &str, key: &str) -> Result<String> {

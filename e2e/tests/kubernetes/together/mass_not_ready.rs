@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, NAME};
+use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::fleet::Fleet;
 use groupcache_e2e::load::{self, PodLoad};
-use groupcache_e2e::machines::Machines;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scenario::{format_count, format_time};
 use groupcache_e2e::settings;
@@ -30,13 +30,13 @@ const LIMIT: Duration = Duration::from_secs(120);
 #[test]
 fn when_all_probes_fail_at_once_the_ring_keeps_its_members() {
     scenario("mass_not_ready", |kubectl| -> Result<String> {
-        let machines = Machines::of_the_cluster()?;
-        let sources = Sources::start(&machines)?;
+        let network = ClusterNetwork::from_settings()?;
+        let sources = Sources::start(&network)?;
         let cluster = CacheCluster::create(kubectl, &sources.spec())?;
         let before = cluster.pods()?;
         let fleet = Fleet::follow(kubectl, 3)?;
         sources.fill(&fleet, KEYS)?;
-        let versions = Versions::watch(kubectl, &machines, &fleet)?;
+        let versions = Versions::watch(kubectl, &network, &fleet)?;
         let active = Watch::begin(kubectl, "active", &["cc", NAME], "{.status.membership.active}")?;
         let check = sources.check(&fleet)?;
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &LOAD)?;
@@ -44,17 +44,17 @@ fn when_all_probes_fail_at_once_the_ring_keeps_its_members() {
         let loads = sources.keys.loads();
 
         let addresses: Vec<_> = fleet.pod_addresses().newest().iter().map(|pod| pod.address).collect();
-        let lost = machines.without_readiness_probes(&addresses)?;
+        let lost = network.without_readiness_probes(&addresses)?;
         let none_ready = |cc: &Value| cc["status"]["readyReplicas"].as_u64().unwrap_or(0) == 0;
         kubectl.wait(("cc", NAME), "no node ready", LIMIT, none_ready, |cc| cc["status"].to_string())?;
-        let began = Instant::now();
+        let started = Instant::now();
         let time = settings::number("SECONDS").map_or(NOT_READY, Duration::from_secs);
-        thread::sleep(time.saturating_sub(began.elapsed()));
+        thread::sleep(time.saturating_sub(started.elapsed()));
         let removes = check.removes();
         drop(lost);
-        let began = Instant::now();
+        let started = Instant::now();
         cluster.wait_converged(3)?;
-        let back = began.elapsed();
+        let back = started.elapsed();
 
         let added = sources.keys.loads() - loads;
         let (report, verdict) = (load.stop()?, check.end());

@@ -19,7 +19,7 @@ const IMAGE: &str = "docker.io/library/python:3.13-slim";
 /// Catches: a step that is missing on the page; a key that is encoded differently than the page says; a DELETE that
 /// does not reach every node.
 #[test]
-fn the_commands_on_the_page_about_loaders_work() {
+fn the_loader_tutorial_works_as_documented() {
     scenario("own_loader", |kubectl| -> Result<String> {
         PodLoader::deploy(kubectl)?;
         kubectl.apply(&page::file("examples/quickstart/cachecluster.yaml")?)?;

@@ -46,7 +46,7 @@ fn plugin(kubectl: &Kubectl, arguments: &[&str]) -> Result<String> {
 /// Catches: port-forwards or Secrets that only an imitated API server accepts; a rollout that ends a pod before its
 /// entries have moved; nodes that do not start without their collector.
 #[test]
-fn the_plugin_finds_the_nodes_and_their_values_stay_through_a_rollout() {
+fn the_plugin_finds_the_nodes_and_their_values_survive_a_rollout() {
     scenario("plugin", |kubectl| -> Result<String> {
         kubectl.apply(&objects("{name: TZ, value: UTC}"))?;
         let cluster = CacheCluster::existing(kubectl);

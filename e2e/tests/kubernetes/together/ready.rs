@@ -21,14 +21,14 @@ fn helm_waits_for_a_cluster_and_names_the_cause() {
         };
         // No registry listens there, so the pull fails at once.
         let broken = ClusterSpec { image: Some("127.0.0.1:1/none:0".to_owned()), ..spec.clone() };
-        let refused = release::install_objects(kubectl, &broken.yaml(), "5s")?;
-        ensure!(!refused.success, "Helm takes a cluster without nodes for ready: {refused:?}");
-        ensure!(refused.stderr.contains("CacheCluster"), "Helm failed for another reason: {refused:?}");
+        let rejected = release::install_objects(kubectl, &broken.yaml(), "5s")?;
+        ensure!(!rejected.success, "Helm takes a cluster without nodes for ready: {rejected:?}");
+        ensure!(rejected.stderr.contains("CacheCluster"), "Helm failed for another reason: {rejected:?}");
 
-        let began = Instant::now();
+        let started = Instant::now();
         let installed = release::install_objects(kubectl, &spec.yaml(), "120s")?;
         ensure!(installed.success, "the corrected cluster is not ready: {installed:?}");
-        let took = began.elapsed();
+        let took = started.elapsed();
         let pods = CacheCluster::existing(kubectl).pods()?;
         ensure!(pods.len() == 1 && pods[0].ready, "Helm did not wait: {pods:?}");
         Ok(format!(

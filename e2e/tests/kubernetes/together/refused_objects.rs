@@ -5,7 +5,7 @@ use groupcache_e2e::namespace::scenario;
 
 /// An object that the API server must refuse, with its fault and parts of the expected message.
 struct InvalidObject {
-    fault: &'static str,
+    violation: &'static str,
     name: &'static str,
     spec: &'static str,
     message: &'static [&'static str],
@@ -15,49 +15,49 @@ const LOADER: &str = "{name: names, grpc: {target: \"names:9000\"}}";
 
 const INVALID_OBJECTS: &[InvalidObject] = &[
     InvalidObject {
-        fault: "a budget of nothing",
+        violation: "a budget of nothing",
         name: "bad",
         spec: "groups: [{name: g, maxBytes: \"0\", loaderName: names}], loaders: [LOADER]",
         message: &["maxBytes", "must be greater than 0"],
     },
     InvalidObject {
-        fault: "a missing loader",
+        violation: "a missing loader",
         name: "bad",
         spec: "groups: [{name: g, maxBytes: 16Mi, loaderName: other}], loaders: [LOADER]",
         message: &["loaderName", "must name an entry of loaders"],
     },
     InvalidObject {
-        fault: "a group twice",
+        violation: "a group twice",
         name: "bad",
         spec: "groups: [{name: g, maxBytes: 16Mi, loaderName: names}, {name: g, maxBytes: 8Mi, loaderName: names}], loaders: [LOADER]",
         message: &["spec.groups[1]", "Duplicate value"],
     },
     InvalidObject {
-        fault: "a loader of two kinds",
+        violation: "a loader of two kinds",
         name: "bad",
         spec: "groups: [], loaders: [{name: names, grpc: {target: \"names:9000\"}, http: {url: \"http://names/{key}\"}}]",
         message: &["spec.loaders[0].grpc", "exactly one of grpc, http and sql must be set"],
     },
     InvalidObject {
-        fault: "an alias of two groups",
+        violation: "an alias of two groups",
         name: "bad",
         spec: "groups: [{name: a, maxBytes: 8Mi, aliases: [g]}, {name: b, maxBytes: 8Mi, aliases: [g]}], loaders: [LOADER]",
         message: &["spec.groups", "names and aliases of groups must be unique"],
     },
     InvalidObject {
-        fault: "a gRPC loader with an invalid port",
+        violation: "a gRPC loader with an invalid port",
         name: "bad",
         spec: "groups: [], loaders: [{name: names, grpc: {target: \"names:65536\"}}]",
         message: &["spec.loaders[0].grpc.target", "must end with a port of 1 to 65535"],
     },
     InvalidObject {
-        fault: "an HTTP loader with an invalid port",
+        violation: "an HTTP loader with an invalid port",
         name: "bad",
         spec: "groups: [], loaders: [{name: names, http: {url: \"http://names:0/{key}\"}}]",
         message: &["spec.loaders[0].http.url", "must name a port of 1 to 65535"],
     },
     InvalidObject {
-        fault: "TLS settings of a loader without TLS",
+        violation: "TLS settings of a loader without TLS",
         name: "bad",
         spec: "groups: [], loaders: [{name: names, http: {url: \"http://names/{key}\"}, tls: {}}]",
         message: &[
@@ -66,31 +66,31 @@ const INVALID_OBJECTS: &[InvalidObject] = &[
         ],
     },
     InvalidObject {
-        fault: "a private key beside a loader's authorities",
+        violation: "a private key beside a loader's authorities",
         name: "bad",
         spec: "groups: [], loaders: [{name: names, grpc: {target: \"names:9000\"}, tls: {caBundle: \"-----BEGIN CERTIFICATE-----, -----BEGIN PRIVATE KEY-----\"}}]",
         message: &["spec.loaders[0].tls.caBundle", "must not hold a private key"],
     },
     InvalidObject {
-        fault: "a name that is too long for the names of its pods",
+        violation: "a name that is too long for the names of its pods",
         name: "a-name-of-more-than-forty-characters-is-too-long",
         spec: "groups: [], loaders: []",
         message: &["metadata.name", "at most 40 characters"],
     },
     InvalidObject {
-        fault: "budgets above the memory limit",
+        violation: "budgets above the memory limit",
         name: "bad",
         spec: "groups: [{name: g, maxBytes: 1Gi, loaderName: names}], loaders: [LOADER]",
         message: &["spec.groups", "must not be greater than memory.cachePercent"],
     },
     InvalidObject {
-        fault: "a memory request above the limit",
+        violation: "a memory request above the limit",
         name: "bad",
         spec: "groups: [], loaders: [], resources: {requests: {memory: 129Mi}, limits: {memory: 128Mi}}",
         message: &["spec.resources.requests", "requests must not be greater than limits"],
     },
     InvalidObject {
-        fault: "a label with the operator's prefix",
+        violation: "a label with the operator's prefix",
         name: "bad",
         spec: "groups: [], loaders: [], podMetadata: {labels: {groupcache.dev/cluster: other}}",
         message: &["spec.podMetadata.labels", "must not begin with groupcache.dev/"],
@@ -99,7 +99,7 @@ const INVALID_OBJECTS: &[InvalidObject] = &[
 
 /// Catches: a validation rule that is missing in the CRD, or whose message does not name its field.
 #[test]
-fn objects_that_cannot_work_are_refused_with_the_field_and_the_rule() {
+fn invalid_objects_are_rejected_with_the_field_and_the_rule() {
     scenario("refused_objects", |kubectl| -> Result<String> {
         for object in INVALID_OBJECTS {
             let spec = object.spec.replace("LOADER", LOADER);
@@ -110,12 +110,12 @@ fn objects_that_cannot_work_are_refused_with_the_field_and_the_rule() {
                  spec: {{{resources}{spec}}}\n",
                 object.name
             );
-            let message = kubectl.apply_refused(&yaml)?;
+            let message = kubectl.apply_rejected(&yaml)?;
             for part in object.message {
                 ensure!(
                     message.contains(part),
                     "{}: the message does not contain {part:?}: {message}",
-                    object.fault
+                    object.violation
                 );
             }
         }

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME, condition};
+use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::load::PodLoad;
 use groupcache_e2e::loader::PodLoader;
-use groupcache_e2e::machines::Machines;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::postgres::{self, PASSWORD};
 use groupcache_e2e::scenario::format_time;
@@ -31,8 +31,8 @@ const STATEMENTS: &str = "create table rows (name text primary key, id int);
 #[test]
 fn new_databases_and_logins_restart_no_pod_and_fail_no_load() {
     scenario("secrets", |kubectl| -> Result<String> {
-        let (machines, loader) = (Machines::of_the_cluster()?, PodLoader::deploy(kubectl)?);
-        let server = start_server(&machines)?;
+        let (network, loader) = (ClusterNetwork::from_settings()?, PodLoader::deploy(kubectl)?);
+        let server = start_server(&network)?;
         let spec = ClusterSpec { bound_seconds: 2, ..ClusterSpec::three_nodes(loader.target()) };
         let cluster = CacheCluster::create(kubectl, &spec)?;
         let before = cluster.pods()?;
@@ -47,7 +47,7 @@ fn new_databases_and_logins_restart_no_pod_and_fail_no_load() {
             Ok(())
         })?;
 
-        let began = Instant::now();
+        let started = Instant::now();
         apply_login(kubectl, "first", "second")?;
         wait::until("all nodes to use the second login", LIMIT, || {
             // Nodes keep a connection for up to ten minutes, unless the server ends it.
@@ -56,7 +56,7 @@ fn new_databases_and_logins_restart_no_pod_and_fail_no_load() {
             ensure!(old == 0 && new == 3, "{old} nodes use the first login, {new} the second");
             Ok(())
         })?;
-        let replaced = began.elapsed();
+        let replaced = started.elapsed();
 
         apply_login(kubectl, "third", "second")?;
         let second = add_database(kubectl, &cluster, &server, "third")?;
@@ -104,7 +104,7 @@ fn add_database(
         {"op": "add", "path": "/spec/loaders/-", "value": {"name": name, "sql": {"database": name, "query": query}}},
         {"op": "add", "path": "/spec/groups/-", "value": group},
     ]);
-    let began = Instant::now();
+    let started = Instant::now();
     kubectl.run(&["patch", "cc", NAME, "--type", "json", "--patch", &patch.to_string()])?;
     wait::until(&format!("the database {name} to be in use"), LIMIT, || {
         let cc = kubectl.get("cc", NAME)?;
@@ -114,14 +114,14 @@ fn add_database(
         Ok(())
     })?;
     cluster.wait_converged(3)?;
-    Ok(began.elapsed())
+    Ok(started.elapsed())
 }
 
 /// Starts a PostgreSQL in the cluster's network, which runs on no machine.
-fn start_server(machines: &Machines) -> Result<Server> {
-    let inside = machines.inside("env");
+fn start_server(network: &ClusterNetwork) -> Result<Server> {
+    let inside = network.inside("env");
     let launcher = [inside.get_program()].into_iter().chain(inside.get_args()).map(OsString::from).collect();
-    let client = Client { launcher, ..Client::new(SocketAddr::new(machines.address()?, 5432), PASSWORD) };
+    let client = Client { launcher, ..Client::new(SocketAddr::new(network.address()?, 5432), PASSWORD) };
     let server = Server::start(client, &postgres::options("secrets-postgres")?)?;
     server.client.run(STATEMENTS)?;
     Ok(server)

@@ -123,8 +123,8 @@ fn check_missing_kind(kubectl: &Kubectl) -> Result<()> {
     ensure!(monitor["spec"]["podMetricsEndpoints"][0]["port"] == "admin", "{monitor}");
     set(kubectl, &json!({"monitoring": null}))?;
     wait_count(kubectl, "podmonitors", 0)?;
-    let no_fault = |cc: &Value| message(cc, "Degraded").is_empty();
-    kubectl.wait(("cc", NAME), "no fault", LIMIT, no_fault, |cc| cc["status"].to_string()).map(drop)
+    let not_degraded = |cc: &Value| message(cc, "Degraded").is_empty();
+    kubectl.wait(("cc", NAME), "no fault", LIMIT, not_degraded, |cc| cc["status"].to_string()).map(drop)
 }
 
 fn check_invalid_override(kubectl: &Kubectl, cluster: &CacheCluster<'_>) -> Result<()> {
@@ -167,10 +167,10 @@ fn check_pause(kubectl: &Kubectl, cluster: &CacheCluster<'_>) -> Result<()> {
         {"name": "unicode", "maxBytes": "8Mi", "ttlSeconds": 60, "loaderName": "names"}]}),
     )?;
     let paused = |cc: &Value| {
-        let withheld =
+        let deferred =
             reason(cc, "ConfigurationApplied") == "Paused" && reason(cc, "Progressing") == "Paused";
         let observed = cc["status"]["observedGeneration"] == cc["metadata"]["generation"];
-        observed && withheld && reason(cc, "Paused") == "Paused"
+        observed && deferred && reason(cc, "Paused") == "Paused"
     };
     kubectl.wait(("cc", NAME), "paused", LIMIT, paused, |cc| cc["status"].to_string())?;
     // The ring follows the pods during the pause.

@@ -23,14 +23,14 @@ const CALLERS: u64 = 8;
 const SLOW_READ_BYTES: usize = 8 << 10;
 
 #[derive(Default)]
-struct Tally {
+struct Counters {
     stopped: AtomicBool,
     answered: AtomicU64,
     bytes: AtomicU64,
-    refused: AtomicU64,
+    rejected: AtomicU64,
 }
 
-impl Tally {
+impl Counters {
     fn is_running(&self) -> bool {
         !self.stopped.load(Ordering::Relaxed)
     }
@@ -48,29 +48,29 @@ fn keys(seed: u64) -> impl Iterator<Item = String> {
 }
 
 /// Sends Gets and reads each answer at once.
-fn reader(node: SocketAddr, seed: u64, prefix: &str, tally: &Tally) -> Result<()> {
+fn reader(node: SocketAddr, seed: u64, prefix: &str, counters: &Counters) -> Result<()> {
     let mut caller = Caller::of(node);
-    for key in keys(seed).take_while(|_| tally.is_running()) {
+    for key in keys(seed).take_while(|_| counters.is_running()) {
         let (status, value) =
             caller.call("GET", &format!("/v1/groups/sized/keys/{prefix}{key}"), GET_TIMEOUT)?;
         if status == 200 {
-            tally.answered.fetch_add(1, Ordering::Relaxed);
-            tally.bytes.fetch_add(value.len() as u64, Ordering::Relaxed);
+            counters.answered.fetch_add(1, Ordering::Relaxed);
+            counters.bytes.fetch_add(value.len() as u64, Ordering::Relaxed);
         } else {
             anyhow::ensure!([503, 504].contains(&status), "{key}: {status} {value}");
-            tally.refused.fetch_add(1, Ordering::Relaxed);
+            counters.rejected.fetch_add(1, Ordering::Relaxed);
         }
     }
     Ok(())
 }
 
 /// Sends Gets and reads the answers slowly, until the node closes the connection.
-fn slow_reader(node: SocketAddr, seed: u64, tally: &Tally) -> Result<()> {
+fn slow_reader(node: SocketAddr, seed: u64, counters: &Counters) -> Result<()> {
     let mut buffer = vec![0; SLOW_READ_BYTES];
-    for key in keys(seed).take_while(|_| tally.is_running()) {
+    for key in keys(seed).take_while(|_| counters.is_running()) {
         let mut stream = request_without_reading(node, &key)?;
         let until = Instant::now() + GET_TIMEOUT;
-        while tally.is_running()
+        while counters.is_running()
             && Instant::now() < until
             && stream.read(&mut buffer).is_ok_and(|read| read > 0)
         {
@@ -81,12 +81,12 @@ fn slow_reader(node: SocketAddr, seed: u64, tally: &Tally) -> Result<()> {
     Ok(())
 }
 
-fn batch_reader(node: SocketAddr, seed: u64, tally: &Tally) -> Result<()> {
+fn batch_reader(node: SocketAddr, seed: u64, counters: &Counters) -> Result<()> {
     let mut keys = keys(seed);
-    while tally.is_running() {
+    while counters.is_running() {
         let batch: Vec<_> = keys.by_ref().take(100).collect();
         // A call counts as rejected if the node rejected all of its keys.
-        tally.refused.fetch_add(u64::from(get_many(node, &batch)? == 0), Ordering::Relaxed);
+        counters.rejected.fetch_add(u64::from(get_many(node, &batch)? == 0), Ordering::Relaxed);
     }
     Ok(())
 }
@@ -98,35 +98,35 @@ fn a_node_stays_within_its_memory_at_full_speed() {
     let mut nodes = start_node("memory_mixed").unwrap();
     let address = nodes.nodes[0].addresses()[0];
     let seconds = settings::number("SECONDS").unwrap_or(SECONDS);
-    let tally = Arc::new(Tally::default());
+    let counters = Arc::new(Counters::default());
     let callers: Vec<JoinHandle<Result<()>>> = (0..CALLERS)
         .flat_map(|n| (0..4).map(move |kind| (kind, n)))
         .map(|(kind, n)| {
-            let tally = Arc::clone(&tally);
+            let counters = Arc::clone(&counters);
             thread::spawn(move || match kind {
-                0 => reader(address, n, "", &tally),
-                1 => reader(address, n + 100, SLOW_PREFIX, &tally),
-                2 => slow_reader(address, n + 200, &tally),
-                _ if n < 2 => batch_reader(address, n + 300, &tally),
+                0 => reader(address, n, "", &counters),
+                1 => reader(address, n + 100, SLOW_PREFIX, &counters),
+                2 => slow_reader(address, n + 200, &counters),
+                _ if n < 2 => batch_reader(address, n + 300, &counters),
                 _ => Ok(()),
             })
         })
         .collect();
     thread::sleep(Duration::from_secs(seconds));
-    tally.stopped.store(true, Ordering::Relaxed);
+    counters.stopped.store(true, Ordering::Relaxed);
     for caller in callers {
         caller.join().unwrap().unwrap();
     }
     let most = peak(&mut nodes).unwrap();
-    let [answered, bytes, refused] =
-        [&tally.answered, &tally.bytes, &tally.refused].map(|count| count.load(Ordering::Relaxed));
-    assert!(most <= MAX_KIB, "{most} KiB; {answered} answered, {refused} refused");
-    assert!(refused * 4 < answered, "{refused} refused, {answered} answered");
+    let [answered, bytes, rejected] =
+        [&counters.answered, &counters.bytes, &counters.rejected].map(|count| count.load(Ordering::Relaxed));
+    assert!(most <= MAX_KIB, "{most} KiB; {answered} answered, {rejected} refused");
+    assert!(rejected * 4 < answered, "{rejected} refused, {answered} answered");
     scenario.end(&format!(
         "of {LIMIT}: at most {} MiB in {seconds} s; {} Gets answered with {} MiB a second, {} refused",
         most / 1024,
         format_count(answered),
         (bytes / seconds) >> 20,
-        format_count(refused)
+        format_count(rejected)
     ));
 }

@@ -36,13 +36,13 @@ const TABLE: &str = "create table items (id int primary key, version bigint);
 const CHANGES: u64 = 200_000;
 
 /// The nodes and their database. The nodes end first.
-struct Fed {
+struct FeedCluster {
     nodes: Nodes,
     server: Server,
     _logins: TempDir,
 }
 
-impl Fed {
+impl FeedCluster {
     /// Starts both, and waits until all nodes follow all changes.
     fn start(name: &str) -> Result<Self> {
         Self::start_with(name, postgres::start(&format!("{name}-database"))?, NODES)
@@ -78,17 +78,17 @@ impl Fed {
             &configuration,
         )?;
         nodes.wait_serving()?;
-        let fed = Self { nodes, server, _logins: logins };
-        fed.wait_whole()?;
-        Ok(fed)
+        let cluster = Self { nodes, server, _logins: logins };
+        cluster.wait_caught_up()?;
+        Ok(cluster)
     }
 
     /// Waits until all nodes say that they miss nothing.
-    fn wait_whole(&self) -> Result<()> {
+    fn wait_caught_up(&self) -> Result<()> {
         wait::until("nodes that follow all changes", LIMIT, || {
             for node in &self.nodes.nodes {
-                let whole = node.metric("groupcache_feed_whole{database=\"shop\"}")?;
-                ensure!(whole == Some(1.0), "node {}: {whole:?}", node.name);
+                let caught_up = node.metric("groupcache_feed_whole{database=\"shop\"}")?;
+                ensure!(caught_up == Some(1.0), "node {}: {caught_up:?}", node.name);
             }
             Ok(())
         })
@@ -159,25 +159,25 @@ impl Fed {
 /// Catches: a change that does not reach busy nodes, and a large transaction that takes the memory of the node that
 /// reads it. The times are reported, not checked: they depend on the machine.
 #[test]
-fn a_commit_is_gone_from_all_nodes() {
+fn a_commit_invalidates_its_rows_at_all_nodes() {
     let time = || -> Result<String> {
-        let mut fed = Fed::start("feed-time")?;
-        let readers = Readers::begin(&fed.nodes.data());
-        let mut callers: Vec<Caller> = fed.nodes.data().into_iter().map(Caller::of).collect();
-        let times = (0..ROWS).map(|row| fed.time_of_change(&mut callers, row));
+        let mut cluster = FeedCluster::start("feed-time")?;
+        let readers = Readers::begin(&cluster.nodes.data());
+        let mut callers: Vec<Caller> = cluster.nodes.data().into_iter().map(Caller::of).collect();
+        let times = (0..ROWS).map(|row| cluster.time_of_change(&mut callers, row));
         let mut times = times.collect::<Result<Vec<_>>>()?;
         times.sort();
         let [median, p99] = [ROWS / 2, ROWS * 99 / 100].map(|at| times[at].as_secs_f64() * 1_000.0);
 
-        let reader = fed.reader()?;
-        let before = fed.peak(reader)?;
-        fed.server.client.run("insert into items select n, 0 from generate_series(1000, 1000999) n")?;
-        let next = fed.time_of_change(&mut callers, 1)?;
+        let reader = cluster.reader()?;
+        let before = cluster.peak(reader)?;
+        cluster.server.client.run("insert into items select n, 0 from generate_series(1000, 1000999) n")?;
+        let next = cluster.time_of_change(&mut callers, 1)?;
         let gets = readers.end()?;
         // The database needs much longer to send updates than inserts.
-        fed.server.client.run("update items set version = version + 1 where id >= 1000")?;
-        let after_update = fed.time_of_change(&mut callers, 2)?;
-        let taken = (fed.peak(reader)? - before) >> 10;
+        cluster.server.client.run("update items set version = version + 1 where id >= 1000")?;
+        let after_update = cluster.time_of_change(&mut callers, 2)?;
+        let taken = (cluster.peak(reader)? - before) >> 10;
         ensure!(taken <= 32, "the large transaction takes {taken} MiB");
         Ok(format!(
             "{gets} at {NODES} nodes; a commit is gone from all of them after {median:.1} ms, p99 {p99:.1} ms; after an insert of 1,000,000 rows the next one takes {}, after an update of them without callers {}, and the node that reads {taken} MiB more",
@@ -193,32 +193,32 @@ fn a_commit_is_gone_from_all_nodes() {
 #[test]
 fn no_change_is_lost_through_failures() {
     let run = || -> Result<String> {
-        let mut fed = Fed::start("feed-failures")?;
-        let mut readers = Readers::begin(&fed.nodes.data());
-        readers.follow(&fed.server.client);
-        let writers = Writers::begin(&fed.server.client);
+        let mut cluster = FeedCluster::start("feed-failures")?;
+        let mut readers = Readers::begin(&cluster.nodes.data());
+        readers.follow(&cluster.server.client);
+        let writers = Writers::begin(&cluster.server.client);
 
-        let killed = fed.reader()?;
-        fed.nodes.nodes[killed].process()?.signal("KILL")?;
-        fed.reader()?;
-        fed.nodes.launch(killed)?;
-        fed.wait_whole()?;
+        let killed = cluster.reader()?;
+        cluster.nodes.nodes[killed].process()?.signal("KILL")?;
+        cluster.reader()?;
+        cluster.nodes.launch(killed)?;
+        cluster.wait_caught_up()?;
 
-        let frozen = fed.reader()?;
-        fed.nodes.nodes[frozen].process()?.signal("STOP")?;
-        fed.reader()?;
-        fed.nodes.nodes[frozen].process()?.signal("CONT")?;
-        fed.wait_whole()?;
+        let frozen = cluster.reader()?;
+        cluster.nodes.nodes[frozen].process()?.signal("STOP")?;
+        cluster.reader()?;
+        cluster.nodes.nodes[frozen].process()?.signal("CONT")?;
+        cluster.wait_caught_up()?;
 
         for node in 0..NODES {
-            fed.nodes.stop(node)?;
-            fed.nodes.launch(node)?;
-            fed.wait_whole()?;
+            cluster.nodes.stop(node)?;
+            cluster.nodes.launch(node)?;
+            cluster.wait_caught_up()?;
         }
-        fed.server.restart()?;
-        fed.wait_whole()?;
+        cluster.server.restart()?;
+        cluster.wait_caught_up()?;
         let changes = writers.end(CHANGES)?;
-        fed.wait_equal()?;
+        cluster.wait_equal()?;
         Ok(format!(
             "{} changes through a killed and a frozen reader, a rolling restart and a restart of the database: none lost; {}, none older than {}",
             format_count(changes),

@@ -9,7 +9,7 @@ use groupcache_postgres_server::client::Client;
 use groupcache_postgres_server::server::{Options, STANDBY, Server};
 
 use super::watch::Writers;
-use super::{CHANGES, Fed, LIMIT, NODES};
+use super::{CHANGES, FeedCluster, LIMIT, NODES};
 
 /// The first version with failover slots.
 const VERSION: u32 = 17;
@@ -20,12 +20,12 @@ const STANDBY_SETTINGS: &str = "sync_replication_slots = on\nhot_standby_feedbac
 const CHANGE_ALL: &str = "update items set version = version + 1";
 
 /// Starts the nodes with their database, and then its standby.
-fn start(name: &str, client: Client, nodes: usize) -> Result<(Fed, Server)> {
+fn start(name: &str, client: Client, nodes: usize) -> Result<(FeedCluster, Server)> {
     let primary = Server::start(client, &postgres::options(&format!("{name}-primary"))?)?;
-    let fed = Fed::start_with(name, primary, nodes)?;
+    let cluster = FeedCluster::start_with(name, primary, nodes)?;
     let options = Options { settings: STANDBY_SETTINGS, ..postgres::options(&format!("{name}-standby"))? };
-    let standby = fed.server.start_standby(ports::free(1)?[0], &options)?;
-    Ok((fed, standby))
+    let standby = cluster.server.start_standby(ports::free(1)?[0], &options)?;
+    Ok((cluster, standby))
 }
 
 /// Waits until a query returns this text.
@@ -38,12 +38,12 @@ fn wait_for(server: &Server, query: &str, expected: &str) -> Result<()> {
 }
 
 /// Waits until the standby has a copy of the feed's slot with which a reader could continue.
-fn wait_for_copy(fed: &Fed, standby: &Server) -> Result<()> {
+fn wait_for_copy(cluster: &FeedCluster, standby: &Server) -> Result<()> {
     let query =
         "select synced and not temporary from pg_replication_slots where slot_name like 'groupcache%'";
     wait::until("a copy of the slot at the standby", LIMIT, || {
         // The copy is complete once the slot has passed the next record of running transactions.
-        fed.server.client.run("select pg_log_standby_snapshot()")?;
+        cluster.server.client.run("select pg_log_standby_snapshot()")?;
         ensure!(standby.client.run(query)? == "t", "it has none");
         Ok(())
     })
@@ -57,12 +57,12 @@ fn set_synchronous(primary: &Server, value: &str) -> Result<()> {
     primary.client.run("select pg_reload_conf()").map(drop)
 }
 
-fn promote(fed: &mut Fed, mut standby: Server) -> Result<()> {
+fn promote(cluster: &mut FeedCluster, mut standby: Server) -> Result<()> {
     ensure!(standby.client.run("select pg_promote()")? == "t", "the standby was not promoted");
     standby.crash();
-    standby.client.address = fed.server.client.address;
+    standby.client.address = cluster.server.client.address;
     standby.launch()?;
-    fed.server = standby;
+    cluster.server = standby;
     Ok(())
 }
 
@@ -71,27 +71,27 @@ fn promote(fed: &mut Fed, mut standby: Server) -> Result<()> {
 fn with_a_synchronous_standby_no_change_is_lost_and_the_entries_stay() {
     let run = || -> Result<String> {
         let (_programs, client) = postgres::install(VERSION)?;
-        let (mut fed, standby) = start("failover-synchronous", client, NODES)?;
-        set_synchronous(&fed.server, STANDBY)?;
+        let (mut cluster, standby) = start("failover-synchronous", client, NODES)?;
+        set_synchronous(&cluster.server, STANDBY)?;
         let (least, writers) =
-            (settings::number("CHANGES").unwrap_or(CHANGES), Writers::begin(&fed.server.client));
-        wait_for_copy(&fed, &standby)?;
+            (settings::number("CHANGES").unwrap_or(CHANGES), Writers::begin(&cluster.server.client));
+        wait_for_copy(&cluster, &standby)?;
         writers.end(least / 2)?;
-        fed.wait_whole()?;
-        let (reader, flushes) = (fed.reader()?, fed.flushes()?);
-        fed.wait_equal()?;
+        cluster.wait_caught_up()?;
+        let (reader, flushes) = (cluster.reader()?, cluster.flushes()?);
+        cluster.wait_equal()?;
 
         // Only the standby can tell of this commit: the reader is frozen, and no later change hides its loss.
-        fed.nodes.nodes[reader].process()?.signal("STOP")?;
-        fed.server.client.run(CHANGE_ALL)?;
-        fed.server.crash();
-        fed.nodes.nodes[reader].process()?.signal("CONT")?;
-        promote(&mut fed, standby)?;
-        fed.wait_equal()?;
-        ensure!(fed.flushes()? == flushes, "the group was emptied");
+        cluster.nodes.nodes[reader].process()?.signal("STOP")?;
+        cluster.server.client.run(CHANGE_ALL)?;
+        cluster.server.crash();
+        cluster.nodes.nodes[reader].process()?.signal("CONT")?;
+        promote(&mut cluster, standby)?;
+        cluster.wait_equal()?;
+        ensure!(cluster.flushes()? == flushes, "the group was emptied");
 
-        let changes = Writers::begin(&fed.server.client).end(least)?;
-        fed.wait_equal()?;
+        let changes = Writers::begin(&cluster.server.client).end(least)?;
+        cluster.wait_equal()?;
         Ok(format!("{} changes: none lost, and no group emptied", format_count(changes)))
     };
     let scenario = Scenario::begin("postgres::feed::failover, synchronous");
@@ -103,21 +103,21 @@ fn with_a_synchronous_standby_no_change_is_lost_and_the_entries_stay() {
 fn without_a_synchronous_standby_rows_that_it_lacks_are_removed() {
     let run = || -> Result<()> {
         let (_programs, client) = postgres::install(VERSION)?;
-        let (mut fed, mut standby) = start("failover-asynchronous", client, 2)?;
-        set_synchronous(&fed.server, STANDBY)?;
-        wait_for_copy(&fed, &standby)?;
-        set_synchronous(&fed.server, "default")?;
+        let (mut cluster, mut standby) = start("failover-asynchronous", client, 2)?;
+        set_synchronous(&cluster.server, STANDBY)?;
+        wait_for_copy(&cluster, &standby)?;
+        set_synchronous(&cluster.server, "default")?;
         wait_for(&standby, "select count(*) from pg_replication_slots", "0")?;
 
         standby.crash();
-        fed.server.client.run(CHANGE_ALL)?;
-        fed.wait_whole()?;
-        fed.wait_equal()?;
-        fed.server.crash();
+        cluster.server.client.run(CHANGE_ALL)?;
+        cluster.wait_caught_up()?;
+        cluster.wait_equal()?;
+        cluster.server.crash();
         standby.launch()?;
-        promote(&mut fed, standby)?;
-        wait_for(&fed.server, "select max(version) from items", "0")?;
-        fed.wait_equal()
+        promote(&mut cluster, standby)?;
+        wait_for(&cluster.server, "select max(version) from items", "0")?;
+        cluster.wait_equal()
     };
     let scenario = Scenario::begin("postgres::feed::failover, asynchronous");
     run().unwrap();

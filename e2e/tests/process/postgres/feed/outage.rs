@@ -9,7 +9,7 @@ use groupcache_e2e::scenario::{Scenario, format_count, format_time};
 use groupcache_e2e::wait;
 
 use super::watch::Readers;
-use super::{Fed, LIMIT, ROWS};
+use super::{FeedCluster, LIMIT, ROWS};
 
 const OUTAGE: Duration = Duration::from_secs(30);
 
@@ -31,8 +31,8 @@ fn get_all(callers: &mut [Caller], group: &str, keys: Range<usize>, expected: u1
 #[test]
 fn cached_rows_are_served_while_the_database_is_down() {
     let run = || -> Result<String> {
-        let mut fed = Fed::start("feed-outage")?;
-        let mut callers: Vec<Caller> = fed.nodes.data().into_iter().map(Caller::of).collect();
+        let mut cluster = FeedCluster::start("feed-outage")?;
+        let mut callers: Vec<Caller> = cluster.nodes.data().into_iter().map(Caller::of).collect();
         let get_cached = |callers: &mut [Caller]| {
             anyhow::Ok(
                 get_all(callers, "items", 0..ROWS, 200)? + get_all(callers, "expiring", EXPIRING, 200)?,
@@ -41,14 +41,14 @@ fn cached_rows_are_served_while_the_database_is_down() {
         wait::until("all rows in the cache", LIMIT, || {
             let gets = get_cached(&mut callers)?;
             let entries =
-                |group| fed.nodes.nodes.iter().map(|node| node.main_entries(group)).sum::<Result<u64>>();
+                |group| cluster.nodes.nodes.iter().map(|node| node.main_entries(group)).sum::<Result<u64>>();
             let kept = entries("items")? + entries("expiring")?;
             ensure!(kept >= gets, "{kept} are");
             Ok(())
         })?;
-        let readers = Readers::begin(&fed.nodes.data());
+        let readers = Readers::begin(&cluster.nodes.data());
 
-        fed.server.crash();
+        cluster.server.crash();
         let (crashed, mut gets) = (Instant::now(), 0);
         while crashed.elapsed() < OUTAGE {
             gets += get_cached(&mut callers)?;
@@ -56,14 +56,14 @@ fn cached_rows_are_served_while_the_database_is_down() {
         let (status, _) = callers[0].call("GET", &format!("/v1/groups/items/keys/{ROWS}"), LIMIT)?;
         ensure!(status >= 500, "a key that is not cached has the status {status}");
 
-        fed.server.launch()?;
+        cluster.server.launch()?;
         let launched = Instant::now();
         // Circuit breakers close first. There are no rows for these keys.
         wait::until("loads at all nodes", LIMIT, || get_all(&mut callers, "items", ROWS..ROWS + 100, 404))?;
         let recovery = launched.elapsed();
         let loads = get_all(&mut callers, "items", 2 * ROWS..3 * ROWS, 404)?;
-        fed.server.client.run("update items set version = version + 1")?;
-        fed.wait_equal()?;
+        cluster.server.client.run("update items set version = version + 1")?;
+        cluster.wait_equal()?;
         Ok(format!(
             "0 of {} Gets of cached and expired rows failed in {}, beside {}; all nodes loaded again after {}, and 0 of the next {} loads failed",
             format_count(gets),

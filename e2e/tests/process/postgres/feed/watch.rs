@@ -31,11 +31,11 @@ const FOLLOW_PAUSE: Duration = Duration::from_millis(500);
 
 /// Threads that read until the end.
 pub(super) struct Readers {
-    shared: Arc<Shared>,
+    shared: Arc<ReadersState>,
     threads: Vec<JoinHandle<()>>,
 }
 
-struct Shared {
+struct ReadersState {
     stopped: AtomicBool,
     gets: AtomicU64,
     old: AtomicU64,
@@ -48,7 +48,7 @@ impl Readers {
     pub(super) fn begin(nodes: &[SocketAddr]) -> Self {
         let floors = (0..ROWS).map(|_| AtomicU64::new(0)).collect();
         let (stopped, gets, old) = (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
-        let shared = Arc::new(Shared { stopped, gets, old, floors });
+        let shared = Arc::new(ReadersState { stopped, gets, old, floors });
         let reader = |number: usize| {
             let (shared, node) = (Arc::clone(&shared), nodes[number % nodes.len()]);
             thread::spawn(move || shared.read(node, number))
@@ -84,7 +84,7 @@ impl Drop for Readers {
     }
 }
 
-impl Shared {
+impl ReadersState {
     fn read(&self, node: SocketAddr, number: usize) {
         let (mut caller, mut key) = (Caller::of(node), number);
         while !self.stopped.load(Ordering::Relaxed) {
@@ -100,14 +100,14 @@ impl Shared {
     }
 
     fn follow(&self, server: &Client) {
-        let mut looks = Vec::new();
+        let mut samples = Vec::new();
         while !self.stopped.load(Ordering::Relaxed) {
             // It fails while the database is away.
             if let Ok(versions) = versions(server) {
-                looks.push((Instant::now(), versions));
+                samples.push((Instant::now(), versions));
             }
-            while looks.first().is_some_and(|(at, _)| at.elapsed() > MAX_LAG) {
-                let (_, versions) = looks.remove(0);
+            while samples.first().is_some_and(|(at, _)| at.elapsed() > MAX_LAG) {
+                let (_, versions) = samples.remove(0);
                 self.floors
                     .iter()
                     .zip(versions)

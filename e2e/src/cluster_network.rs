@@ -19,16 +19,16 @@ const CENTRAL_SUFFIX: &str = "control-plane";
 
 /// The central network namespace. It reaches pods, Services and machines, and does not depend on any machine.
 #[derive(Clone, Debug)]
-pub struct Machines {
+pub struct ClusterNetwork {
     namespace: String,
 }
 
-impl Machines {
+impl ClusterNetwork {
     /// The network of the cluster that runs the scenarios.
     ///
     /// # Errors
     /// When `cargo xtask test` did not start the scenarios.
-    pub fn of_the_cluster() -> Result<Self> {
+    pub fn from_settings() -> Result<Self> {
         Ok(Self { namespace: settings::text("NETWORK")? })
     }
 
@@ -64,9 +64,9 @@ impl Machines {
     ///
     /// # Errors
     /// When the machine does not exist.
-    pub fn cut_off<'a>(&'a self, machine: &'a str) -> Result<Undo<'a>> {
-        self.set_link(machine, "down")?;
-        Ok(Undo::later(format!("{machine} is still disconnected"), move || self.set_link(machine, "up")))
+    pub fn cut_off<'a>(&'a self, host: &'a str) -> Result<Undo<'a>> {
+        self.set_link(host, "down")?;
+        Ok(Undo::later(format!("{host} is still disconnected"), move || self.set_link(host, "up")))
     }
 
     /// Drops all readiness probes of these pods until the result is dropped. Other packets pass.
@@ -74,11 +74,11 @@ impl Machines {
     /// # Errors
     /// When the packet filter refuses.
     pub fn without_readiness_probes(&self, pods: &[IpAddr]) -> Result<Vec<Undo<'static>>> {
-        let machines = settings::text("MACHINES")?;
+        let hosts = settings::text("MACHINES")?;
         let mut undo = Vec::new();
-        for machine in machines.split(' ') {
+        for host in hosts.split(' ') {
             for pod in pods.iter().copied() {
-                let namespace = self.network_of(machine);
+                let namespace = self.namespace_of(host);
                 filter("--insert", &namespace, pod)?;
                 let warning = format!("probes of {pod} are still dropped");
                 undo.push(Undo::later(warning, move || filter("--delete", &namespace, pod)));
@@ -89,12 +89,12 @@ impl Machines {
 
     /// The network namespace of a machine. All packets of its pods pass through it.
     #[must_use]
-    pub fn network_of(&self, machine: &str) -> String {
-        format!("{}{machine}", self.namespace.trim_end_matches(CENTRAL_SUFFIX))
+    pub fn namespace_of(&self, host: &str) -> String {
+        format!("{}{host}", self.namespace.trim_end_matches(CENTRAL_SUFFIX))
     }
 
-    fn set_link(&self, machine: &str, to: &str) -> Result<()> {
-        lan::ip(["-n", &self.namespace, "link", "set", machine, to]).map(drop)
+    fn set_link(&self, host: &str, to: &str) -> Result<()> {
+        lan::ip(["-n", &self.namespace, "link", "set", host, to]).map(drop)
     }
 }
 

@@ -4,28 +4,28 @@ use anyhow::{Context, Result};
 
 use crate::cachecluster::{CacheCluster, ClusterSpec};
 use crate::checker::Check;
+use crate::cluster_network::ClusterNetwork;
 use crate::fleet::Fleet;
 use crate::kubectl::Kubectl;
 use crate::load::{self, PodLoad};
-use crate::machines::Machines;
 use crate::sources::Sources;
 use crate::versions::Versions;
 
 /// The cluster has this many nodes.
 const NODES: usize = 3;
 
-/// A cluster whose Gets are answered. End it with [`Trial::end`].
+/// A cluster whose Gets are answered. End it with [`Fixture::end`].
 #[derive(Debug)]
-pub struct Trial<'a> {
+pub struct Fixture<'a> {
     /// The network of the cluster's machines.
-    pub machines: Machines,
-    /// The spec. After changing it, call [`Trial::apply`].
+    pub network: ClusterNetwork,
+    /// The spec. After changing it, call [`Fixture::apply`].
     pub spec: ClusterSpec,
     /// The cluster.
     pub cluster: CacheCluster<'a>,
     versions: Versions,
     load: PodLoad<'a>,
-    /// `None` after [`Trial::end_check`].
+    /// `None` after [`Fixture::end_check`].
     check: Option<Check>,
     /// The result of the check.
     verdict: String,
@@ -33,24 +33,24 @@ pub struct Trial<'a> {
     _sources: Sources,
 }
 
-impl<'a> Trial<'a> {
+impl<'a> Fixture<'a> {
     /// Creates the cluster, changed by `change`, and waits until its load is answered.
     ///
     /// # Errors
     /// When a part does not start.
     pub fn begin(kubectl: &'a Kubectl, change: impl FnOnce(&mut ClusterSpec)) -> Result<Self> {
-        let machines = Machines::of_the_cluster()?;
-        let sources = Sources::start(&machines)?;
+        let network = ClusterNetwork::from_settings()?;
+        let sources = Sources::start(&network)?;
         let mut spec = sources.spec();
         change(&mut spec);
         let cluster = CacheCluster::create(kubectl, &spec)?;
         let fleet = Fleet::follow(kubectl, NODES)?;
-        let versions = Versions::watch(kubectl, &machines, &fleet)?;
+        let versions = Versions::watch(kubectl, &network, &fleet)?;
         let check = Some(sources.check(&fleet)?);
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &load::FEW_CALLERS)?;
         load::wait_running(|| Ok(sources.keys.loads()))?;
         let verdict = String::new();
-        Ok(Self { machines, spec, cluster, versions, load, check, verdict, _fleet: fleet, _sources: sources })
+        Ok(Self { network, spec, cluster, versions, load, check, verdict, _fleet: fleet, _sources: sources })
     }
 
     /// Applies the present spec.

@@ -1,7 +1,7 @@
 //! The causes of loads during a change of the ring, from the metrics of the nodes.
 
 use crate::scenario::format_count;
-use crate::tally::Tally;
+use crate::scraper::MetricsScraper;
 
 /// The metrics that are read, all of one group.
 const NAMES: [&str; 6] =
@@ -9,18 +9,18 @@ const NAMES: [&str; 6] =
 
 /// The sums of these metrics over all nodes.
 #[derive(Clone, Debug)]
-pub struct Causes([u64; NAMES.len()]);
+pub struct LoadCauses([u64; NAMES.len()]);
 
-impl Causes {
+impl LoadCauses {
     /// The sums so far, for the group `unicode`.
     #[must_use]
-    pub fn of(tally: &Tally) -> Self {
-        Self(NAMES.map(|name| tally.sum(&format!("groupcache_{name}_total"), &["group=\"unicode\""])))
+    pub fn of(scraper: &MetricsScraper) -> Self {
+        Self(NAMES.map(|name| scraper.sum(&format!("groupcache_{name}_total"), &["group=\"unicode\""])))
     }
 
     /// Entries that nodes took over from others since `before`.
     #[must_use]
-    pub fn taken_over_since(&self, before: &Self) -> u64 {
+    pub fn handed_off_since(&self, before: &Self) -> u64 {
         self.0[0] - before.0[0]
     }
 

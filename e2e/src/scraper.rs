@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
+use crate::cluster_network::ClusterNetwork;
 use crate::fleet::{Fleet, PodAddresses};
 use crate::http;
 use crate::kubectl::Kubectl;
-use crate::machines::Machines;
 use crate::settings;
 
 /// The time between two reads. Changes between the last read of a node and its end are not counted.
@@ -30,29 +30,29 @@ type Page = BTreeMap<String, u64>;
 
 /// Reads the metrics until it is dropped.
 #[derive(Debug)]
-pub struct Tally {
-    shared: Arc<Shared>,
+pub struct MetricsScraper {
+    shared: Arc<ScraperState>,
     reader: Option<JoinHandle<()>>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct ScraperState {
     stopped: AtomicBool,
     /// The last metrics of each pod, by its uid.
     pages: Mutex<BTreeMap<String, Page>>,
 }
 
-impl Tally {
+impl MetricsScraper {
     /// Starts with a first read of every node. Changes between two reads are written to the scenario's logs.
     ///
     /// # Errors
     /// When the cluster's network cannot be entered.
-    pub fn watch(kubectl: &Kubectl, machines: &Machines, fleet: &Fleet) -> Result<Self> {
+    pub fn watch(kubectl: &Kubectl, network: &ClusterNetwork, fleet: &Fleet) -> Result<Self> {
         let path = settings::path("LOGS")?.join(format!("{}-tally.log", kubectl.namespace()));
         let log = File::create(&path).with_context(|| format!("writing {}", path.display()))?;
-        let (shared, pod_addresses) = (Arc::new(Shared::default()), fleet.pod_addresses());
+        let (shared, pod_addresses) = (Arc::new(ScraperState::default()), fleet.pod_addresses());
         let for_reader = Arc::clone(&shared);
-        let reader = machines.run_inside(|| {
+        let reader = network.run_inside(|| {
             for_reader.read_all(&pod_addresses, &log, Instant::now());
             Ok(thread::spawn(move || for_reader.read_repeatedly(&pod_addresses, &log)))
         })?;
@@ -72,7 +72,7 @@ impl Tally {
     }
 }
 
-impl Drop for Tally {
+impl Drop for MetricsScraper {
     fn drop(&mut self) {
         self.shared.stopped.store(true, Ordering::Relaxed);
         if let Some(reader) = self.reader.take() {
@@ -81,29 +81,29 @@ impl Drop for Tally {
     }
 }
 
-impl Shared {
+impl ScraperState {
     fn pages(&self) -> std::sync::MutexGuard<'_, BTreeMap<String, Page>> {
         self.pages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn read_repeatedly(&self, pod_addresses: &PodAddresses, log: &File) {
-        let began = Instant::now();
+        let started = Instant::now();
         while !self.stopped.load(Ordering::Relaxed) {
             thread::sleep(PAUSE);
-            self.read_all(pod_addresses, log, began);
+            self.read_all(pod_addresses, log, started);
         }
     }
 
-    fn read_all(&self, pod_addresses: &PodAddresses, mut log: &File, began: Instant) {
+    fn read_all(&self, pod_addresses: &PodAddresses, mut log: &File, started: Instant) {
         for pod in pod_addresses.newest() {
             let admin = SocketAddr::new(pod.address, ADMIN_PORT);
-            let Ok(answer) = http::get_within(admin, "/metrics", READ_LIMIT) else { continue };
-            let page = read(&answer.body);
+            let Ok(response) = http::get_within(admin, "/metrics", READ_LIMIT) else { continue };
+            let page = read(&response.body);
             let before = self.pages().insert(pod.uid.clone(), page.clone()).unwrap_or_default();
             let changes = changes(&before, &page);
             if !changes.is_empty() {
                 // The log is for people who analyse a run; the scenario does not depend on it.
-                let at = began.elapsed().as_millis();
+                let at = started.elapsed().as_millis();
                 writeln!(log, "{at} ms {} {}: {}", pod.uid, pod.address, changes.join(" ")).ok();
             }
         }
