@@ -1,4 +1,4 @@
-//! Reads writes from the API server's audit log: kind, name and status code.
+//! Reads write requests from the API server's audit log: resource, name and status code.
 
 use std::fs;
 
@@ -14,11 +14,12 @@ pub struct Write {
     pub resource: String,
     /// The name of the object; empty for a request about several, or for one that had no name yet.
     pub name: String,
-    /// The status code of the answer.
+    /// The status code of the response.
     pub code: u64,
 }
 
-/// Writes from an address after a moment (in UTC, as the audit log writes it), in order, without those of the Lease.
+/// Returns the writes from an address after a timestamp (UTC, in the audit log's format), in order, except Lease
+/// updates.
 ///
 /// # Errors
 /// When the audit log does not exist.

@@ -13,8 +13,8 @@ use crate::wait;
 pub const NAME: &str = "quickstart";
 /// The label that all children of a cluster carry.
 pub const LABEL: &str = "groupcache.dev/cluster";
-/// Loaders of the kind `http` run in the scenario's own process and compete with the nodes for processor time. So they
-/// get more than the default timeout of one second, but less than a Get has.
+/// Loaders of the kind `http` run in the scenario's own process and compete with the nodes for CPU time. So their
+/// timeout is longer than the default of one second, but shorter than a Get's deadline.
 const HTTP_LOADER: &str = "timeoutMilliseconds: 4000, http: {url: ";
 /// Pods start within seconds; a loaded machine takes longer.
 const LIMIT: Duration = Duration::from_secs(180);
@@ -24,9 +24,9 @@ const LIMIT: Duration = Duration::from_secs(180);
 pub struct ClusterSpec {
     /// The number of nodes.
     pub replicas: u32,
-    /// How long a node goes on serving after SIGTERM.
+    /// How long a node keeps serving after SIGTERM.
     pub drain_seconds: u32,
-    /// Names of groups with their ttl in seconds; all of them use `loader`.
+    /// Names of groups with their TTL in seconds; all of them use `loader`.
     pub groups: Vec<(&'static str, u32)>,
     /// Further entries of `spec.groups`, each as a YAML flow mapping.
     pub extra_groups: &'static [&'static str],
@@ -34,11 +34,11 @@ pub struct ClusterSpec {
     pub loader: String,
     /// The URL of the source behind the group `counters`, for scenarios with a checker.
     pub counters: Option<String>,
-    /// The staleness bound in seconds; every change of the ring takes about one.
+    /// The staleness bound in seconds; every membership change takes about one.
     pub bound_seconds: u32,
     /// The image of the nodes, if it is not the operator's default.
     pub image: Option<String>,
-    /// The processor time that a node requests.
+    /// The CPU time that a node requests.
     pub cpu: &'static str,
     /// The memory limit of a node.
     pub memory: &'static str,
@@ -125,7 +125,7 @@ impl<'a> CacheCluster<'a> {
     /// Applies another spec, and does not wait.
     ///
     /// # Errors
-    /// When it is refused.
+    /// When it is rejected.
     pub fn apply(&self, spec: &ClusterSpec) -> Result<()> {
         self.kubectl.apply(&spec.yaml())
     }
@@ -136,7 +136,7 @@ impl<'a> CacheCluster<'a> {
         format!("dns:///{NAME}.{}:8080", self.kubectl.namespace())
     }
 
-    /// Waits until the status of the newest spec has so many ready nodes and a converged ring.
+    /// Waits until the status of the latest generation reports this many ready nodes and a converged ring.
     ///
     /// # Errors
     /// With the last status.
@@ -171,7 +171,7 @@ impl<'a> CacheCluster<'a> {
     /// The pods, sorted by name.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// When the API server does not respond.
     pub fn pods(&self) -> Result<Vec<Pod>> {
         let pods = self.kubectl.list("pods", &format!("{LABEL}={NAME}"))?;
         let mut pods: Vec<Pod> = pods.iter().map(Pod::of).collect::<Result<_>>()?;
@@ -179,34 +179,35 @@ impl<'a> CacheCluster<'a> {
         Ok(pods)
     }
 
-    /// The machine with the fewest nodes of the cluster, and the one with the most.
+    /// The host with the fewest cache nodes, and the one with the most.
     ///
     /// # Errors
-    /// When all are on one.
+    /// When all cache nodes are on one host.
     pub fn emptiest_and_fullest_host(&self) -> Result<(String, String)> {
         let mut nodes: BTreeMap<String, usize> = BTreeMap::new();
         for pod in self.pods()? {
             *nodes.entry(pod.host).or_default() += 1;
         }
-        let few = nodes.iter().min_by_key(|(_, count)| **count).context("a machine")?.0.clone();
-        let many = nodes.iter().rev().max_by_key(|(_, count)| **count).context("a machine")?.0.clone();
-        ensure!(few != many, "all nodes are on one machine: {nodes:?}");
+        let few = nodes.iter().min_by_key(|(_, count)| **count).context("the cluster has no pods")?.0.clone();
+        let many =
+            nodes.iter().rev().max_by_key(|(_, count)| **count).context("the cluster has no pods")?.0.clone();
+        ensure!(few != many, "all cache nodes are on one host: {nodes:?}");
         Ok((few, many))
     }
 
-    /// Waits until there is a ready pod of this name with another uid than before.
+    /// Waits until there is a ready pod of this name with a new UID.
     ///
     /// # Errors
     /// With the last pods.
     pub fn wait_replaced(&self, old: &Pod) -> Result<Pod> {
-        wait::until(&format!("a ready pod in address of {}", old.name), LIMIT, || {
+        wait::until(&format!("a ready replacement of pod {}", old.name), LIMIT, || {
             let pods = self.pods()?;
             let new = pods.iter().find(|pod| pod.name == old.name && pod.uid != old.uid && pod.ready);
             new.cloned().with_context(|| format!("{pods:?}"))
         })
     }
 
-    /// Waits until there is a ready pod of every one of these names with another uid than before.
+    /// Waits until there is a ready pod with a new UID for each of these names.
     ///
     /// # Errors
     /// With the last pods.
@@ -227,7 +228,7 @@ pub struct Pod {
     pub restarts: u64,
     /// Whether it is ready.
     pub ready: bool,
-    /// The machine that it runs on; empty if it has none yet.
+    /// The host that it runs on; empty if it has none yet.
     pub host: String,
 }
 

@@ -1,4 +1,4 @@
-//! An HTTP client that keeps its connection, as applications do.
+//! An HTTP client that reuses its connection, as applications do.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 
-/// The time limit for reading an answer: longer than any deadline of a request.
+/// The timeout for reading a response: longer than any deadline of a request.
 const LIMIT: Duration = Duration::from_secs(35);
-/// A connection to a node on this machine succeeds at once or not at all. If the node's queue of new connections is
-/// full, the system tries again after one and after three seconds.
+/// A connection to a node on this machine succeeds immediately or not at all. If the node's accept queue is full, the
+/// kernel retries after one and after three seconds.
 const CONNECT: Duration = Duration::from_secs(5);
 
 /// The address of a node, shared by all of its callers. It changes when the node is replaced.
@@ -18,7 +18,7 @@ const CONNECT: Duration = Duration::from_secs(5);
 pub struct Address(Arc<Mutex<SocketAddr>>);
 
 impl Address {
-    /// The present address.
+    /// The current address.
     #[must_use]
     pub fn now(&self) -> SocketAddr {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -36,7 +36,7 @@ impl From<SocketAddr> for Address {
     }
 }
 
-/// One connection to one node, made again after it broke.
+/// A connection to one node, which reconnects after an error.
 #[derive(Debug)]
 pub struct Caller {
     address: Address,
@@ -58,7 +58,7 @@ impl Caller {
         Self { address: address.into(), token, stream: None }
     }
 
-    /// Sends a request without a body and returns status and body; `time` is the limit for the answer.
+    /// Sends a request without a body and returns status and body; `time` is the limit for the response.
     ///
     /// # Errors
     /// When the node cannot be reached or the connection breaks.
@@ -96,7 +96,7 @@ impl Caller {
         loop {
             line.clear();
             if stream.read_line(&mut line)? == 0 {
-                bail!("the connection ended in the head of an answer");
+                bail!("the connection ended in the header of a response");
             }
             let text = line.trim().to_ascii_lowercase();
             if text.is_empty() {

@@ -1,10 +1,10 @@
-//! The checker: no Get returns a value that a successful Remove has removed.
+//! The staleness checker: verifies that no Get returns a value that a successful Remove has invalidated.
 //!
 //! Writers change a key at the source, call Remove, and raise the key's floor when it succeeds. Readers at every node
 //! compare with the floor.
 //!
 //! The floor is the source's counter at the moment when the last successful Remove was called. A reader notes the
-//! floor, calls Get, and the value must not be lower. Counters only rise, so one comparison per read is enough.
+//! floor, calls Get, and the value must not be lower. Counters only increase, so one comparison per read is enough.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,7 +26,7 @@ const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
 const REMOVES_LIMIT: Duration = Duration::from_secs(60);
 /// The pause after a failed call.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// The most violations and failed Removes that the verdict quotes.
+/// The maximum number of violations and failed Removes that the verdict quotes.
 const MAX_EXAMPLES: usize = 10;
 
 /// The keys and callers of a check.
@@ -38,7 +38,7 @@ pub struct Workload {
     pub removers: usize,
     /// Readers per node.
     pub readers: usize,
-    /// The pause between an answer and the next call; with zero, callers run at full speed.
+    /// The pause between a response and the next call; with zero, callers run at full speed.
     pub pause: Duration,
     /// The token of every call, if nodes require one.
     pub token: Option<&'static str>,
@@ -74,9 +74,9 @@ struct CheckState {
 /// The result of a check.
 #[derive(Clone, Debug)]
 pub struct Verdict {
-    /// Reads with an answer.
+    /// Reads that returned a value.
     pub reads: u64,
-    /// Reads without an answer, because the node could not be reached.
+    /// Reads that failed, usually because the node could not be reached.
     pub failed_reads: u64,
     /// Removes that succeeded.
     pub removes: u64,
@@ -90,7 +90,7 @@ pub struct Verdict {
     pub violations: Vec<String>,
     /// Descriptions of the first failed Removes.
     pub failed_remove_examples: Vec<String>,
-    /// Descriptions of the first reads without an answer.
+    /// Descriptions of the first failed reads.
     pub failed_read_examples: Vec<String>,
     /// The duration of the check.
     pub took: Duration,
@@ -134,7 +134,7 @@ impl Check {
         self.shared.removes.load(Ordering::Relaxed)
     }
 
-    /// Waits for so many successful Removes that some of them must have started after this call. Returns how long that
+    /// Waits for enough successful Removes that some of them must have started after this call. Returns how long that
     /// took.
     ///
     /// # Errors
@@ -182,7 +182,7 @@ impl CheckState {
     ) {
         let caller = |node: &Address| Caller::with_token(node.clone(), load.token);
         let mut callers: Vec<Caller> = nodes.iter().map(caller).collect();
-        // A remover changes to the next node only after a failure, so one of a key's removers is always at a running
+        // A remover moves to the next node only after a failure, so one of a key's removers is always at a running
         // node.
         let (name, mut at) = (format!("key-{key}"), seed % nodes.len());
         while !self.stopped.load(Ordering::Relaxed) {
@@ -266,17 +266,17 @@ impl Verdict {
         Ok(())
     }
 
-    /// Fails the scenario if more than a quarter of the reads had no answer. Restarts of nodes cost a tenth of the
-    /// reads on a busy machine, and less elsewhere.
+    /// Fails the scenario if more than a quarter of the reads failed. Node restarts fail about a tenth of the reads on
+    /// a busy machine, and less elsewhere.
     ///
     /// # Errors
-    /// With the figures.
+    /// With the counts.
     pub fn ensure_most_answered(&self) -> Result<()> {
         ensure!(self.failed_reads * 3 <= self.reads, "too few Gets were answered: {}", self.summary());
         Ok(())
     }
 
-    /// The figures in one sentence.
+    /// A one-line summary.
     #[must_use]
     pub fn summary(&self) -> String {
         let rate = self.removes as f64 / self.took.as_secs_f64();

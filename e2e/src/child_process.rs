@@ -1,4 +1,4 @@
-//! A program that runs beside a scenario. It is killed at the end of the scenario, and its output is in a log.
+//! A child process of a scenario. Its output goes to a log file, and it is killed when the scenario ends.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use crate::program;
 use crate::settings;
 use crate::wait;
 
-/// A running program. It is killed when this is dropped.
+/// A running process. It is killed when this is dropped.
 #[derive(Debug)]
 pub struct ChildProcess {
     name: String,
@@ -59,7 +59,7 @@ impl ChildProcess {
     /// Whether it runs.
     ///
     /// # Errors
-    /// When the system does not answer.
+    /// When its status cannot be read.
     pub fn is_running(&mut self) -> Result<bool> {
         Ok(self.child.try_wait()?.is_none())
     }
@@ -67,17 +67,17 @@ impl ChildProcess {
     /// Sends a signal by its name, for example `TERM` or `KILL`.
     ///
     /// # Errors
-    /// When the process has ended.
+    /// When the process has exited.
     pub fn signal(&mut self, signal: &str) -> Result<()> {
         if !self.is_running()? {
-            bail!("{} has ended already; its output is in {}", self.name, self.log.display());
+            bail!("{} has already exited; its output is in {}", self.name, self.log.display());
         }
-        // The process was not waited for yet, so the system has not reused its id.
+        // The process has not been reaped yet, so its PID cannot have been reused.
         program::output(Command::new("kill").args(["-s", signal, &self.child.id().to_string()]), None)?;
         Ok(())
     }
 
-    /// Waits until it has ended.
+    /// Waits until it exits.
     ///
     /// # Errors
     /// When it still runs after `limit`.
@@ -89,7 +89,7 @@ impl ChildProcess {
 
 impl Drop for ChildProcess {
     fn drop(&mut self) {
-        // Both fail only if the process has ended and was waited for.
+        // Both fail only if the process has already exited and been reaped.
         self.child.kill().ok();
         self.child.wait().ok();
     }

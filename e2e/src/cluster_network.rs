@@ -1,4 +1,4 @@
-//! The network between the machines of the local cluster.
+//! The network between the hosts (Kubernetes nodes) of the local cluster.
 
 use std::ffi::OsStr;
 use std::net::IpAddr;
@@ -12,12 +12,12 @@ use crate::program;
 use crate::settings;
 use crate::undo::Undo;
 
-/// The bridge in the control plane's namespace. Each machine has a port of it with the machine's name.
+/// The bridge in the control plane's namespace. Each host has a port of it with the host's name.
 const BRIDGE: &str = "nodes";
-/// The end of that namespace's name. The namespace of a machine ends with the machine's name instead.
+/// The suffix of that namespace's name. The namespace of a host ends with the host's name instead.
 const CENTRAL_SUFFIX: &str = "control-plane";
 
-/// The central network namespace. It reaches pods, Services and machines, and does not depend on any machine.
+/// The central network namespace. It reaches pods, Services and hosts, and does not depend on any host.
 #[derive(Clone, Debug)]
 pub struct ClusterNetwork {
     namespace: String,
@@ -60,10 +60,10 @@ impl ClusterNetwork {
         lan::inside(&self.namespace, program)
     }
 
-    /// Disconnects a machine from the network until the result is dropped. The machine and its pods go on running.
+    /// Disconnects a host from the network until the result is dropped. The host and its pods keep running.
     ///
     /// # Errors
-    /// When the machine does not exist.
+    /// When the host does not exist.
     pub fn cut_off<'a>(&'a self, host: &'a str) -> Result<Undo<'a>> {
         self.set_link(host, "down")?;
         Ok(Undo::later(format!("{host} is still disconnected"), move || self.set_link(host, "up")))
@@ -72,7 +72,7 @@ impl ClusterNetwork {
     /// Drops all readiness probes of these pods until the result is dropped. Other packets pass.
     ///
     /// # Errors
-    /// When the packet filter refuses.
+    /// When iptables fails.
     pub fn without_readiness_probes(&self, pods: &[IpAddr]) -> Result<Vec<Undo<'static>>> {
         let hosts = settings::text("MACHINES")?;
         let mut undo = Vec::new();
@@ -87,7 +87,7 @@ impl ClusterNetwork {
         Ok(undo)
     }
 
-    /// The network namespace of a machine. All packets of its pods pass through it.
+    /// The network namespace of a host. All packets of its pods pass through it.
     #[must_use]
     pub fn namespace_of(&self, host: &str) -> String {
         format!("{}{host}", self.namespace.trim_end_matches(CENTRAL_SUFFIX))
@@ -98,8 +98,7 @@ impl ClusterNetwork {
     }
 }
 
-/// Inserts or deletes the rule that drops requests to this path from processes of the machine itself, such as the
-/// kubelet.
+/// Inserts or deletes the rule that drops requests to this path from processes of the host itself, such as the kubelet.
 fn filter(how: &str, namespace: &str, pod: IpAddr) -> Result<()> {
     let mut command = lan::inside(namespace, "iptables");
     command.args(["--wait", how, "OUTPUT", "--protocol", "tcp", "--destination", &pod.to_string()]);

@@ -1,4 +1,4 @@
-//! Runs `e2e/traces/python/traces.py`, a collector of traces and a loader, and reads the spans that it has got.
+//! Runs `e2e/traces/python/traces.py`, a trace collector and loader in one, and reads the spans that it receives.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -12,7 +12,7 @@ use crate::child_process::ChildProcess;
 use crate::page::workspace;
 use crate::{ports, settings, wait};
 
-/// The time limit for the start, and for spans to arrive. Nodes send them every 5 s.
+/// The timeout for the start, and for spans to arrive. Nodes send them every 5 s.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// The collector and loader; killed when dropped.
@@ -40,7 +40,7 @@ impl Collector {
         python.args([http.to_string(), grpc.to_string()]).args(tls);
         let mut process = ChildProcess::start(&format!("{name}-collector"), &mut python)?;
         wait::until("the collector to listen", LIMIT, || {
-            ensure!(process.is_running()?, "it has ended: {}", process.log_text());
+            ensure!(process.is_running()?, "it has exited: {}", process.log_text());
             Ok(TcpStream::connect(http)?)
         })?;
         Ok(Collector { http, grpc, process })

@@ -27,7 +27,7 @@ struct SourceState {
     loads: AtomicU64,
     /// The duration of a load, in milliseconds.
     delay_ms: AtomicU64,
-    /// The least number of digits in an answer.
+    /// The minimum number of digits in a response.
     width: AtomicUsize,
     mode: Mutex<SourceMode>,
 }
@@ -35,15 +35,15 @@ struct SourceState {
 /// How the source behaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SourceMode {
-    /// It answers after its delay.
+    /// It responds after its delay.
     #[default]
     Healthy,
-    /// It closes every connection without an answer.
+    /// It closes every connection without a response.
     Down,
     /// It sends a body that never ends, as fast as the client reads.
     Endless,
-    /// It breaks off in the middle of an answer: in turn in the header, in a body of known length, and in a chunked
-    /// body.
+    /// It closes the connection in the middle of a response: alternately in the header, in a body of known length, and
+    /// in a chunked body.
     Truncating,
 }
 
@@ -79,8 +79,8 @@ impl CountingSource {
         format!("http://{}/{{key}}", self.address)
     }
 
-    /// The configuration of nodes whose group `counters` loads from here. With a short staleness bound, grants run out
-    /// within seconds.
+    /// The configuration of nodes whose group `counters` loads from here. With a short staleness bound, read leases
+    /// expire within seconds.
     #[must_use]
     pub fn configuration(&self, staleness_bound: &str) -> Value {
         json!({
@@ -111,7 +111,7 @@ impl CountingSource {
         *self.shared.mode.lock().unwrap_or_else(PoisonError::into_inner) = mode;
     }
 
-    /// Sets the least number of digits in an answer; the counter is padded with zeros.
+    /// Sets the minimum number of digits in a response; the counter is padded with zeros.
     pub fn set_width(&self, digits: usize) {
         self.shared.width.store(digits, Ordering::Relaxed);
     }
@@ -134,7 +134,7 @@ impl SourceState {
                 stream.write_all(
                     TRUNCATED_RESPONSES[usize::try_from(load)? % TRUNCATED_RESPONSES.len()].as_bytes(),
                 )?;
-                bail!("the source breaks off its answer");
+                bail!("the source aborts its response");
             }
         }
         let counter = {
@@ -148,7 +148,7 @@ impl SourceState {
     }
 }
 
-/// Answers that break off. A node that took one of them for complete would return a wrong value.
+/// Truncated responses. A node that treated one of them as complete would return a wrong value.
 const TRUNCATED_RESPONSES: [&str; 3] = [
     "HTTP/1.1 200 OK\r\nContent-Le",
     "HTTP/1.1 200 OK\r\nContent-Length: 8\r\n\r\n1234",

@@ -1,7 +1,7 @@
-//! Delays a write of a pod to the API server: its packets are dropped until they are released.
+//! Delays a pod's write to the API server by dropping its packets for a while.
 //!
-//! The requests are encrypted, so packet filters can recognise them only by size. After the first large packet of a
-//! connection, all packets with data are dropped in this direction, and the pod's kernel sends them again and again.
+//! The requests are encrypted, so packet filters can recognize them only by size. After the first large packet of a
+//! connection, all packets with data are dropped in this direction, and the pod's kernel keeps retransmitting them.
 //! Small packets before it, and the other direction, pass: renewals of the Lease, reads, events of watches.
 
 use std::net::IpAddr;
@@ -30,16 +30,16 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// The delayed requests of one pod. When this is dropped, the next retransmission passes.
 #[derive(Debug)]
 pub struct DelayedWrite {
-    /// The network namespace of the pod's machine.
+    /// The network namespace of the pod's host.
     namespace: String,
     pod: IpAddr,
 }
 
 impl DelayedWrite {
-    /// Drops the packets of a pod on this machine to the API server, beginning with its next large request.
+    /// Drops the packets of a pod on this host to the API server, beginning with its next large request.
     ///
     /// # Errors
-    /// When the packet filter refuses.
+    /// When iptables fails.
     pub fn large_requests(network: &ClusterNetwork, host: &str, pod: IpAddr) -> Result<Self> {
         // If a step fails, the rules are removed when this value is dropped.
         let delayed_write = Self { namespace: network.namespace_of(host), pod };

@@ -1,4 +1,4 @@
-//! Three nodes under load, with a checker and a check of versions, for scenarios that disturb the cluster.
+//! A fixture for fault injection: three nodes under load, with checks for stale reads and membership versions.
 
 use anyhow::{Context, Result};
 
@@ -17,7 +17,7 @@ const NODES: usize = 3;
 /// A cluster whose Gets are answered. End it with [`Fixture::end`].
 #[derive(Debug)]
 pub struct Fixture<'a> {
-    /// The network of the cluster's machines.
+    /// The network of the cluster's hosts.
     pub network: ClusterNetwork,
     /// The spec. After changing it, call [`Fixture::apply`].
     pub spec: ClusterSpec,
@@ -53,10 +53,10 @@ impl<'a> Fixture<'a> {
         Ok(Self { network, spec, cluster, versions, load, check, verdict, _fleet: fleet, _sources: sources })
     }
 
-    /// Applies the present spec.
+    /// Applies the current spec.
     ///
     /// # Errors
-    /// When it is refused.
+    /// When it is rejected.
     pub fn apply(&self) -> Result<()> {
         self.cluster.apply(&self.spec)
     }
@@ -64,12 +64,12 @@ impl<'a> Fixture<'a> {
     /// The number of successful Removes so far.
     ///
     /// # Errors
-    /// When the check has ended.
+    /// When the check has exited.
     pub fn removes(&self) -> Result<u64> {
         Ok(self.check.as_ref().context("the check has ended")?.removes())
     }
 
-    /// Ends the checker early, for scenarios that later break the promise of Removes on purpose.
+    /// Ends the checker early, for scenarios that later break the guarantee of Remove on purpose.
     ///
     /// # Errors
     /// When a read was stale, or nothing was checked.
@@ -82,10 +82,10 @@ impl<'a> Fixture<'a> {
         Ok(())
     }
 
-    /// Ends the trial; returns a summary.
+    /// Stops the load and the checks; returns a summary.
     ///
     /// # Errors
-    /// When a Get failed, a read was stale, or a version went back.
+    /// When a Get failed, a read was stale, or a version decreased.
     pub fn end(mut self, when: &str) -> Result<String> {
         self.end_check()?;
         let report = self.load.stop()?;

@@ -1,4 +1,4 @@
-//! The present address of each node of a cluster, from a watch of its pods.
+//! Tracks the current address of each cache node by watching the cluster's pods.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,7 +21,7 @@ use crate::watch::Watch;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const LIMIT: Duration = Duration::from_secs(30);
 const DATA_PORT: u16 = 8080;
-/// The output of the watch for each pod: name, uid, address.
+/// The output of the watch for each pod: name, UID, address.
 const LINE: &str = "{.metadata.name} {.metadata.uid} {.status.podIP}";
 
 /// Follows the pods of the scenario's cluster until it is dropped.
@@ -50,7 +50,7 @@ struct NewestPod {
 /// A pod that has an address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodAddress {
-    /// Its uid.
+    /// Its UID.
     pub uid: String,
     /// Its address.
     pub address: IpAddr,
@@ -61,7 +61,7 @@ pub struct PodAddress {
 pub struct PodAddresses(Arc<FleetState>);
 
 impl Fleet {
-    /// Starts the watch, and waits until so many nodes have an address.
+    /// Starts the watch, and waits until this many nodes have an address.
     ///
     /// # Errors
     /// When they get none.

@@ -19,7 +19,7 @@ use crate::settings;
 use crate::wait;
 
 const START_LIMIT: Duration = Duration::from_secs(30);
-/// Longer than a call takes whose owner has just been killed.
+/// Longer than a call takes right after the key's owner was killed.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of nodes, and of Go processes.
 const MEMBERS_PER_KIND: u8 = 3;
@@ -56,8 +56,8 @@ struct Member {
 }
 
 impl GoFleet {
-    /// Starts all members and waits until each of them answers. `subnet` is the third number of their addresses, by
-    /// which fleets of scenarios that run together differ.
+    /// Starts all members and waits until each of them answers. `subnet` is the third octet of their addresses, which
+    /// separates the fleets of concurrent scenarios.
     ///
     /// # Errors
     /// When one of them does not start; the error names its log.
@@ -132,7 +132,7 @@ impl GoFleet {
     /// The value of a key, as a member answers it.
     ///
     /// # Errors
-    /// When it does not answer with a value.
+    /// When it does not respond with a value.
     pub fn get(&mut self, member: usize, key: &str) -> Result<u64> {
         let value = self.call(member, "GET", key)?;
         value.parse().with_context(|| format!("{key} is {value:?}"))
@@ -171,7 +171,7 @@ impl GoFleet {
     /// Gets each key once through every member; returns the number of Gets.
     ///
     /// # Errors
-    /// When a Get fails, or answers another value than the key has in `values`; without an entry that is 0.
+    /// When a Get fails, or returns a value other than the one in `values` (0 if the key has no entry).
     pub fn get_everywhere(&mut self, keys: &[String], values: &HashMap<String, u64>) -> Result<u64> {
         for (number, key) in keys.iter().enumerate() {
             for offset in 0..self.len() {

@@ -1,4 +1,4 @@
-//! A minimal HTTP client for scenarios, with one request per connection, and the server of their sources.
+//! A minimal HTTP client for scenarios, with one request per connection, and a minimal server for their loaders.
 
 use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// The time limit for connecting, and for each read.
+/// The timeout for connecting, and for each read.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// An HTTP response.
@@ -64,7 +64,7 @@ fn next_path(lines: &mut Lines<BufReader<TcpStream>>) -> Result<Option<String>> 
 /// Sends a request without a body.
 ///
 /// # Errors
-/// When there is no connection or no HTTP answer.
+/// When there is no connection or no HTTP response.
 pub fn send(method: &str, address: SocketAddr, target: &str) -> Result<Response> {
     send_body(method, address, target, "")
 }
@@ -72,7 +72,7 @@ pub fn send(method: &str, address: SocketAddr, target: &str) -> Result<Response>
 /// Sends a request.
 ///
 /// # Errors
-/// When there is no connection or no HTTP answer.
+/// When there is no connection or no HTTP response.
 pub fn send_body(method: &str, address: SocketAddr, target: &str, body: &str) -> Result<Response> {
     let what = || format!("{method} {address}{target}");
     start(method, address, target, ("", body), LIMIT)
@@ -85,7 +85,7 @@ pub fn send_body(method: &str, address: SocketAddr, target: &str, body: &str) ->
 pub struct Call(TcpStream);
 
 impl Call {
-    /// Sends a request without a body. `headers` are whole lines.
+    /// Sends a request without a body. `headers` are complete lines.
     ///
     /// # Errors
     /// When there is no connection.
@@ -96,10 +96,10 @@ impl Call {
     /// Waits for the response.
     ///
     /// # Errors
-    /// When there is no HTTP answer.
+    /// When there is no HTTP response.
     pub fn finish(mut self) -> Result<Response> {
         let mut answer = Vec::new();
-        // The bytes before a reset count as the answer.
+        // The bytes before a reset count as the response.
         self.0.read_to_end(&mut answer).ok();
         parse(&answer)
     }
@@ -108,7 +108,7 @@ impl Call {
 /// Sends a GET that must be answered within `limit`.
 ///
 /// # Errors
-/// When there is no connection or no whole answer by then.
+/// When there is no connection or no complete response by then.
 pub fn get_within(address: SocketAddr, target: &str, limit: Duration) -> Result<Response> {
     send_within("GET", address, target, "", limit)
 }
@@ -116,7 +116,7 @@ pub fn get_within(address: SocketAddr, target: &str, limit: Duration) -> Result<
 /// Sends a request that must be answered within `limit`. Otherwise the connection is closed.
 ///
 /// # Errors
-/// When there is no connection or no whole answer by then.
+/// When there is no connection or no complete response by then.
 pub fn send_within(
     method: &str,
     address: SocketAddr,
@@ -129,13 +129,13 @@ pub fn send_within(
     parse(&answer).with_context(|| format!("{method} {address}{target}"))
 }
 
-/// Sends these bytes, which need not be valid HTTP, and returns the answer.
+/// Sends these bytes, which need not be valid HTTP, and returns the response.
 ///
 /// # Errors
 /// When there is no connection.
 pub fn send_bytes(address: SocketAddr, bytes: &[u8]) -> Result<Vec<u8>> {
     let mut stream = connect(address, LIMIT)?;
-    // A server that refuses the first bytes may close before all of them have arrived.
+    // A server that rejects the first bytes may close before all of them have arrived.
     stream.write_all(bytes).ok();
     stream.shutdown(Shutdown::Write).ok();
     let mut answer = Vec::new();
@@ -149,7 +149,7 @@ fn connect(address: SocketAddr, limit: Duration) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// Sends a request on a new connection. With HTTP/1.0 the answer is not chunked, and ends with the connection.
+/// Sends a request on a new connection. With HTTP/1.0 the response is not chunked, and ends with the connection.
 fn start(
     method: &str,
     address: SocketAddr,
@@ -168,7 +168,8 @@ fn start(
 
 fn parse(answer: &[u8]) -> Result<Response> {
     let text = String::from_utf8_lossy(answer);
-    let (headers, body) = text.split_once("\r\n\r\n").with_context(|| format!("no HTTP answer: {text:?}"))?;
+    let (headers, body) =
+        text.split_once("\r\n\r\n").with_context(|| format!("no HTTP response: {text:?}"))?;
     let status = headers.split_whitespace().nth(1).and_then(|status| status.parse().ok());
     let status = status.with_context(|| format!("no status in {headers:?}"))?;
     Ok(Response { status, body: body.to_owned() })

@@ -1,4 +1,4 @@
-//! Kills a program of the local cluster and starts it again with `cargo xtask cluster`.
+//! Kills a component of the local cluster and restarts it with `cargo xtask cluster`.
 
 use std::fs;
 use std::process::Command;
@@ -12,7 +12,7 @@ use crate::wait;
 
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// A killed program. It is started again when this is dropped, also if the scenario fails, because other scenarios need
+/// A killed component. It is restarted when this is dropped, even if the scenario fails, because other scenarios need
 /// it.
 #[derive(Debug)]
 pub struct KilledProgram {
@@ -21,10 +21,10 @@ pub struct KilledProgram {
 }
 
 impl KilledProgram {
-    /// Kills the kubelet of a machine, and waits for its end.
+    /// Kills the kubelet of a host, and waits until it exits.
     ///
     /// # Errors
-    /// When the machine does not exist, or its kubelet has ended already.
+    /// When the host does not exist, or its kubelet has exited already.
     pub fn kubelet(host: &str) -> Result<Self> {
         let name = format!("kubelet-{host}");
         let pid = pid_of(&name)?;
@@ -38,7 +38,7 @@ impl KilledProgram {
         Ok(killed)
     }
 
-    /// Starts the program again, and waits until the cluster is ready.
+    /// Restarts the component, and waits until the cluster is ready.
     ///
     /// # Errors
     /// When it does not start.
@@ -54,7 +54,7 @@ impl KilledProgram {
         let mut command = Command::new(settings::path("XTASK")?);
         let output =
             program::run(command.args(["cluster", "mend", "--name", &settings::text("CLUSTER")?]), None)?;
-        ensure!(output.success, "{} was not started again: {}{}", self.name, output.stdout, output.stderr);
+        ensure!(output.success, "{} was not restarted: {}{}", self.name, output.stdout, output.stderr);
         Ok(())
     }
 }
@@ -70,10 +70,10 @@ impl Drop for KilledProgram {
     }
 }
 
-/// The process of one of the local cluster's programs, such as `kube-apiserver` or `kubelet-node-1`.
+/// The PID of one of the local cluster's components, such as `kube-apiserver` or `kubelet-node-1`.
 ///
 /// # Errors
-/// When no program has that name.
+/// When no component has that name.
 pub fn pid_of(program: &str) -> Result<String> {
     let file = settings::path("CLUSTER_PIDS")?.join(program);
     let note = fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))?;

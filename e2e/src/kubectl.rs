@@ -61,19 +61,19 @@ impl Kubectl {
     /// Applies objects written in YAML.
     ///
     /// # Errors
-    /// When the API server refuses one.
+    /// When the API server rejects one.
     pub fn apply(&self, yaml: &str) -> Result<()> {
         program::output(&mut self.command(&["apply", "--filename", "-"]), Some(yaml)).map(drop)
     }
 
-    /// Applies an object that must be refused; returns kubectl's error.
+    /// Applies an object that must be rejected; returns kubectl's error.
     ///
     /// # Errors
     /// When it is accepted.
     pub fn apply_rejected(&self, yaml: &str) -> Result<String> {
         let output = program::run(&mut self.command(&["apply", "--filename", "-"]), Some(yaml))?;
         if output.success {
-            bail!("the API server accepted an object that it should refuse:\n{yaml}");
+            bail!("the API server accepted an object that it should reject:\n{yaml}");
         }
         Ok(output.stderr)
     }
@@ -81,7 +81,7 @@ impl Kubectl {
     /// One object.
     ///
     /// # Errors
-    /// When it is not there.
+    /// When it does not exist.
     pub fn get(&self, kind: &str, name: &str) -> Result<Value> {
         parse(&self.run(&["get", kind, name, "--output", "json"])?)
     }
@@ -89,7 +89,7 @@ impl Kubectl {
     /// The objects of a kind with some labels.
     ///
     /// # Errors
-    /// When the API server does not answer.
+    /// When the API server does not respond.
     pub fn list(&self, kind: &str, selector: &str) -> Result<Vec<Value>> {
         let list = parse(&self.run(&["get", kind, "--selector", selector, "--output", "json"])?)?;
         Ok(list["items"].as_array().cloned().unwrap_or_default())
@@ -98,7 +98,7 @@ impl Kubectl {
     /// The response of the API server to a GET of this path. The API server also proxies to pods and Services.
     ///
     /// # Errors
-    /// When the answer is no success.
+    /// When the response is an error.
     pub fn raw(&self, path: &str) -> Result<String> {
         self.run(&["get", "--raw", path])
     }
@@ -124,5 +124,5 @@ impl Kubectl {
 }
 
 fn parse(text: &str) -> Result<Value> {
-    serde_json::from_str(text).context("kubectl printed no JSON")
+    serde_json::from_str(text).context("kubectl did not print valid JSON")
 }

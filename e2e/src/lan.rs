@@ -1,6 +1,6 @@
-//! A network for one scenario: a namespace for each node, one for the clients, and packet filters that cut nodes off.
+//! A network for one scenario: a namespace for each node, one for the clients, and packet filters that partition nodes.
 //!
-//! The machine's own network does not change: bridge, links, addresses and filters are inside the namespaces and are
+//! The host's own network does not change: bridge, links, addresses and filters are inside the namespaces and are
 //! deleted with them. The name of a namespace has the process's id, so that parallel runs do not collide and leftovers
 //! of dead runs can be found.
 
@@ -27,7 +27,7 @@ const BRIDGE: &str = "nodes";
 const SYSTEM_FOLDERS: [&str; 3] = ["/usr/sbin", "/sbin", "/usr/bin"];
 /// The host name with the addresses of all nodes.
 pub const ALL_NODES: &str = "all-nodes";
-/// The most nodes of a network: `a` to `z`.
+/// The maximum number of nodes of a network: `a` to `z`.
 const MAX_NODES: usize = 26;
 
 /// A network. Its namespaces are deleted when this is dropped.
@@ -92,7 +92,7 @@ impl Lan {
     /// too. It cannot move back.
     ///
     /// # Errors
-    /// When the system refuses.
+    /// When the system call fails.
     pub fn enter(&self) -> Result<()> {
         enter(&self.clients.namespace)
     }
@@ -100,7 +100,7 @@ impl Lan {
     /// Drops all packets of these TCP and UDP ports to and from a node, in both directions: connections get no error.
     ///
     /// # Errors
-    /// When the filter is refused.
+    /// When iptables fails.
     pub fn cut_off(&self, node: usize, ports: &[u16]) -> Result<()> {
         let drops: String = ["INPUT", "OUTPUT"]
             .iter()
@@ -112,14 +112,14 @@ impl Lan {
                 ports.iter().flat_map(rule)
             })
             .collect();
-        // The filter takes all rules in one step.
+        // All rules are applied atomically.
         self.filter(node, &drops)
     }
 
     /// Removes the packet filters of a node.
     ///
     /// # Errors
-    /// When the filter is refused.
+    /// When iptables fails.
     pub fn restore(&self, node: usize) -> Result<()> {
         self.filter(node, "")
     }
@@ -154,8 +154,8 @@ impl Lan {
 }
 
 impl LanHost {
-    /// A command that runs a program in this namespace, where host names of the nodes resolve. Each wrapper replaces
-    /// itself by the next program, so that signals reach the last one.
+    /// A command that runs a program in this namespace, where host names of the nodes resolve. Each wrapper execs the
+    /// next command, so that signals reach the last one.
     #[must_use]
     pub fn command(&self, program: &Path) -> Command {
         let mut command = inside(&self.namespace, "unshare");
@@ -182,7 +182,7 @@ impl Drop for Lan {
 /// Moves the calling thread into a network namespace. Threads and programs that it starts later run there, too.
 ///
 /// # Errors
-/// When the namespace does not exist, or the system refuses.
+/// When the namespace does not exist, or the system call fails.
 pub fn enter(namespace: &str) -> Result<()> {
     let path = namespace_path(namespace);
     let file = File::open(&path).with_context(|| format!("opening {}", path.display()))?;
@@ -190,7 +190,7 @@ pub fn enter(namespace: &str) -> Result<()> {
         .with_context(|| format!("entering the network namespace {namespace}"))
 }
 
-/// A command that runs a program inside a namespace. nsenter replaces itself by the program, so that signals reach it.
+/// A command that runs a program inside a namespace. nsenter execs the command, so that signals reach it.
 #[must_use]
 pub fn inside(namespace: &str, program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(find_program("nsenter"));
@@ -235,7 +235,7 @@ pub fn ip<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<String> {
     program::output(Command::new(find_program("ip")).args(arguments), None)
 }
 
-/// The path of a program, also if it is in a system folder that PATH lacks.
+/// The path of a program, even if it is in a system folder that PATH lacks.
 #[must_use]
 pub fn find_program(name: &str) -> PathBuf {
     let candidates = SYSTEM_FOLDERS.iter().map(|folder| Path::new(folder).join(name));

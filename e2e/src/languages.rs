@@ -15,7 +15,7 @@ use crate::page::workspace;
 use crate::settings;
 use crate::wait;
 
-/// The time limit for a start. Java compiles the program each time.
+/// The timeout for a start. Java compiles the program each time.
 const START_LIMIT: Duration = Duration::from_secs(60);
 
 /// A language with its usual libraries.
@@ -32,7 +32,7 @@ pub enum Language {
 /// The protocol that a program uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// HTTP/1.1 with connections that are kept.
+    /// HTTP/1.1 with keep-alive connections.
     Http,
     /// gRPC, configured as documented.
     Grpc,
@@ -42,7 +42,7 @@ impl Language {
     /// All of them.
     pub const ALL: [Language; 3] = [Language::Go, Language::Python, Language::Java];
 
-    /// The command of a client or loader. `start` makes it for the namespace in which the program is to run.
+    /// The command of a client or loader. `start` creates it in the right network namespace.
     fn command(
         self,
         start: impl Fn(&Path) -> Command,
@@ -101,7 +101,7 @@ impl Language {
         let mut command = self.command(start, "load", protocol, &address.to_string())?;
         let mut loader = ChildProcess::start(&name, &mut command)?;
         wait::until(&format!("{name} to listen"), START_LIMIT, || {
-            ensure!(loader.is_running()?, "it has ended: {}", loader.log_text());
+            ensure!(loader.is_running()?, "it has exited: {}", loader.log_text());
             Ok(TcpStream::connect(address)?)
         })?;
         Ok(loader)
@@ -167,7 +167,7 @@ impl Clients {
 impl Drop for Clients {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // Both fail only if the process has ended and was waited for.
+            // Both fail only if the process has already exited and been reaped.
             child.kill().ok();
             child.wait().ok();
         }

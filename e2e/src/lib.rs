@@ -1,8 +1,8 @@
-//! Tools of the scenarios under `tests/`: real programs, real Kubernetes.
+//! Helpers for the end-to-end scenarios in `tests/`, which run the real binaries and a real Kubernetes cluster.
 //!
-//! The scenarios use the system as users do: through kubectl, `groupcachectl` and HTTP. Programs, images and kubeconfig
-//! come from variables that begin with `GROUPCACHE_E2E_`; `cargo xtask test process` and `cargo xtask test kubernetes`
-//! set them. Scenarios never wait for a fixed time: [`wait`] waits for a state.
+//! The scenarios use the system as users do: through kubectl, `groupcachectl` and HTTP. Binaries, images and the
+//! kubeconfig come from environment variables that start with `GROUPCACHE_E2E_`, which `cargo xtask test process` and
+//! `cargo xtask test kubernetes` set. Scenarios poll for a condition with [`wait`] instead of sleeping.
 
 pub mod audit;
 pub mod cachecluster;

@@ -13,12 +13,12 @@ use crate::scenario::format_count;
 use crate::settings;
 use crate::wait;
 
-/// The time limit for the start of a pod. Its image is on the machine already.
+/// The timeout for the start of a pod. Its image is on the host already.
 const START_LIMIT: Duration = Duration::from_secs(60);
-/// The time limit for the end of a load. Each Get ends by its deadline of 5 s, and the report follows quickly.
+/// The timeout for the load generator to exit. Each Get ends by its deadline of 5 s, and the report follows quickly.
 const END_LIMIT: Duration = Duration::from_secs(120);
 
-/// A rate that leaves processor time for the rest of the scenario, including all of Kubernetes.
+/// A rate that leaves CPU time for the rest of the scenario, including all of Kubernetes.
 pub const RATE: &str = "--rate=400";
 
 /// The usual load: 32 callers that ask for popular and rare keys until they are stopped.
@@ -54,13 +54,13 @@ impl Report {
         self.number("/found")
     }
 
-    /// Gets per second, on average.
+    /// The average throughput, in requests/s.
     #[must_use]
     pub fn per_second(&self) -> f64 {
         self.0["gets_per_second"].as_f64().unwrap_or_default()
     }
 
-    /// The 99th percentile of the duration of a Get, in milliseconds.
+    /// The 99th percentile of Get latency.
     #[must_use]
     pub fn p99(&self) -> Duration {
         Duration::from_micros(self.number("/latency_us/p99"))
@@ -72,14 +72,14 @@ impl Report {
         format!("{} {}", self.0["errors_by_kind"], self.0["error_examples"])
     }
 
-    /// A summary of single tries. A failed try does not fail its Get if the retry succeeds.
+    /// A summary of individual attempts. A failed attempt does not fail its Get if the retry succeeds.
     #[must_use]
     pub fn attempts(&self) -> String {
         let (failed, all) = (self.number("/raw_failed"), self.number("/raw_attempts"));
-        format!("{} of {} single tries failed", format_count(failed), format_count(all))
+        format!("{} of {} attempts failed", format_count(failed), format_count(all))
     }
 
-    /// A summary of Gets, failed Gets and failed tries.
+    /// A summary of Gets, failed Gets and failed attempts.
     #[must_use]
     pub fn summary(&self) -> String {
         format!(
@@ -115,7 +115,7 @@ impl Report {
     }
 }
 
-/// A load in a pod. Like applications, it uses the name of the headless Service.
+/// A load generator in a pod. Like applications, it uses the name of the headless Service.
 #[derive(Debug)]
 pub struct PodLoad<'a> {
     kubectl: &'a Kubectl,
@@ -133,7 +133,7 @@ impl<'a> PodLoad<'a> {
         Self::start_on(kubectl, pod, "", address, arguments)
     }
 
-    /// The same on a machine; with an empty name on any machine.
+    /// Like [`PodLoad::start`], on a given host; an empty name means any host.
     ///
     /// # Errors
     /// When the pod does not start.
@@ -147,7 +147,7 @@ impl<'a> PodLoad<'a> {
         Self::create(kubectl, pod, &manifest(pod, host, None, address, arguments)?)
     }
 
-    /// The same with a token from the key `token` of this Secret.
+    /// Like [`PodLoad::start`], with a token from the key `token` of this Secret.
     ///
     /// # Errors
     /// When the pod does not start.
@@ -212,7 +212,7 @@ impl<'a> PodLoad<'a> {
     }
 }
 
-/// Writes all output of a pod into a log with that ending.
+/// Writes all output of a pod into a log with this suffix.
 fn follow(kubectl: &Kubectl, pod: &str, ending: &str) -> Result<ChildProcess> {
     let name = format!("{}-{pod}{ending}", kubectl.namespace());
     ChildProcess::start(&name, &mut kubectl.command(&["logs", "--follow", pod]))
@@ -228,7 +228,8 @@ pub fn start_process(name: &str, address: &str, arguments: &[&str]) -> Result<Ch
     ChildProcess::start(name, &mut command)
 }
 
-/// The same inside the cluster's network, where it reaches the nodes without passing through another machine.
+/// Like [`start_process`], inside the cluster's network, where it reaches the nodes without passing through another
+/// host.
 ///
 /// # Errors
 /// When it cannot be started.
@@ -251,7 +252,7 @@ pub fn finish_process(load: ChildProcess) -> Result<Report> {
     finish_within(load, END_LIMIT)
 }
 
-/// The same with another time limit.
+/// Like [`finish_process`], with another timeout.
 ///
 /// # Errors
 /// When it does not end, or there is no report.
@@ -263,7 +264,7 @@ pub fn finish_within(mut load: ChildProcess, limit: Duration) -> Result<Report> 
 /// Stops a load that was started as a process.
 ///
 /// # Errors
-/// When it has ended already, or there is no report.
+/// When it has exited already, or there is no report.
 pub fn stop_process(mut load: ChildProcess) -> Result<Report> {
     load.signal("TERM")?;
     finish_process(load)
@@ -348,7 +349,7 @@ mod tests {
         let report = report(output).unwrap();
 
         assert_eq!((report.gets(), report.errors(), report.p99()), (1000, 2, Duration::from_millis(12)));
-        assert_eq!(report.summary(), "1,000 Gets, 2 failed (3 of 1,001 single tries failed)");
+        assert_eq!(report.summary(), "1,000 Gets, 2 failed (3 of 1,001 attempts failed)");
         assert!(report.ensure_no_errors("now").is_err());
     }
 
@@ -356,7 +357,7 @@ mod tests {
     fn the_summary_counts_attempts_even_if_none_failed() {
         let report = report("{\"gets\":1000,\"errors\":0,\"raw_attempts\":1000,\"raw_failed\":0}").unwrap();
 
-        assert_eq!(report.summary(), "1,000 Gets, 0 failed (0 of 1,000 single tries failed)");
+        assert_eq!(report.summary(), "1,000 Gets, 0 failed (0 of 1,000 attempts failed)");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The causes of loads during a change of the ring, from the metrics of the nodes.
+//! Explains the loads during a membership change, using the nodes' metrics.
 
 use crate::scenario::format_count;
 use crate::scraper::MetricsScraper;
@@ -18,19 +18,19 @@ impl LoadCauses {
         Self(NAMES.map(|name| scraper.sum(&format!("groupcache_{name}_total"), &["group=\"unicode\""])))
     }
 
-    /// Entries that nodes took over from others since `before`.
+    /// Entries that were handed off between nodes since `before`.
     #[must_use]
     pub fn handed_off_since(&self, before: &Self) -> u64 {
         self.0[0] - before.0[0]
     }
 
-    /// A summary since `before`: entries that were handed over, and causes of loads.
+    /// A summary since `before`: entries that were handed off, and causes of loads.
     #[must_use]
     pub fn summary_since(&self, before: &Self) -> String {
         let counts: Vec<u64> = self.0.iter().zip(before.0).map(|(now, was)| now - was).collect();
         let [taken, hits, peeks, passed, second, failed] = counts[..] else { return String::new() };
         format!(
-            "{} entries taken over and {} found at former owners; {} not found there, {} Gets without grants, \
+            "{} entries handed off and {} found at former owners; {} not found there, {} Gets without a read lease, \
              {} fetches at second owners, {} fetches unanswered",
             format_count(taken),
             format_count(hits),

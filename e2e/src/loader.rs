@@ -20,7 +20,7 @@ const GRPC_PORT: u16 = 9000;
 const ADMIN_PORT: u16 = 9090;
 /// The image in the manifest of the quickstart.
 const PLACEHOLDER: &str = "groupcache.dev/unicode-loader:latest";
-/// The time limit for a start, in which the loader fills its table.
+/// The timeout for a start, in which the loader fills its table.
 const START_LIMIT: Duration = Duration::from_secs(60);
 
 /// The loader as a Deployment in a scenario's namespace.
@@ -54,7 +54,7 @@ impl<'a> PodLoader<'a> {
     /// The number of loads of a key.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// When it does not respond.
     pub fn loads_of(&self, key: &str) -> Result<u64> {
         loads(&self.kubectl.raw(&format!("{}/loads?key={key}", self.proxy()))?)
     }
@@ -62,7 +62,7 @@ impl<'a> PodLoader<'a> {
     /// The number of all loads.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// When it does not respond.
     pub fn loads(&self) -> Result<u64> {
         loads(&self.kubectl.raw(&format!("{}/loads", self.proxy()))?)
     }
@@ -100,7 +100,7 @@ impl ProcessLoader {
     /// The number of loads of a key.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// When it does not respond.
     pub fn loads_of(&self, key: &str) -> Result<u64> {
         loads(&http::send("GET", self.admin, &format!("/loads?key={key}"))?.body)
     }
@@ -108,7 +108,7 @@ impl ProcessLoader {
     /// The number of all loads.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// When it does not respond.
     pub fn loads(&self) -> Result<u64> {
         loads(&http::send("GET", self.admin, "/loads")?.body)
     }
@@ -116,7 +116,7 @@ impl ProcessLoader {
     /// Makes every load slow, or fail.
     ///
     /// # Errors
-    /// When it does not answer.
+    /// When it does not respond.
     pub fn set_faults(&self, faults: &Value) -> Result<()> {
         let response = http::send_body("PUT", self.admin, "/faults", &faults.to_string())?;
         ensure!(response.status < 300, "the loader rejected the faults {faults}: {response:?}");
@@ -124,7 +124,7 @@ impl ProcessLoader {
     }
 }
 
-/// Reads `listen=127.0.0.1:9000` from a line of a log, without colour codes.
+/// Reads `listen=127.0.0.1:9000` from a line of a log, without color codes.
 fn address_in(log: &str, name: &str) -> Option<SocketAddr> {
     let mut plain = String::new();
     let mut colored = false;

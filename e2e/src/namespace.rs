@@ -10,7 +10,7 @@ use crate::kubectl::Kubectl;
 use crate::scenario::Scenario;
 use crate::wait;
 
-/// How long the pods of a deleted namespace may take to end.
+/// How long the pods of a deleted namespace may take to terminate.
 const DELETION_LIMIT: Duration = Duration::from_secs(120);
 
 /// The namespace of a scenario. It is deleted when this is dropped. If the scenario fails, its objects are written to
@@ -26,7 +26,7 @@ impl Namespace {
     /// Creates the namespace of a scenario. First removes the one of an earlier run that was killed.
     ///
     /// # Errors
-    /// When the API server refuses.
+    /// When the API server rejects the request.
     pub fn create(scenario: &'static str) -> Result<Self> {
         let name = format!("e2e-{}", scenario.replace('_', "-"));
         let kubectl = Kubectl::in_namespace(&name)?;
@@ -75,11 +75,11 @@ impl Drop for Namespace {
     }
 }
 
-/// Waits until the namespaces of earlier scenarios are deleted. Until then their pods take processor time, and a node
-/// that gets none for long counts as unreachable.
+/// Waits until the namespaces of earlier scenarios are deleted. Until then their pods take CPU time, and a node that
+/// gets none for long counts as unreachable.
 ///
 /// # Errors
-/// When they stay.
+/// When they are not deleted in time.
 pub fn wait_until_alone(kubectl: &Kubectl) -> Result<()> {
     wait::until("the end of earlier scenarios", DELETION_LIMIT, || {
         let namespaces = kubectl.run(&["get", "namespaces", "--output", "name"])?;

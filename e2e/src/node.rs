@@ -18,15 +18,15 @@ use crate::settings;
 use crate::wait;
 
 const START_LIMIT: Duration = Duration::from_secs(30);
-/// How long a node goes on serving after SIGTERM. It is shorter than the 5 s between two address lookups of clients,
-/// because a refused connection makes them look up at once.
+/// How long a node keeps serving after SIGTERM. It is shorter than the 5 s between two address lookups of clients,
+/// because a failed connection makes them resolve again immediately.
 const DRAIN: &str = "2s";
 
-/// The staleness bound. It is short, because a new node serves no copies for one bound, but longer than a busy machine
+/// The staleness bound. It is short, because a new node has no read lease for one bound, but longer than a busy machine
 /// delays a heartbeat.
 const BOUND: &str = "2s";
 
-/// The memory limit, as in a pod. The limits for requests and answers are parts of it.
+/// The memory limit, as in a pod. The memory budgets for requests and responses are fractions of it.
 const MEMORY_LIMIT: &str = "512Mi";
 
 /// The ports of a node that has its own address: data, cluster, admin, and for Redis clients.
@@ -54,16 +54,16 @@ pub struct Node {
     process: Option<ChildProcess>,
 }
 
-/// How nodes find each other.
+/// How nodes discover each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Discovery {
-    /// Each node gets the same list of members.
+    /// Static membership: each node gets the same `--members` list.
     List,
-    /// By gossip, beginning with the address of the first node.
+    /// Gossip, with the first node as the seed.
     Gossip,
 }
 
-/// The secret key of nodes that find each other by gossip.
+/// The shared key of nodes that use gossip.
 const KEY: &str = "the key of the nodes of this scenario\n";
 
 /// Some nodes of one ring; killed when dropped.
@@ -71,7 +71,7 @@ const KEY: &str = "the key of the nodes of this scenario\n";
 pub struct Nodes {
     /// Sorted by name.
     pub nodes: Vec<Node>,
-    /// Flags of every node, beside its addresses.
+    /// Flags of every node, in addition to its addresses.
     flags: Vec<String>,
     scenario: String,
     folder: tempfile::TempDir,
@@ -92,7 +92,7 @@ impl Nodes {
         Self::start_with(scenario, count, &configuration)
     }
 
-    /// The same with other groups and loaders.
+    /// Like [`Nodes::start`], with other groups and loaders.
     ///
     /// # Errors
     /// When one does not get ready; the error names its log.
@@ -100,7 +100,7 @@ impl Nodes {
         Self::start_as(&["--memory-limit", MEMORY_LIMIT], scenario, count, configuration)
     }
 
-    /// The same with additional flags for each node, including a memory limit.
+    /// Like [`Nodes::start_with`], with extra flags for each node, which must include a memory limit.
     ///
     /// # Errors
     /// When one does not get ready; the error names its log.
@@ -115,7 +115,7 @@ impl Nodes {
         Self::launch_all(&current_binary()?, flags, scenario, nodes, configuration, Discovery::List)
     }
 
-    /// The same with each node in one of these network namespaces, at its own address.
+    /// Like [`Nodes::start_with`], with each node in one of these network namespaces, at its own address.
     ///
     /// # Errors
     /// When one does not get ready; the error names its log.
@@ -123,7 +123,7 @@ impl Nodes {
         Self::start_binary(&current_binary()?, hosts, scenario, configuration, Discovery::List)
     }
 
-    /// The same with nodes that find each other by gossip, from the address of the first one.
+    /// Like [`Nodes::start_at`], with gossip and the first node as the seed.
     ///
     /// # Errors
     /// When one does not get ready; the error names its log.
@@ -151,7 +151,7 @@ impl Nodes {
         Self::launch_all(binary, &["--memory-limit", MEMORY_LIMIT], scenario, nodes, configuration, discovery)
     }
 
-    /// The same on loopback, with each node at addresses of its own: data, cluster and admin.
+    /// Like [`Nodes::start_with`], with each node at its own loopback addresses: data, cluster and admin.
     ///
     /// # Errors
     /// When one does not get ready; the error names its log.
@@ -202,15 +202,15 @@ impl Nodes {
         self.nodes.iter().map(|node| node.ports.data).collect()
     }
 
-    /// Waits until every node may serve copies. A new cluster needs one staleness bound for that.
+    /// Waits until every node holds a read lease. A new cluster needs one staleness bound for that.
     ///
     /// # Errors
-    /// When a node does not get the right.
+    /// When a node does not get a lease.
     pub fn wait_serving(&self) -> Result<()> {
         self.nodes.iter().try_for_each(|node| node.wait_serving(true))
     }
 
-    /// Sends SIGTERM to a node and waits for its end.
+    /// Sends SIGTERM to a node and waits until it exits.
     ///
     /// # Errors
     /// When it does not end.
@@ -220,7 +220,7 @@ impl Nodes {
         process.wait(START_LIMIT).map(drop)
     }
 
-    /// Starts a node that has ended. Wait for it with [`Node::wait_ready`].
+    /// Restarts a node that has exited. Wait for it with [`Node::wait_ready`].
     ///
     /// # Errors
     /// When it cannot be started.
@@ -286,13 +286,13 @@ impl Node {
         self.proxy.as_ref().context("a node in a namespace has no proxy; cut it off with Lan::cut_off")
     }
 
-    /// Waits until the node may serve copies, or may not.
+    /// Waits until the node holds a read lease, or has lost it.
     ///
     /// # Errors
     /// When that does not happen.
     pub fn wait_serving(&self, expected: bool) -> Result<()> {
         let what =
-            format!("node {} {} copies", self.name, if expected { "to serve" } else { "not to serve" });
+            format!("node {} {} a read lease", self.name, if expected { "to hold" } else { "to lose" });
         wait::until(&what, START_LIMIT, || {
             let serves = self.metric("groupcache_serving_copies")?;
             let reached = serves == Some(f64::from(u8::from(expected)));
@@ -316,7 +316,7 @@ impl Node {
     /// The value of a key of the group `unicode`, from one HTTP request.
     ///
     /// # Errors
-    /// When the node does not answer.
+    /// When the node does not respond.
     pub fn get(&self, key: &str) -> Result<http::Response> {
         http::send("GET", self.ports.data, &format!("/v1/groups/unicode/keys/{key}"))
     }
@@ -324,7 +324,7 @@ impl Node {
     /// The number of entries of a group in the node's main cache.
     ///
     /// # Errors
-    /// When the node does not answer.
+    /// When the node does not respond.
     pub fn main_entries(&self, group: &str) -> Result<u64> {
         let name = format!("groupcache_cache_entries{{group=\"{group}\",cache=\"main\"}}");
         self.metric(&name)?.map(|entries| entries as u64).with_context(|| format!("there is no {name}"))
@@ -333,7 +333,7 @@ impl Node {
     /// One of its metrics, written as in the exposition format; `None` if the node does not have it.
     ///
     /// # Errors
-    /// When the node does not answer.
+    /// When the node does not respond.
     pub fn metric(&self, name: &str) -> Result<Option<f64>> {
         let text = http::send("GET", self.ports.admin, "/metrics")?.body;
         // A series without labels may have braces or not.

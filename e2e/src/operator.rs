@@ -16,8 +16,8 @@ use crate::wait;
 pub(crate) const SELECTOR: &str = "app.kubernetes.io/name=groupcache-operator";
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// A stopped operator. It is started again when this is dropped, also if the scenario fails, because other scenarios
-/// need it.
+/// A stopped operator. It is restarted when this is dropped, even if the scenario fails, because other scenarios need
+/// it.
 #[derive(Debug)]
 pub struct Operator {
     kubectl: Kubectl,
@@ -63,10 +63,10 @@ impl Operator {
         Ok(())
     }
 
-    /// Moves the operator to another machine, if it runs on this one.
+    /// Moves the operator to another host, if it runs on this one.
     ///
     /// # Errors
-    /// When it does not start on another machine.
+    /// When it does not start on another host.
     pub fn move_off(host: &str) -> Result<()> {
         let kubectl = Kubectl::in_namespace(&settings::text("OPERATOR_NAMESPACE")?)?;
         let pods = || kubectl.list("pods", SELECTOR);
@@ -112,20 +112,20 @@ impl Operator {
     /// The metrics of the leading pod.
     ///
     /// # Errors
-    /// When no pod leads, or the leader does not answer.
+    /// When no pod leads, or the leader does not respond.
     pub fn metrics() -> Result<String> {
         let kubectl = Kubectl::in_namespace(&settings::text("OPERATOR_NAMESPACE")?)?;
         let pod = Self::leader()?;
         kubectl.raw(&format!("/api/v1/namespaces/{}/pods/{pod}:9090/proxy/metrics", kubectl.namespace()))
     }
 
-    /// Waits until another pod than this one leads; returns its name.
+    /// Waits until a different pod is the leader; returns its name.
     ///
     /// # Errors
     /// When the leader does not change.
     pub fn wait_successor(of: &str) -> Result<String> {
         let kubectl = Kubectl::in_namespace(&settings::text("OPERATOR_NAMESPACE")?)?;
-        wait::until(&format!("another leader than {of}"), LIMIT, || {
+        wait::until(&format!("a leader other than {of}"), LIMIT, || {
             let holder = lease_holder(&kubectl)?;
             let is_new = !holder.is_empty() && holder != of;
             ensure!(is_new, "{holder:?} leads");
@@ -146,7 +146,7 @@ impl Operator {
         )
     }
 
-    /// Waits until the process of an operator's pod has ended and is ready again.
+    /// Waits until the process of an operator's pod has exited and is ready again.
     ///
     /// # Errors
     /// When it does not end.
@@ -165,7 +165,7 @@ impl Operator {
         Ok(restarts_of(&kubectl.get("pod", pod)?))
     }
 
-    /// The machine and the address of an operator's pod.
+    /// The host and the address of an operator's pod.
     ///
     /// # Errors
     /// When the pod does not exist.
@@ -197,7 +197,7 @@ fn restarts_of(pod: &Value) -> u64 {
 impl Drop for Operator {
     fn drop(&mut self) {
         if let Err(error) = self.scale(self.replicas) {
-            eprintln!("warning: the operator was not started again ({error:#}); other scenarios need it");
+            eprintln!("warning: the operator was not restarted ({error:#}); other scenarios need it");
         }
     }
 }

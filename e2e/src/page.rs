@@ -1,4 +1,4 @@
-//! Runs the commands of a documentation page, and compares their output with the page.
+//! Runs the commands in a documentation page, and compares their output with the page.
 
 use std::fmt::Write;
 use std::fs;
@@ -20,8 +20,8 @@ pub fn file(path: &str) -> Result<String> {
     fs::read_to_string(workspace().join(path)).with_context(|| format!("reading {path}"))
 }
 
-/// The commands of all blocks with this word after the fence, as one bash script. It stops at the first command that
-/// fails, or whose output differs from the `#=>` lines after it.
+/// The commands of all blocks whose code fence has this info string, as one bash script. It stops at the first command
+/// that fails, or whose output differs from the `#=>` lines after it.
 ///
 /// # Errors
 /// When the page has no such block.
@@ -30,8 +30,8 @@ pub fn script(page: &str, fence: &str) -> Result<String> {
     if lines.is_empty() {
         bail!("the page has no block that begins with ```{fence}");
     }
-    // A program that the page starts in the background would keep the output open after a failure, and the caller
-    // would wait for it for ever.
+    // A program that the page starts in the background would keep the output open after a failure, and the caller would
+    // wait for it forever.
     let mut script = String::from(
         "set -euo pipefail\n\
          trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n\
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn a_command_that_fails_ends_the_page() {
         assert!(!run("```sh local\nfalse\necho on\n```\n").success);
-        // This would take ten minutes if the program in the background went on.
+        // This would take ten minutes if the program in the background continued.
         assert!(!run("```sh local\nsleep 600 &\nfalse\n```\n").success);
         assert!(script("no block", "sh local").is_err());
     }

@@ -1,4 +1,4 @@
-//! Ports for programs that are started later, or again.
+//! Allocates ports for processes that are started later or restarted.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::RangeInclusive;
@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use anyhow::{Context, Result};
 
-/// The range of these ports. It is below the one from which the system assigns ports to connections and to listeners on
-/// port 0, so that no other program takes a port before its program listens.
+/// The range of these ports. It is below the ephemeral port range, so that no other process takes a port before its
+/// owner listens.
 const PORTS: RangeInclusive<u16> = 23_000..=29_999;
 
 static NEXT: AtomicU16 = AtomicU16::new(*PORTS.start());

@@ -1,4 +1,4 @@
-//! The PostgreSQL servers of scenarios: on a free port, with their logs beside the others.
+//! The PostgreSQL servers of scenarios: on a free port, with their logs in the scenario's log folder.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -16,7 +16,7 @@ use crate::settings;
 /// The password of the superuser.
 pub const PASSWORD: &str = "the password of scenarios";
 
-/// Starts the PostgreSQL of this machine on loopback. `name`: that of its log.
+/// Starts the PostgreSQL of this machine on loopback. `name` is the name of its log.
 ///
 /// # Errors
 /// When it is not installed, or does not start.

@@ -1,4 +1,4 @@
-//! Runs a program to its end and returns its output.
+//! Runs a command to completion and captures its output.
 
 use std::io::Write;
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! A TCP proxy to a port that a test can cut: bytes are then lost, and connections stay open.
+//! A TCP proxy that simulates a network partition: while it is cut, bytes are dropped and connections stay open.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 
 /// How soon a quiet connection notices that the proxy was cut or restored.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// A connection on this machine succeeds at once, or not at all.
+/// A connection on this machine succeeds immediately, or not at all.
 const CONNECT: Duration = Duration::from_secs(1);
 
 /// Forwards connections to a port unless it is cut.

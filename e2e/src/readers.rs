@@ -1,4 +1,4 @@
-//! Readers of cached keys that record when Gets ended, which failed, and the longest duration.
+//! Readers of cached keys that record throughput over time, failed Gets and the maximum latency.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use crate::caller::Caller;
 
 /// The length of the time slices in which Gets are counted.
 pub const SLICE: Duration = Duration::from_millis(100);
-/// The most slices in a run.
+/// The maximum number of slices in a run.
 const MAX_SLICES: usize = 6_000;
 /// The deadline of a Get.
 const GET_TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,7 +33,7 @@ struct ReadersState {
 }
 
 impl Readers {
-    /// Starts so many readers, spread over these nodes, of the keys `0..keys` of a group.
+    /// Starts this many readers, spread over these nodes, of the keys `0..keys` of a group.
     #[must_use]
     pub fn begin(nodes: &[SocketAddr], readers: usize, group: &str, keys: usize) -> Self {
         let shared = Arc::new(ReadersState {
@@ -53,7 +53,7 @@ impl Readers {
         Self { shared, threads }
     }
 
-    /// The present slice.
+    /// The current slice.
     #[must_use]
     pub fn slice(&self) -> usize {
         slice_at(self.shared.started)
@@ -122,7 +122,7 @@ fn slice_at(started: Instant) -> usize {
 /// the hot caches of the other nodes.
 ///
 /// # Errors
-/// When a node does not answer.
+/// When a node does not respond.
 pub fn warm(nodes: &[SocketAddr], group: &str, keys: usize) -> anyhow::Result<()> {
     get_all(nodes, group, |_| (0..keys).chain(0..keys).collect())
 }
@@ -130,7 +130,7 @@ pub fn warm(nodes: &[SocketAddr], group: &str, keys: usize) -> anyhow::Result<()
 /// Reads each of the keys `0..keys` once, at the nodes in turn. Afterwards the owner of each key has it.
 ///
 /// # Errors
-/// When a node does not answer.
+/// When a node does not respond.
 pub fn fill(nodes: &[SocketAddr], group: &str, keys: usize) -> anyhow::Result<()> {
     get_all(nodes, group, |node| (node..keys).step_by(nodes.len()).collect())
 }

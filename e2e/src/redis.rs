@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// Sends a command that must be answered within `limit`. Returns the first line of the reply, without its end.
+/// Sends a command that must be answered within `limit`. Returns the first line of the reply, without the line ending.
 ///
 /// # Errors
 /// When there is no connection or no reply by then. The connection is closed.

@@ -1,5 +1,4 @@
-//! Installs a release of the operator with Helm: this one, or the one from which upgrades begin. Also installs charts
-//! of users.
+//! Installs the current or the previous release of the operator with Helm, and charts like those of users.
 
 use std::fs;
 use std::path::PathBuf;

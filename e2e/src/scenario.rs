@@ -30,7 +30,7 @@ impl Scenario {
 }
 
 impl Drop for Scenario {
-    /// Also for failed scenarios, whose time counts, too.
+    /// Records the duration, even if the scenario failed.
     fn drop(&mut self) {
         let Ok(folder) = settings::path("LOGS") else { return };
         if let Ok(mut durations) = File::options().create(true).append(true).open(folder.join(DURATIONS)) {

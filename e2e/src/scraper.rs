@@ -1,4 +1,4 @@
-//! Sums the metrics of the nodes of a cluster, including nodes that have ended, by reading them repeatedly.
+//! Scrapes and sums the metrics of a cluster's nodes, including nodes that have exited.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,9 +17,9 @@ use crate::http;
 use crate::kubectl::Kubectl;
 use crate::settings;
 
-/// The time between two reads. Changes between the last read of a node and its end are not counted.
+/// The scrape interval. Changes between a node's last scrape and its exit are not counted.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The time limit for reading a node's metrics. A node without an answer is skipped until the next read.
+/// The timeout for reading a node's metrics. A node without a response is skipped until the next read.
 const READ_LIMIT: Duration = Duration::from_millis(500);
 const ADMIN_PORT: u16 = 9090;
 /// Parts of the names of metrics that change all the time, without relation to the ring. The log leaves them out.
@@ -38,7 +38,7 @@ pub struct MetricsScraper {
 #[derive(Debug, Default)]
 struct ScraperState {
     stopped: AtomicBool,
-    /// The last metrics of each pod, by its uid.
+    /// The last metrics of each pod, by its UID.
     pages: Mutex<BTreeMap<String, Page>>,
 }
 
@@ -65,7 +65,7 @@ impl MetricsScraper {
         self.shared.pages().values().map(|page| sum_of(page, name, labels)).sum()
     }
 
-    /// The same for one pod.
+    /// Like [`MetricsScraper::sum`], for one pod.
     #[must_use]
     pub fn of(&self, uid: &str, name: &str, labels: &[&str]) -> u64 {
         self.shared.pages().get(uid).map_or(0, |page| sum_of(page, name, labels))
@@ -102,7 +102,7 @@ impl ScraperState {
             let before = self.pages().insert(pod.uid.clone(), page.clone()).unwrap_or_default();
             let changes = changes(&before, &page);
             if !changes.is_empty() {
-                // The log is for people who analyse a run; the scenario does not depend on it.
+                // The log is for people who analyze a run; the scenario does not depend on it.
                 let at = started.elapsed().as_millis();
                 writeln!(log, "{at} ms {} {}: {}", pod.uid, pod.address, changes.join(" ")).ok();
             }

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 
 use crate::http;
 
-/// The interval of readiness checks. Kubernetes needs longer to update all machines.
+/// The interval of readiness checks. Kubernetes needs longer to update all hosts.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The data and the admin port of a node.

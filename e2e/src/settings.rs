@@ -1,4 +1,4 @@
-//! Reads the settings of the scenarios from variables that begin with `GROUPCACHE_E2E_`.
+//! Reads the settings of the scenarios from environment variables that start with `GROUPCACHE_E2E_`.
 
 use std::env;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Two sources in the central network, which runs on no machine: one counts loads, the other is for the checker.
+//! Two sources in the central network, which runs on no host: one counts loads, the other is for the checker.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,12 +16,12 @@ use crate::readers;
 
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
-/// The time limit for loading a million keys on two busy cores.
+/// The timeout for loading a million keys on two busy cores.
 const FILL_LIMIT: Duration = Duration::from_secs(900);
-/// The calls of the checker. They are few, because the scenario shares its processors with all of Kubernetes.
+/// The calls of the checker. They are few, because the scenario shares its CPUs with all of Kubernetes.
 const CHECK_LOAD: Workload =
     Workload { keys: 4, removers: 1, readers: 1, pause: Duration::from_millis(20), token: None };
-/// The same with longer pauses.
+/// The same workload with longer pauses.
 const SLOW_CHECK_LOAD: Workload = Workload { pause: Duration::from_millis(100), ..CHECK_LOAD };
 
 /// The sources of one scenario.
@@ -69,7 +69,7 @@ impl Sources {
         self.network.run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), group, CHECK_LOAD)))
     }
 
-    /// The same with a token, for nodes that require one now or later.
+    /// Like [`Sources::check`], with a token, for nodes that require one now or later.
     ///
     /// # Errors
     /// As [`Sources::check`].
@@ -78,7 +78,7 @@ impl Sources {
         self.network.run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), "counters", load)))
     }
 
-    /// The same with fewer calls, to leave processor time for the rest of the scenario.
+    /// Like [`Sources::check`], with fewer calls, to leave CPU time for the rest of the scenario.
     ///
     /// # Errors
     /// As [`Sources::check`].
@@ -90,20 +90,20 @@ impl Sources {
     /// Loads the keys `key-0`, `key-1`, ... of the group `unicode`.
     ///
     /// # Errors
-    /// When a node does not answer.
+    /// When a node does not respond.
     pub fn fill(&self, fleet: &Fleet, keys: usize) -> Result<()> {
         let nodes: Vec<SocketAddr> = fleet.data().iter().map(Address::now).collect();
         self.network.run_inside(|| readers::fill(&nodes, "unicode", keys))
     }
 
-    /// The same in batches, for very many keys with values of so many bytes.
+    /// Like [`Sources::fill`], in batches, for very many keys with values of this many bytes.
     ///
     /// # Errors
     /// When a key was not loaded.
     pub fn fill_in_batches(&self, fleet: &Fleet, keys: u64, value_bytes: usize) -> Result<()> {
         self.keys.set_width(value_bytes);
         let nodes: Vec<String> = fleet.data().iter().map(|node| node.now().to_string()).collect();
-        // Larger batches would exceed the limits of the loader and be refused.
+        // Larger batches would exceed the limits of the loader and be rejected.
         let line = format!(
             "--group unicode --keys {keys} --gets {keys} --in-turn --batch 32 --callers 10 --deadline 20s"
         );

@@ -1,4 +1,4 @@
-//! Stops a process for a while, as if its machine hung: its connections stay open.
+//! Pauses a process with SIGSTOP, as if its host hung: its connections stay open.
 
 use std::fs;
 use std::process::Command;
@@ -9,15 +9,15 @@ use crate::killed;
 use crate::program;
 use crate::undo::Undo;
 
-/// Stops the API server until the result is dropped.
+/// Pauses the API server until the result is dropped.
 ///
 /// # Errors
-/// When it has ended.
+/// When it has exited.
 pub fn api_server() -> Result<Undo<'static>> {
     stop("the API server", killed::pid_of("kube-apiserver")?)
 }
 
-/// Stops the process of the container with this environment variable, such as `POD_NAME=operator-1`, until the result
+/// Pauses the process of the container with this environment variable, such as `POD_NAME=operator-1`, until the result
 /// is dropped.
 ///
 /// # Errors
@@ -33,8 +33,8 @@ fn stop(name: &str, pid: String) -> Result<Undo<'static>> {
     Ok(Undo::later(format!("{name} is still stopped"), move || signal("CONT")))
 }
 
-/// The process of the container with this environment variable. The machines of the local cluster are namespaces of
-/// this machine.
+/// The process of the container with this environment variable. The hosts of the local cluster are namespaces of this
+/// machine.
 ///
 /// # Errors
 /// When there is none.

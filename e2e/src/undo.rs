@@ -1,15 +1,15 @@
-//! Undoes what a scenario has disturbed.
+//! Reverts an injected fault when the scenario ends.
 
 use anyhow::Result;
 
-/// Runs an action when it is dropped, also if the scenario fails, because other scenarios need what was disturbed.
+/// Runs an action when it is dropped, even if the scenario fails, because later scenarios need a healthy cluster.
 pub struct Undo<'a> {
     warning: String,
     action: Box<dyn Fn() -> Result<()> + 'a>,
 }
 
 impl<'a> Undo<'a> {
-    /// Prepares the action. If it fails, `warning` says what is still disturbed.
+    /// Prepares the action. If it fails, `warning` says which fault remains.
     pub fn later(warning: impl Into<String>, action: impl Fn() -> Result<()> + 'a) -> Self {
         Self { warning: warning.into(), action: Box::new(action) }
     }

@@ -1,4 +1,4 @@
-//! Checks that versions of the membership only rise, at every node and in the status.
+//! Checks that membership versions only increase, at every node and in the status.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,9 +22,9 @@ use crate::watch::Watch;
 
 /// The time between two reads of all nodes.
 const PAUSE: Duration = Duration::from_millis(100);
-/// The time limit for reading a node's version. A node without an answer is skipped.
+/// The timeout for reading a node's version. A node without a response is skipped.
 const READ_LIMIT: Duration = Duration::from_millis(500);
-/// The time limit for a new version: enough for a Lease to run out and for the next operator to take over.
+/// The timeout for a new version: enough for a Lease to expire and for the next operator to take over.
 const LIMIT: Duration = Duration::from_secs(120);
 const ADMIN_PORT: u16 = 9090;
 /// The output of the watch for each status.
@@ -88,20 +88,24 @@ impl Versions {
     /// Ends reading; returns a summary.
     ///
     /// # Errors
-    /// When a version went back, or none was read.
+    /// When a version decreased, or none was read.
     pub fn end(self) -> Result<String> {
         self.stopped.store(true, Ordering::Relaxed);
         let observations =
             self.reader.join().map_err(|_| anyhow!("the thread that reads versions panicked"))?;
-        ensure!(observations.decreases.is_empty(), "nodes went back: {}", observations.decreases.join("; "));
+        ensure!(
+            observations.decreases.is_empty(),
+            "versions decreased at nodes: {}",
+            observations.decreases.join("; ")
+        );
         let output = self.status.log_text();
         let versions = versions(&output);
         let decreases = decreases(&versions);
-        ensure!(decreases.is_empty(), "the status went back: {}", decreases.join("; "));
+        ensure!(decreases.is_empty(), "the status version decreased: {}", decreases.join("; "));
         ensure!(observations.reads > 0 && !versions.is_empty(), "no version was read");
         let (first, last) = (versions[0].1, versions[versions.len() - 1].1);
         Ok(format!(
-            "versions only rose, from {first} to {last}, in {} reads of {} pods and in {} statuses",
+            "versions only increased, from {first} to {last}, in {} reads of {} pods and in {} statuses",
             format_count(observations.reads),
             observations.newest.len(),
             versions.len()
@@ -174,14 +178,14 @@ fn in_metrics(page: &str) -> Option<Version> {
     Some(Version { epoch: gauge("groupcache_view_epoch")?, sequence: gauge("groupcache_view_sequence")? })
 }
 
-/// The versions in the output of the watch, in order, each with the uid of the CacheCluster. A status without a version
+/// The versions in the output of the watch, in order, each with the UID of the CacheCluster. A status without a version
 /// is left out.
 fn versions(output: &str) -> Vec<(&str, Version)> {
     let versions = output.lines().filter_map(|line| line.split_once(' '));
     versions.filter_map(|(uid, version)| Some((uid, Version::parse(version)?))).collect()
 }
 
-/// Descriptions of all changes to a lower version. Versions of an object with another uid are not compared.
+/// Descriptions of all changes to a lower version. Versions of an object with another UID are not compared.
 fn decreases(versions: &[(&str, Version)]) -> Vec<String> {
     let pairs = versions.windows(2).filter(|pair| pair[1].0 == pair[0].0 && pair[1].1 < pair[0].1);
     pairs.map(|pair| format!("from {} to {}", pair[0].1, pair[1].1)).collect()

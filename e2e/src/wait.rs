@@ -1,4 +1,4 @@
-//! Waits for a state by checking repeatedly. The error has the last state.
+//! Polls until a condition holds. On a timeout, the error includes the last state.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -13,12 +13,12 @@ const DEFAULT_PAUSE: u64 = 200;
 /// The time between two checks, in milliseconds.
 static PAUSE: AtomicU64 = AtomicU64::new(DEFAULT_PAUSE);
 
-/// Sets the time between two checks, for scenarios that need the processor for a measurement.
+/// Sets the time between two checks, for scenarios that need the CPU for a measurement.
 pub fn set_check_interval(pause: Duration) {
     PAUSE.store(u64::try_from(pause.as_millis()).unwrap_or(DEFAULT_PAUSE), Ordering::Relaxed);
 }
 
-/// Calls `check` until it succeeds. Its errors describe the present state.
+/// Calls `check` until it succeeds. Its errors describe the current state.
 ///
 /// # Errors
 /// After `limit`, with the last state.

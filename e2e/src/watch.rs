@@ -1,4 +1,4 @@
-//! The output of `kubectl get --watch`, which is started again when it ends.
+//! Runs `kubectl get --watch`, and restarts it when it exits.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use anyhow::Result;
 use crate::child_process::ChildProcess;
 use crate::kubectl::Kubectl;
 
-/// The time between two checks that kubectl runs, and before it is started again.
+/// The time between two checks that kubectl runs, and before it is restarted.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A running watch, until it is dropped.

@@ -12,11 +12,11 @@ use crate::undo::Undo;
 use crate::wait;
 
 const FLAG: &str = "--no-such-flag";
-/// The exit code of programs that refuse their flags.
+/// The exit code of binaries that reject their flags.
 const USAGE_ERROR: u64 = 2;
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Adds the flag to the operator's Deployment until the result is dropped. Waits until a new pod has ended because of
+/// Adds the flag to the operator's Deployment until the result is dropped. Waits until a new pod has exited because of
 /// the flag, while all old pods run.
 ///
 /// # Errors
@@ -32,7 +32,7 @@ pub fn begin() -> Result<Undo<'static>> {
         operator.run(&["rollout", "undo", &deployment])?;
         operator.run(&["rollout", "status", &deployment, "--timeout=120s"]).map(drop)
     });
-    wait::until("a new operator that refuses the flag, beside all of the old ones", LIMIT, || {
+    wait::until("a new operator to reject the flag while all old ones run", LIMIT, || {
         let now = kubectl.get("deployment", &name)?;
         let available = now["status"]["availableReplicas"] == now["spec"]["replicas"];
         let ended = kubectl.list("pods", SELECTOR)?.iter().any(ended_because_of_flag);

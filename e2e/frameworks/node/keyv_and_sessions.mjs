@@ -1,4 +1,4 @@
-// Keyv, and the sessions of Express in connect-redis: the calls that their pages document.
+// Runs the documented calls of Keyv, and of Express sessions in connect-redis.
 
 import assert from "node:assert";
 import KeyvRedis from "@keyv/redis";

@@ -22,7 +22,7 @@ from django.core.cache import cache  # noqa: E402
 
 
 def check_cache() -> None:
-    """Values, conditions, numbers, times, and several keys at once."""
+    """Values, conditional writes, counters, TTLs and multi-key calls."""
     cache.set("a", {"b": [1, 2]}, timeout=30)
     assert cache.get("a") == {"b": [1, 2]}
     assert not cache.add("a", 1) and cache.add("new", 1)

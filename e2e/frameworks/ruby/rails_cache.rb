@@ -43,7 +43,7 @@ check([5, 3], [cache.increment("visits", 5, expires_in: 1.hour), cache.decrement
 check("3", cache.read("visits", raw: true))
 check(true, cache.redis.ttl("visits").between?(3000, 3600))
 
-# More keys than one part of a SCAN has.
+# More keys than one SCAN page holds.
 views = (1..2500).map { |number| "views/#{number}" }
 views.each_slice(250) { |keys| cache.write_multi(keys.to_h { |key| [key, 1] }) }
 cache.delete_matched("views/*")
@@ -56,7 +56,7 @@ check([nil, { name: "ada" }], [shop.read("user"), cache.read("user")])
 cache.clear
 check([nil, "grace"], [cache.read("user"), other_database.read("user")])
 
-# Check and set, as the client's guide shows it. The first attempt meets a change by another client.
+# Check and set, as the client's guide shows it. The first attempt conflicts with a write by another client.
 redis, other = cache.redis, store(0).redis
 results = [true, false].map do |interferes|
   redis.watch("stock") do

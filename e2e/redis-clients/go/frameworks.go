@@ -11,7 +11,7 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// checkCaches uses the caches that applications put on top of Redis, in a group without a loader.
+// checkCaches uses the caches that applications put on top of Redis, in a key-value group.
 func checkCaches(address string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

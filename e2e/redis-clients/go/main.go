@@ -1,4 +1,4 @@
-// A client of Redis, as an application in Go uses it: connects, pipelines, and meets errors.
+// Uses a Redis client as a Go application does: connects, pipelines, and handles errors.
 package main
 
 import (

@@ -6,7 +6,7 @@ import redis.clients.jedis.Response;
 import redis.clients.jedis.exceptions.JedisDataException;
 import redis.clients.jedis.params.SetParams;
 
-/** A client of Redis, as an application in Java uses it: connects, pipelines, and meets errors. */
+/** Uses a Redis client as a Java application does: connects, pipelines, and handles errors. */
 public final class Client {
     private Client() {}
 
@@ -42,6 +42,6 @@ public final class Client {
         } catch (JedisDataException expected) {
             return;
         }
-        throw new AssertionError("an error was taken for an answer");
+        throw new AssertionError("an error was treated as a reply");
     }
 }

@@ -1,4 +1,4 @@
-// A client of Redis, as an application on Node.js uses it: connects, pipelines, and meets errors.
+// Uses a Redis client as a Node.js application does: connects, pipelines, and handles errors.
 "use strict";
 
 const assert = require("node:assert");

@@ -1,4 +1,4 @@
-"""A client of Redis, as an application in Python uses it: connects, pipelines, and meets errors."""
+"""Uses a Redis client as a Python application does: connects, pipelines, and handles errors."""
 
 import sys
 
@@ -6,7 +6,7 @@ import redis
 
 
 def check(protocol: int, host: str, port: int) -> None:
-    """Does with one version of the protocol what all clients here do."""
+    """Runs the checks that all clients share, with one protocol version."""
     client = redis.Redis(host=host, port=port, protocol=protocol)
     assert client.ping()
     assert client.get("names:a") == b"a", client.get("names:a")
@@ -26,7 +26,7 @@ def check(protocol: int, host: str, port: int) -> None:
             failing()
         except redis.ResponseError:
             continue
-        raise AssertionError("an error was taken for an answer")
+        raise AssertionError("an error was treated as a reply")
     client.close()
 
 

@@ -18,7 +18,7 @@ django.setup()
 
 
 def check_django_redis() -> None:
-    """Its additions to Django's own backend, too."""
+    """Includes what django-redis adds to Django's own backend."""
     from django.core.cache import cache
 
     cache.set("a", 1, timeout=60)
@@ -54,7 +54,7 @@ def check_flask() -> None:
 
 
 async def check_aiocache() -> None:
-    """Values, conditions and numbers."""
+    """Values, conditional writes and counters."""
     async with aiocache.RedisCache(endpoint=HOST, port=int(PORT), namespace="aio") as cache:
         assert await cache.set("a", 1, ttl=60) and await cache.get("a") == 1 and await cache.exists("a")
         assert await cache.increment("a", 2) == 3 and await cache.expire("a", 30)

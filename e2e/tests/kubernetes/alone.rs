@@ -1,5 +1,4 @@
-//! Scenarios that run one at a time, because they stop the operator or a machine, or need the processors for
-//! measurements.
+//! Scenarios that run one at a time, because they stop the operator or a host, or need the CPUs for measurements.
 
 mod api_server_down;
 mod herd;

@@ -1,4 +1,4 @@
-//! The promises of the system, each tested by a scenario on a real Kubernetes: `cargo xtask test kubernetes`.
+//! End-to-end scenarios that run on a real Kubernetes cluster: `cargo xtask test kubernetes`.
 
 mod alone;
 mod together;

@@ -1,4 +1,4 @@
-//! The page of a node in a real Chromium: with and without a token, as wide as a desktop and as a phone.
+//! Opens a node's status page in Chromium: with and without a token, at desktop and phone widths.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 const LIMIT: Duration = Duration::from_secs(120);
 const TOKEN: &str = "reader-0123456789abcdef";
 
-/// A long key that would add an element if it were taken for markup.
+/// A long key that would add an element if it were interpreted as markup.
 const MARKUP: &str =
     "<img/id=injected/src=x>\u{1b}</script>0123456789012345678901234567890123456789012345678901234567890";
 
@@ -99,7 +99,7 @@ fn send(method: &str, url: &str, body: &Value) -> Result<Value> {
 }
 
 /// Catches: a script or style that the page's own policy forbids; keys without a token; a key that becomes markup; a
-/// page that is wider than a phone; old figures of a dead node without a notice.
+/// page that is wider than a phone; stale stats of a dead node without a notice.
 #[test]
 fn the_page_shows_a_node_and_for_a_token_its_keys() {
     let scenario = Scenario::begin("browser");
@@ -153,5 +153,5 @@ fn the_page_shows_a_node_and_for_a_token_its_keys() {
     }
     nodes.stop(0).unwrap();
     browser.wait_for("The node does not answer").unwrap();
-    scenario.end("keys only with a token, markup as text, no scrolling sideways at 360 and 1280 pixels");
+    scenario.end("keys only with a token, markup as text, no horizontal scrolling at 360 and 1280 pixels");
 }

@@ -1,5 +1,4 @@
-//! Acknowledged changes stay while one node at a time is paused, killed or cut off, and callers repeat at another node
-//! what took too long.
+//! Acknowledged writes survive while one node at a time is paused, killed or partitioned, and callers retry elsewhere.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,19 +17,19 @@ use groupcache_e2e::wait;
 use serde_json::json;
 
 const NODES: usize = 3;
-/// Callers of a round, half of them Redis clients. Each changes a key of its own.
+/// Callers of a round, half of them Redis clients. Each writes its own key.
 const CALLERS: usize = 36;
-/// How long a caller waits before it makes a newer change at another node.
+/// How long a caller waits before it sends a newer write to another node.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long callers work before a fault begins.
 const WARM_UP: Duration = Duration::from_millis(500);
-/// How long a caller tries to make its last change: longer than grants last.
+/// How long a caller retries its last write: longer than a read lease.
 const LIMIT: Duration = Duration::from_secs(60);
-/// One group has a loader, the others exist only in the cache.
+/// One read-through group and two key-value groups.
 const GROUPS: [&str; 3] = ["counters", "sessions", "pages"];
-/// How many results of a key's changes an error shows.
+/// How many results of a key's writes an error shows.
 const SHOWN_RESULTS: usize = 5;
-/// Every fifth change deletes the key.
+/// Every fifth write deletes the key.
 const DELETES: u32 = 5;
 
 /// What happens to one node, and for how long.
@@ -85,7 +84,7 @@ impl Key {
         format!("/v1/groups/{}/keys/{}", self.group, self.name)
     }
 
-    /// Sets or deletes the key at a node; false if the node refuses that.
+    /// Sets or deletes the key at a node; false if the node rejects that.
     fn write(&self, node: SocketAddr, value: Option<&str>) -> Result<bool> {
         if self.by_redis {
             let (node, name) =
@@ -103,24 +102,24 @@ impl Key {
     }
 }
 
-/// A key, and its last change that was acknowledged. No change came after it.
+/// A key and its last write, which was acknowledged.
 struct LastWrite {
     key: Key,
     number: u32,
-    /// The results of its last changes.
+    /// The results of its last writes.
     results: Vec<String>,
 }
 
 impl LastWrite {
-    /// The value of a change; `None` if it deletes the key.
+    /// The value of a write; `None` if it deletes the key.
     fn value(number: u32) -> Option<String> {
         (!number.is_multiple_of(DELETES)).then(|| format!("set-{number}"))
     }
 
-    /// Checks that all nodes hold the last change. A group with a loader may have loaded the key again.
+    /// Checks that all nodes return the last write. A read-through group may have loaded the key again.
     fn check(&self, nodes: &[SocketAddr]) -> Result<()> {
         let expected = Self::value(self.number);
-        // A node on a busy machine may lose its grants for a moment, and then answers no Get.
+        // A node on a busy machine may briefly lose its read lease, and then serves no Get.
         let read = |node: &SocketAddr| {
             wait::until(&format!("{} at {node}", self.key.target()), LIMIT, || {
                 let response = http::send("GET", *node, &self.key.target())?;
@@ -134,7 +133,7 @@ impl LastWrite {
         };
         ensure!(
             values.iter().all(|value| *value == expected || is_loaded(value)),
-            "{} is {values:?} at the nodes, but the last change made it {expected:?}; the last results: {:?}",
+            "{} is {values:?} at the nodes, but the last write set it to {expected:?}; the last results: {:?}",
             self.key.target(),
             self.results
         );
@@ -142,8 +141,8 @@ impl LastWrite {
     }
 }
 
-/// Changes a key at one node until the round is over, or until a change fails. Then the caller makes a newer one at the
-/// other nodes until it succeeds.
+/// Writes a key at one node until the round is over or a write fails. After a failure, sends newer writes to the other
+/// nodes until it succeeds.
 fn write_key(data: &[SocketAddr], first: usize, key: Key, is_over: &AtomicBool) -> Result<LastWrite> {
     let (started, mut at, mut results) = (Instant::now(), first, Vec::new());
     for number in 1.. {
@@ -159,10 +158,10 @@ fn write_key(data: &[SocketAddr], first: usize, key: Key, is_over: &AtomicBool) 
             at = (at + 1) % data.len();
         }
     }
-    unreachable!("there are more numbers than changes")
+    unreachable!("the range is unbounded")
 }
 
-/// Lets callers change their keys during a fault of one node.
+/// Lets callers write their keys during a fault of one node.
 fn run_round(lan: &Lan, nodes: &mut Nodes, round: usize) -> Result<Vec<LastWrite>> {
     let (data, is_over) = (nodes.data(), AtomicBool::new(false));
     thread::scope(|scope| {
@@ -209,17 +208,17 @@ fn write_and_check() -> Result<String> {
     written.iter().try_for_each(|written| written.check(&data))?;
     let writes: u32 = written.iter().map(|written| written.number).sum();
     Ok(format!(
-        "{NODES} nodes, {rounds} pauses, kills and cuts: of {writes} changes, the last acknowledged one of each of {} keys holds at every node",
+        "{NODES} nodes, {rounds} pauses, kills and partitions, {writes} writes: every node returns the last acknowledged write of all {} keys",
         written.len()
     ))
 }
 
-/// Catches: a node that goes on with a change after its caller has left, and undoes a newer one; changes that are lost
-/// with the node that made them.
+/// Catches: a node that applies a write after its caller has given up, and overwrites a newer one; writes that are lost
+/// with the node that accepted them.
 #[test]
 fn acknowledged_writes_survive_node_failures_and_retries_at_other_nodes() {
     let scenario = Scenario::begin("changes_stay");
-    // On a thread of its own, because a thread cannot leave the namespace that it enters.
-    let line = thread::spawn(write_and_check).join().expect("the scenario's thread ends").unwrap();
+    // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
+    let line = thread::spawn(write_and_check).join().expect("the scenario's thread panicked").unwrap();
     scenario.end(&line);
 }

@@ -1,4 +1,4 @@
-//! Connections of clients and loaders end, in three languages and behind nginx: no call is lost.
+//! No call is lost when connections close, with clients and loaders in three languages and behind nginx.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ const NODES: usize = 3;
 const ROUNDS: usize = 2;
 /// The number of keys that are loaded through each loader.
 const LOADS: usize = 10_000;
-/// Loads before an address of a loader stops answering, so that the nodes have connections to it.
+/// Loads before an address of a loader stops responding, so that the nodes have connections to it.
 const WARM_UP_LOADS: usize = 300;
 const CALLERS: usize = 32;
 /// The deadline of a Get.
@@ -165,14 +165,15 @@ fn loaders() -> Result<String> {
 }
 
 fn unresponsive_address() -> Result<String> {
-    let lan = Lan::create("silent", 3)?;
+    let lan = Lan::create("unresponsive", 3)?;
     lan.enter()?;
     // The third address is that of a cache node: without a loader it refuses connections.
     let (node, loader_hosts) = lan.nodes.split_at(1);
     let mut running = Vec::new();
     for host in loader_hosts {
         for (protocol, port) in PROTOCOLS.into_iter().zip(PORTS) {
-            let (name, address) = (format!("silent-{}", host.name), SocketAddr::new(host.address, port));
+            let (name, address) =
+                (format!("unresponsive-{}", host.name), SocketAddr::new(host.address, port));
             running.push(Language::Go.loader(&name, protocol, Some(host), address)?);
         }
     }
@@ -180,7 +181,7 @@ fn unresponsive_address() -> Result<String> {
         (format!("{protocol:?}").to_lowercase(), protocol, format!("{ALL_NODES}:{port}"))
     };
     let loaders: Vec<_> = PROTOCOLS.into_iter().zip(PORTS).map(loader).collect();
-    let nodes = Nodes::start_at(node, "silent", &configuration(&loaders))?;
+    let nodes = Nodes::start_at(node, "unresponsive", &configuration(&loaders))?;
     let names: Vec<String> = loaders.into_iter().map(|(name, ..)| name).collect();
     for name in &names {
         let failures = load(&nodes, name, 0..WARM_UP_LOADS)?;
@@ -189,14 +190,14 @@ fn unresponsive_address() -> Result<String> {
     lan.cut_off(2, &PORTS)?;
     load_all(&nodes, &names)?;
     Ok(format!(
-        "one of a loader's three addresses refuses connections and one stops answering: 0 of {} loads failed over each of {}",
+        "one of a loader's three addresses refuses connections and one stops responding: 0 of {} loads failed over each of {}",
         format_count(LOADS as u64),
         names.join(", ")
     ))
 }
 
-/// Catches: an answer without `Connection: close` before a connection ends; a node that stops before its clients have
-/// changed to others.
+/// Catches: a response without `Connection: close` before a connection ends; a node that stops before its clients have
+/// moved to other nodes.
 #[test]
 fn clients_in_three_languages_lose_no_call_while_nodes_end_connections_and_restart() {
     let scenario = Scenario::begin("connections");
@@ -210,10 +211,11 @@ fn loaders_that_end_their_connections_fail_no_load() {
     scenario.end(&loaders().unwrap());
 }
 
-/// Catches: loads that wait for a connection to an address that does not answer.
+/// Catches: loads that wait for a connection to an address that does not respond.
 #[test]
 fn no_load_fails_when_a_loader_host_stops_responding() {
-    let scenario = Scenario::begin("silent_loader");
-    // On a thread of its own, because a thread cannot leave the namespace that it enters.
-    scenario.end(&thread::spawn(unresponsive_address).join().expect("the scenario's thread ends").unwrap());
+    let scenario = Scenario::begin("unresponsive_loader");
+    // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
+    scenario
+        .end(&thread::spawn(unresponsive_address).join().expect("the scenario's thread panicked").unwrap());
 }

@@ -1,4 +1,4 @@
-//! A packet filter separates a node from its peers, but not from clients. Removes hold, and every Get is answered.
+//! A node is partitioned from its peers, but not from clients. No read is stale, and every Get is answered.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -14,14 +14,14 @@ use groupcache_e2e::scenario::{Scenario, format_count, format_time};
 use groupcache_e2e::wait;
 
 const NODES: usize = 3;
-/// The node that is cut off.
+/// The node that is partitioned.
 const CUT_NODE: usize = 2;
-/// With pauses: otherwise the callers take the processor from the nodes on a busy machine, and Gets run out of time.
+/// With pauses: otherwise the callers starve the nodes of CPU on a busy machine, and Gets time out.
 const LOAD: Workload =
     Workload { keys: 16, removers: 1, readers: 4, pause: Duration::from_millis(20), token: None };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
-/// The staleness bound. It is short, so that grants run out within seconds, but longer than a busy machine delays a
+/// The staleness bound. It is short, so that read leases expire within seconds, but longer than a busy machine delays a
 /// heartbeat.
 const BOUND: &str = "2s";
 /// Removes may wait for one staleness bound, the purge timeout, heartbeats and a busy machine.
@@ -75,17 +75,13 @@ fn cut_off() -> Result<String> {
 
     ensure!(verdict.stale == 0, "{}: {:#?}", verdict.summary(), verdict.violations);
     ensure!(verdict.failed_reads == 0, "Gets were not answered: {:#?}", verdict.failed_read_examples);
-    ensure!(
-        failures.is_empty(),
-        "{} Gets failed at the node that was cut off: {failures:#?}",
-        failures.len()
-    );
-    ensure!(gets > 0 && passed > 0.0, "{gets} Gets at the node that was cut off, {passed} passed through");
-    ensure!(stall < MAX_STALL, "Removes stood still for {}", format_time(stall));
+    ensure!(failures.is_empty(), "{} Gets failed at the partitioned node: {failures:#?}", failures.len());
+    ensure!(gets > 0 && passed > 0.0, "{gets} Gets at the partitioned node, {passed} passed through");
+    ensure!(stall < MAX_STALL, "Removes stalled for {}", format_time(stall));
     ensure!(removed > 0, "no Remove succeeded once the staleness bound had passed");
     Ok(format!(
-        "one of {NODES} nodes cut off from its peers by a packet filter, staleness bound {BOUND}: Removes stood still for {}, then {} succeeded in {}; \
-         {} more Gets at the node that was cut off, longest {}, 0 failed, {passed} passed through; it served copies {} after the end of the cut, and all \
+        "one of {NODES} nodes partitioned from its peers, staleness bound {BOUND}: Removes stalled for {}, then {} succeeded in {}; \
+         {} more Gets at the partitioned node, longest {}, 0 failed, {passed} passed through; it held a read lease {} after the partition healed, and all \
          {} keys were cached everywhere again after {}; {}; {} loads",
         format_time(stall),
         format_count(removed),
@@ -112,12 +108,12 @@ fn wait_until_cached(data: &[SocketAddr], source: &CountingSource, since: Instan
     Ok(since.elapsed())
 }
 
-/// Catches: a node that serves copies without grants; a Remove that waits for an unreachable node for ever; a packet
-/// filter without effect.
+/// Catches: a node that serves cached values without a read lease; a Remove that waits for an unreachable node forever;
+/// a packet filter without effect.
 #[test]
 fn a_partitioned_node_serves_nothing_stale_and_keeps_responding() {
     let scenario = Scenario::begin("cut_off");
-    // On a thread of its own, because a thread cannot leave the namespace that it enters.
-    let line = thread::spawn(cut_off).join().expect("the scenario's thread ends").unwrap();
+    // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
+    let line = thread::spawn(cut_off).join().expect("the scenario's thread panicked").unwrap();
     scenario.end(&line);
 }

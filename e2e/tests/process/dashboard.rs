@@ -10,7 +10,7 @@ use groupcache_e2e::scenario::Scenario;
 use serde_json::{Value, json};
 
 const DASHBOARD: &str = "charts/groupcache-operator/dashboards/groupcache.json";
-/// The page of metrics. Tests beside the metrics compare it with those that the programs export.
+/// The metrics reference. Unit tests compare it with those that the binaries export.
 const METRICS: &str = "docs/operations/metrics.md";
 /// Labels that a scrape adds to every metric, and the label of histogram buckets.
 const SCRAPE_LABELS: [&str; 4] = ["namespace", "cluster", "instance", "le"];

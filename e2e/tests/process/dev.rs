@@ -26,7 +26,7 @@ fn last_event(dev: &ChildProcess, event: &str) -> Option<Value> {
     events.find(|entry| entry["event"] == event)
 }
 
-/// Waits until so many nodes serve; returns their addresses for applications.
+/// Waits until this many nodes serve; returns their addresses for applications.
 fn wait_serving(dev: &ChildProcess, count: usize) -> Result<Vec<SocketAddr>> {
     wait::until(&format!("{count} nodes to serve"), LIMIT, || {
         let ready = last_event(dev, "ready").context("no node serves yet")?;
@@ -97,6 +97,6 @@ fn dev_runs_a_file_and_follows_its_changes() {
     assert_eq!(dev.wait(LIMIT).unwrap().code(), Some(0));
     assert!((0..9).all(|n| TcpListener::bind(("127.0.0.1", first_port + n)).is_ok()), "a port is still open");
     scenario.end(
-        "3 nodes from a file, then 4 with another group, an invalid change refused, then 2; no process or port left",
+        "3 nodes from a file, then 4 with another group, an invalid change rejected, then 2; no process or port left",
     );
 }

@@ -1,4 +1,4 @@
-//! A node gets SIGTERM under load. It serves until its clients have left and ends with exit code 0. No Get fails.
+//! A node gets SIGTERM under load. It serves until its clients have left and exits with code 0. No Get fails.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use groupcache_e2e::scenario::{Scenario, format_time};
 /// Two seconds of drain, five over which connections are closed, and time for a busy machine.
 const LIMIT: Duration = Duration::from_secs(40);
 
-/// Catches: a node that closes its port at once after SIGTERM, cancels running Gets, or never ends.
+/// Catches: a node that closes its port immediately after SIGTERM, cancels in-flight Gets, or never exits.
 #[test]
 fn no_get_fails_when_a_node_gets_sigterm() {
     let scenario = Scenario::begin("drain");

@@ -1,4 +1,4 @@
-//! Frameworks that keep their cache in Redis work with nodes in its place.
+//! Frameworks with a Redis cache backend work with nodes in place of Redis.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -15,10 +15,10 @@ use groupcache_e2e::{ports, redis, settings, wait};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_secs(30);
-/// Decides the random commands.
+/// The seed of the random commands.
 const SEED: &str = "3";
 
-/// Redis itself, which decides what a right reply is.
+/// Starts redis-server, the reference for correct replies.
 pub(crate) fn start_redis(folder: &tempfile::TempDir) -> Result<(ChildProcess, SocketAddr)> {
     let address = ports::free(1)?[0];
     let mut command = Command::new("redis-server");
@@ -53,7 +53,7 @@ fn run() -> Result<()> {
     java.arg("--class-path").arg(libraries.join("java/*")).arg(sources.join("java/SpringCache.java"));
     ensure!(output(java.arg(second), None).context("Spring")?.trim() == "ok");
 
-    // From its input, because modules find libraries only beside their file, or in the current folder.
+    // Passed on stdin, because an ES module resolves libraries only relative to its file or the working directory.
     let program = fs::read_to_string(sources.join("node/keyv_and_sessions.mjs"))?;
     let mut node = Command::new("node");
     node.args(["--input-type=module", "-", &third]).current_dir(libraries.join("node"));
@@ -63,7 +63,7 @@ fn run() -> Result<()> {
     python("compare.py", &[&first, &server, SEED]).context("random commands")
 }
 
-/// Catches: a command that a framework needs and that is missing, or answers otherwise than Redis.
+/// Catches: a command that a framework needs and that is missing, or replies differently from Redis.
 #[test]
 fn frameworks_work_as_with_redis() {
     let scenario = Scenario::begin("frameworks");

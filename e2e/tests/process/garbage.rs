@@ -7,11 +7,11 @@ use groupcache_e2e::loader::ProcessLoader;
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::scenario::{Scenario, format_time};
 
-/// A node closes an invalid connection at once after its client. The limit leaves room for busy machines, and is
-/// shorter than the time after which the scenario itself would close the connection.
+/// A node closes an invalid connection right after its client does. The limit allows for busy machines, and is shorter
+/// than the time after which the scenario itself would close the connection.
 const CLOSE_LIMIT: Duration = Duration::from_secs(15);
 
-/// Invalid beginnings of protocols. Each is also sent in part, and the connection closed.
+/// Invalid protocol prefixes. Each is also sent in part, and the connection closed.
 const GARBAGE: [&[u8]; 7] = [
     b"\0\xff\0\xff\0\xff\0\xff\r\n\r\n",
     b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff",
@@ -24,7 +24,7 @@ const GARBAGE: [&[u8]; 7] = [
     b"POST /groupcache.v1.CacheService/Get HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999999999999999\r\n\r\n",
 ];
 
-/// Catches: a panic on a connection that ends the process; a connection that is never closed.
+/// Catches: a panic on a connection that crashes the process; a connection that is never closed.
 #[test]
 fn random_bytes_at_every_port_do_not_stop_a_node() {
     let scenario = Scenario::begin("garbage");
@@ -44,7 +44,7 @@ fn random_bytes_at_every_port_do_not_stop_a_node() {
         }
     }
 
-    assert!(node.process().unwrap().is_running().unwrap(), "the node has ended");
+    assert!(node.process().unwrap().is_running().unwrap(), "the node has exited");
     assert_eq!(node.get("U+1F980").unwrap().body, "CRAB");
     assert!(slowest < CLOSE_LIMIT, "a connection was closed only after {}", format_time(slowest));
     scenario.end(&format!(

@@ -19,8 +19,8 @@ fn keys(prefix: &str, count: usize) -> Vec<String> {
     (0..count).map(|number| format!("{prefix}-{number}")).collect()
 }
 
-/// How often nodes could not reach an owner or serve copies, which happens on a machine that stalls. Each time may add
-/// a load.
+/// How often nodes could not reach an owner or had no read lease, which happens on a machine that stalls. Each time may
+/// add a load.
 fn count_failures(fleet: &GoFleet) -> Result<u64> {
     let names = ["groupcache_fetch_failures_total", "groupcache_passed_through_total"];
     let names = names.map(|name| format!("{name}{{group=\"counters\"}}"));
@@ -29,8 +29,8 @@ fn count_failures(fleet: &GoFleet) -> Result<u64> {
     counts.map(|count| Ok(count?.context("a count")? as u64)).sum()
 }
 
-/// Catches: a ring that differs from the library's, in which keys have two owners and two loads; a door that a library
-/// does not understand.
+/// Catches: a ring that differs from the library's, in which keys have two owners and two loads; a peer endpoint that
+/// is incompatible with a library.
 fn check_single_loads(fleet: &mut GoFleet, keys: &[String]) -> Result<u64> {
     let (before, failures) = (fleet.source.loads(), count_failures(fleet)?);
     let gets = fleet.get_everywhere(keys, &HashMap::new())?;
@@ -49,7 +49,7 @@ fn check_single_loads(fleet: &mut GoFleet, keys: &[String]) -> Result<u64> {
     Ok(gets)
 }
 
-/// Catches: a Remove of a node that passes by a Go process, or the other way round.
+/// Catches: a Remove at a node that misses a Go process, or the other way round.
 fn check_removes(fleet: &mut GoFleet, keys: &[String]) -> Result<u64> {
     let mut values = HashMap::new();
     for round in 0..2 {
@@ -97,12 +97,12 @@ fn nodes_and_go_processes_load_each_key_once_and_remove_it_everywhere() {
         }
     }
     scenario.end(&format!(
-        "3 nodes beside 3 processes of golang/groupcache, groupcache-go and mailgun/groupcache: {} Gets, 0 errors, 1 load per key; 200 Removes, each with effect at all members; a rolling restart of the nodes",
+        "3 nodes and 3 processes of golang/groupcache, groupcache-go and mailgun/groupcache: {} Gets, 0 errors, 1 load per key; 200 Removes, each effective at all members; a rolling restart of the nodes",
         format_count(gets)
     ));
 }
 
-/// The fixture with which the ring's own tests compare is what the libraries answer today.
+/// The fixture that the ring's unit tests use still matches the Go libraries.
 #[test]
 fn the_owners_of_keys_are_those_of_the_go_libraries() {
     let rings = settings::path("GO_FLEET").unwrap().join("rings");

@@ -1,4 +1,4 @@
-//! A thousand callers ask three nodes for one missing key while the loader is slow: the loader is called once.
+//! Request coalescing: a thousand callers request one missing key at three nodes, and the slow loader is called once.
 
 mod ten_thousand;
 

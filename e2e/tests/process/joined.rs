@@ -1,5 +1,6 @@
-//! Nodes that find each other by gossip from one address write their memberships themselves. No Get returns a removed
-//! value while one of them is killed, is cut off, and all restart.
+//! Nodes that use gossip with one seed manage their own membership.
+//!
+//! No Get returns a removed value through a kill, a partition and a rolling restart.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -18,11 +19,11 @@ const LOAD: Workload =
     Workload { keys: 16, removers: 2, readers: 4, pause: Duration::from_millis(2), token: None };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
-/// The duration of the cut: longer than the other nodes need to change the ring.
+/// The duration of the partition: longer than the other nodes need to change the ring.
 const CUT: Duration = Duration::from_secs(10);
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Waits until each of these nodes has a membership with so many owners.
+/// Waits until each of these nodes has a membership with this many owners.
 pub(crate) fn wait_for_owners(nodes: &Nodes, count: usize, at: &[usize]) -> Result<Duration> {
     let started = Instant::now();
     wait::until(&format!("{count} owners"), LIMIT, || {
@@ -75,7 +76,7 @@ fn joined() -> Result<String> {
     verdict.ensure_none_stale()?;
     verdict.ensure_most_answered()?;
     Ok(format!(
-        "{NODES} nodes joined from one address, one ring after {}; the first was killed: the ring changed after {}, and again {} after its restart; another was cut off for {}: \
+        "{NODES} nodes joined from one seed, one ring after {}; the first was killed: the ring changed after {}, and again {} after its restart; another was partitioned for {}: \
          an owner again {} after that; a rolling restart; {}; {} loads",
         format_time(ready),
         format_time(without),
@@ -87,12 +88,12 @@ fn joined() -> Result<String> {
     ))
 }
 
-/// Catches: two writers at a time; a node that is cut off and goes on by its own membership; a restarted node that
-/// founds a ring of its own.
+/// Catches: two writers at a time; a partitioned node that continues with its own membership; a restarted node that
+/// bootstraps a second ring.
 #[test]
 fn a_gossip_cluster_serves_no_stale_value_through_faults() {
     let scenario = Scenario::begin("joined");
-    // On a thread of its own, because a thread cannot leave the namespace that it enters.
-    let line = thread::spawn(joined).join().expect("the scenario's thread ends").unwrap();
+    // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
+    let line = thread::spawn(joined).join().expect("the scenario's thread panicked").unwrap();
     scenario.end(&line);
 }

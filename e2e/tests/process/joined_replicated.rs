@@ -1,6 +1,6 @@
-//! Three nodes from one address hold a small group, and no deleted key comes back.
+//! Three nodes that use gossip replicate a key-value group, and no deleted key comes back.
 //!
-//! Sets and Deletes go to any node while one of them is killed, comes back and is cut off.
+//! Sets and Deletes go to any node while one of them is killed, restarts, and another is partitioned.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -32,7 +32,7 @@ fn call_all(
     let call = |n: usize| -> Result<()> {
         let address = nodes.nodes[at[n % at.len()]].addresses()[0];
         let target = format!("/v1/groups/sessions/keys/key-{n}");
-        // A node that has just come back may refuse until it has everything.
+        // A node that has just come back may reject requests until it is in sync.
         wait::until(&format!("{method} of key-{n} at {address}"), LIMIT, || {
             let response = http::send_body(method, address, &target, "value")?;
             ensure!(response.status != 503, "{response:?}");
@@ -65,7 +65,7 @@ fn delete_everywhere() -> Result<String> {
     let mut nodes = Nodes::join_at(&lan.nodes, "joined-replicated", &configuration)?;
     let data: Vec<_> = nodes.data();
     let fills = count_fills(&data)?;
-    ensure!(fills == 1, "{CALLERS} callers that miss a key at once made {fills} fills");
+    ensure!(fills == 1, "{CALLERS} callers that miss a key concurrently caused {fills} fills");
 
     call_all(&nodes, &[0, 1, 2], 0..KEYS, ("PUT", 204))?;
     call_all(&nodes, &[2, 0, 1], 0..KEYS / 4, ("DELETE", 204))?;
@@ -88,12 +88,12 @@ fn delete_everywhere() -> Result<String> {
         call_all(&nodes, &[node], 0..KEYS, ("GET", 404))?;
     }
     Ok(format!(
-        "3 nodes from one address: 0 of {KEYS} deleted keys came back at any of them; {CALLERS} callers that miss a key at once make {fills} fill; the node that was cut off answers {:.1} s after the network heals",
+        "3 nodes with gossip: 0 of {KEYS} deleted keys came back at any of them; {CALLERS} callers that miss a key concurrently cause {fills} fill; the partitioned node responds {:.1} s after the network heals",
         recovered.as_secs_f64()
     ))
 }
 
-/// Catches: a node that brings back what was deleted while it was away.
+/// Catches: a node that resurrects keys that were deleted while it was down.
 #[test]
 fn no_deleted_key_comes_back_in_a_gossip_cluster() {
     let scenario = Scenario::begin("joined_replicated");

@@ -1,5 +1,6 @@
-//! Nodes that find each other are restarted one after the other, and the next fault comes as soon as `/readyz` of all
-//! answers 200. Gets and Sets go on, and no acknowledged value is lost.
+//! Nodes that use gossip restart one at a time, and the next fault is injected as soon as all report ready.
+//!
+//! Gets and Sets continue, and no acknowledged value is lost.
 
 mod five;
 
@@ -18,7 +19,7 @@ use serde_json::json;
 
 use crate::joined::wait_for_owners;
 
-/// How long a node that is ready may refuse Gets: the default staleness bound, and a second.
+/// How long a node that is ready may reject Gets: the default staleness bound, and a second.
 const MAX_UNAVAILABLE: Duration = Duration::from_secs(6);
 /// The pause between two calls of one caller.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -125,7 +126,7 @@ fn longest_unavailability(data: SocketAddr, in_service: &AtomicBool, is_over: &A
     longest
 }
 
-/// Runs the faults with so many nodes, and `afterwards` without limits for Gets. Returns the summary.
+/// Runs the faults with this many nodes, and `afterwards` without limits for Gets. Returns the summary.
 fn run(
     name: &str,
     count: usize,
@@ -155,11 +156,11 @@ fn run(
     let (start, unavailable) = (start?, unavailable.unwrap_or_default());
     ensure!(
         unavailable <= MAX_UNAVAILABLE,
-        "a node that was ready refused Gets for {}",
+        "a node that was ready rejected Gets for {}",
         format_time(unavailable)
     );
     let summary = format!(
-        "{count} nodes: a rolling restart, a kill and a restart, then {} killed as soon as all were ready; ready after {} at most; Gets refused for {}, Sets stood still for {}; 0 of {} values lost",
+        "{count} nodes: a rolling restart, a kill and a restart, then {} killed as soon as all were ready; ready after {} at most; Gets rejected for {}, Sets stalled for {}; 0 of {} values lost",
         lost.len(),
         format_time(start),
         format_time(unavailable),
@@ -169,7 +170,7 @@ fn run(
     Ok(summary + &afterwards(&mut ring)?)
 }
 
-/// Kills the only grantor of the two nodes that are left, and starts both that are missing.
+/// Kills the only voter of the two nodes that are left, and starts both that are missing.
 fn lose_the_majority(ring: &mut Ring<'_>) -> Result<String> {
     wait_for_owners(&ring.nodes, 2, &[1, 2])?;
     ring.kill(1)?;
@@ -178,7 +179,10 @@ fn lose_the_majority(ring: &mut Ring<'_>) -> Result<String> {
         ensure!(response.body.contains("before more of these members respond"), "{response:?}");
         Ok(())
     })?;
-    ensure!(ring.nodes.nodes[2].metric("groupcache_missing_processes")? > Some(0.0), "no metric tells");
+    ensure!(
+        ring.nodes.nodes[2].metric("groupcache_missing_processes")? > Some(0.0),
+        "no metric reports the missing node"
+    );
     let took = ring.start(&[0, 1])?;
     ring.ensure_all_values()?;
     ring.set_everywhere()?;
@@ -192,8 +196,8 @@ fn lose_the_majority(ring: &mut Ring<'_>) -> Result<String> {
 #[test]
 fn three_nodes_that_are_ready_can_lose_one() {
     let scenario = Scenario::begin("joined_restarts");
-    // The first node was the only grantor while the last one was away. On a thread of its own, because a thread cannot
-    // leave the namespace that it enters.
+    // The first node was the only voter while the last one was down. Runs on its own thread, because a thread cannot
+    // leave a network namespace that it has entered.
     let line = thread::spawn(|| run("joined-restarts", 3, &[0], lose_the_majority));
-    scenario.end(&line.join().expect("the scenario's thread ends").unwrap());
+    scenario.end(&line.join().expect("the scenario's thread panicked").unwrap());
 }

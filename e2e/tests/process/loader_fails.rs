@@ -1,4 +1,6 @@
-//! A loader is down, slow, sends endlessly or breaks off. Only Gets that need it are affected, and it soon recovers.
+//! A loader is down, slow, streams endlessly or aborts its response.
+//!
+//! Only Gets that need it are affected, and it soon recovers.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -14,13 +16,13 @@ use serde_json::json;
 
 const WARM: usize = 50;
 const GET_TIMEOUT: Duration = Duration::from_secs(5);
-/// The most time for a Get that does not need the failing loader. It takes milliseconds; the rest is room for busy
-/// machines.
+/// The maximum latency of a Get that does not need the failing loader. It takes milliseconds; the rest is a margin for
+/// busy machines.
 const MAX_UNAFFECTED: Duration = Duration::from_secs(3);
 /// The number of concurrent Gets of missing keys of the failing group.
 const HERD: usize = 200;
-/// The most memory that a fault may add to a node of 512 MiB. The budget for loads is far below; the actual growth is
-/// printed.
+/// The maximum memory that a fault may add to a node of 512 MiB. The budget for loads is far below; the actual growth
+/// is printed.
 const MAX_GROWTH: f64 = 400.0 * 1024.0 * 1024.0;
 const RECOVERY: Duration = Duration::from_secs(30);
 
@@ -115,7 +117,7 @@ fn faults() -> Result<String> {
         ("down", SourceMode::Down, Duration::ZERO),
         ("slow", SourceMode::Healthy, Duration::from_secs(30)),
         ("endless", SourceMode::Endless, Duration::ZERO),
-        ("panicking", SourceMode::Truncating, Duration::ZERO),
+        ("truncating", SourceMode::Truncating, Duration::ZERO),
     ] {
         failing.set_mode(mode);
         failing.set_delay(delay);
@@ -132,7 +134,7 @@ fn faults() -> Result<String> {
         failing.set_delay(Duration::ZERO);
         let recovery = wait_until_recovered(data[0], round)?;
         summaries.push(format!(
-            "{round}: others at most {}, {HERD} cold Gets refused within {}, memory +{:.0} MiB, recovered after {}",
+            "{round}: others at most {}, {HERD} cold Gets rejected within {}, memory +{:.0} MiB, recovered after {}",
             format_time(slowest),
             format_time(rejected),
             growth / 1024.0 / 1024.0,
@@ -142,8 +144,8 @@ fn faults() -> Result<String> {
     Ok(summaries.join("; "))
 }
 
-/// Catches: loads without a limit or a timeout; groups that share a circuit breaker; an endless answer that is read to
-/// its end; an incomplete body that is taken for a value.
+/// Catches: loads without a limit or a timeout; groups that share a circuit breaker; an endless response that is read
+/// to its end; a truncated body that is accepted as a value.
 #[test]
 fn a_failing_loader_affects_only_gets_that_need_it() {
     let scenario = Scenario::begin("loader_fails");

@@ -1,4 +1,4 @@
-//! The promises of the system, each tested by a scenario with real programs on loopback: `cargo xtask test process`.
+//! End-to-end scenarios that run the real binaries as local processes: `cargo xtask test process`.
 
 mod alerts;
 mod browser;

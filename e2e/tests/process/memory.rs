@@ -76,7 +76,7 @@ fn get_many(node: SocketAddr, keys: &[String]) -> Result<usize> {
     Ok(values)
 }
 
-/// Opens a connection that sends a Get and does not read the answer.
+/// Opens a connection that sends a Get and does not read the response.
 fn request_without_reading(node: SocketAddr, key: &str) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(node)?;
     write!(stream, "GET /v1/groups/sized/keys/{key} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n")?;
@@ -84,7 +84,7 @@ fn request_without_reading(node: SocketAddr, key: &str) -> Result<TcpStream> {
 }
 
 /// Catches: values that stay in memory until the slow key of their call has arrived, or while their client does not
-/// read. The node used 962 MiB then.
+/// read.
 #[test]
 fn a_node_stays_within_its_memory() {
     let scenario = Scenario::begin("memory");
@@ -102,7 +102,7 @@ fn a_node_stays_within_its_memory() {
         .map(|n| thread::spawn(move || request_without_reading(address, &format!("{MIB}-unread{n}"))))
         .map(|thread| thread.join().unwrap().unwrap())
         .collect();
-    // A client that reads its answer is served meanwhile, and also after the other connections were closed.
+    // A client that reads its response is served meanwhile, and also after the other connections were closed.
     let read = || -> Result<()> {
         let key = format!("/v1/groups/sized/keys/{MIB}-read");
         let (status, value) = Caller::of(address).call("GET", &key, GET_TIMEOUT)?;
@@ -114,7 +114,7 @@ fn a_node_stays_within_its_memory() {
     drop(unread);
     wait::until("a value after the other connections were closed", GET_TIMEOUT, read).unwrap();
     let most = peak(&mut nodes).unwrap();
-    assert!(most <= MAX_KIB, "{most} KiB after answers that were not read");
+    assert!(most <= MAX_KIB, "{most} KiB after responses that were not read");
     scenario.end(&format!(
         "of {LIMIT}: at most {} MiB with a GetMany of 1,000 cold values of 1 MiB whose first took 4 s ({answered} answered), {} MiB with 800 more whose clients did not read them",
         many / 1024,

@@ -6,8 +6,8 @@ use groupcache_e2e::node::Nodes;
 use groupcache_e2e::promtool;
 use groupcache_e2e::scenario::Scenario;
 
-/// Catches: a counter whose name does not end in `_total`; a unit that is no base unit; a metric without help; a family
-/// whose samples are not together.
+/// Catches: a counter whose name does not end in `_total`; a unit that is not a base unit; a metric without help; a
+/// family whose samples are not together.
 #[test]
 fn promtool_accepts_a_nodes_metrics() {
     let scenario = Scenario::begin("metrics");

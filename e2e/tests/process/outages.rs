@@ -1,4 +1,4 @@
-//! The owner of cached keys is killed, or frozen, under load: the other nodes go on.
+//! The owner of cached keys is killed, or frozen, under load: the other nodes continue.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -19,11 +19,11 @@ const BEFORE: Duration = Duration::from_secs(2);
 const FREEZE: Duration = Duration::from_secs(10);
 /// The time after which the throughput is measured. By then the other nodes must have noticed the frozen one.
 const NOTICE_TIME: Duration = Duration::from_millis(300);
-/// The most time for a Get of a key whose owner is killed or frozen. A refused connection is noticed after one round
-/// trip, silence after 150 ms; the rest is room for busy machines.
+/// The maximum latency of a Get of a key whose owner is killed or frozen. A closed port is detected after one round
+/// trip, an unresponsive node after 150 ms; the rest is a margin for busy machines.
 const MAX_DURATION: Duration = Duration::from_secs(1);
 
-/// The most loads per key that the killed node owned.
+/// The maximum number of loads per key that the killed node owned.
 const MAX_LOADS_PER_KEY: f64 = 1.05;
 
 fn start(name: &'static str, source: &CountingSource) -> Result<(Nodes, Vec<SocketAddr>)> {
@@ -91,7 +91,7 @@ fn freeze_node() -> Result<String> {
     let failures = readers.end();
     anyhow::ensure!(failures.is_empty(), "{} Gets failed: {failures:#?}", failures.len());
     // The exact value is printed. The scenario fails only far below it, because measurements on these machines vary.
-    anyhow::ensure!(during > before / 10.0, "throughput fell from {before:.0} to {during:.0} Gets a slice");
+    anyhow::ensure!(during > before / 10.0, "throughput fell from {before:.0} to {during:.0} Gets per slice");
     anyhow::ensure!(longest < MAX_DURATION, "the longest Get took {}", format_time(longest));
     Ok(format!(
         "SIGSTOP of one of three nodes for 10 s under {CALLERS} callers: 0 Gets failed; throughput of the others {:.0} % of before from 300 ms on, {:.0} % in the first second of that; longest Get {}",

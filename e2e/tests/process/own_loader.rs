@@ -1,4 +1,4 @@
-//! Runs the Python loader of the page `docs/your-own-loader.md` on this machine, as the page says.
+//! Runs the Python loader from `docs/your-own-loader.md` on this machine, as the page says.
 
 use std::process::Command;
 
@@ -21,5 +21,5 @@ fn the_tutorial_loader_works_as_documented() {
             .unwrap();
 
     assert!(output.success, "the page's commands failed: {}{}", output.stdout, output.stderr);
-    scenario.end("the Python loader of docs/your-own-loader.md answers as the page says");
+    scenario.end("the Python loader of docs/your-own-loader.md works as documented");
 }

@@ -1,4 +1,4 @@
-//! An Owned group without a loader is as large as the cluster, keeps its entries through restarts, and adds up right.
+//! An Owned key-value group uses the whole cluster's memory, keeps its entries through restarts, and counts correctly.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -76,11 +76,11 @@ fn fill_and_restart() -> Result<String> {
 #[test]
 fn entries_survive_a_rolling_restart() {
     let scenario = Scenario::begin("owned_restart");
-    // On a thread of its own, because a thread cannot leave the namespace that it enters.
-    scenario.end(&thread::spawn(fill_and_restart).join().expect("the scenario's thread ends").unwrap());
+    // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
+    scenario.end(&thread::spawn(fill_and_restart).join().expect("the scenario's thread panicked").unwrap());
 }
 
-/// Adds `amount` to the number. Returns the sum if the node has acknowledged that.
+/// Increments the counter by `amount`. Returns the new value if the node acknowledged the increment.
 fn add(node: SocketAddr, amount: &str) -> Option<u64> {
     redis::send_within(node, &["INCRBY", "total", amount], LIMIT).ok()?.strip_prefix(':')?.parse().ok()
 }
@@ -96,7 +96,7 @@ fn add_through_faults() -> Result<String> {
             let is_acknowledged = add(node, "1").is_some();
             if is_acknowledged { &acknowledged } else { &unknown }.fetch_add(1, Ordering::Relaxed);
             if !is_acknowledged {
-                // Refusals come at once, and each one makes the check weaker.
+                // Rejections are immediate, and each one widens the range that the check accepts.
                 thread::sleep(Duration::from_secs(1));
             }
         }
@@ -108,7 +108,7 @@ fn add_through_faults() -> Result<String> {
         }
         let result = (0..faults).try_for_each(|round| {
             let before = acknowledged.load(Ordering::Relaxed);
-            wait::until("more additions", LIMIT, || {
+            wait::until("more increments", LIMIT, || {
                 ensure!(acknowledged.load(Ordering::Relaxed) > before + 500);
                 Ok(())
             })?;
@@ -120,14 +120,14 @@ fn add_through_faults() -> Result<String> {
     let (acknowledged, unknown) = (acknowledged.into_inner(), unknown.into_inner());
     let total = wait::until("the total", LIMIT, || add(ports[0], "0").context("no answer"))?;
     let result =
-        format!("{acknowledged} additions were acknowledged and {unknown} not; the total is {total}");
+        format!("{acknowledged} increments were acknowledged and {unknown} not; the total is {total}");
     ensure!((acknowledged..=acknowledged + unknown).contains(&total), "{result}");
-    Ok(format!("{ADDERS} callers at 3 nodes, {faults} pauses, kills and cuts: {result}"))
+    Ok(format!("{ADDERS} callers at 3 nodes, {faults} pauses, kills and partitions: {result}"))
 }
 
-/// Catches: an addition that is lost with a node, or made twice.
+/// Catches: an increment that is lost with a node, or applied twice.
 #[test]
 fn increments_add_up_while_nodes_fail_one_at_a_time() {
     let scenario = Scenario::begin("owned_additions");
-    scenario.end(&thread::spawn(add_through_faults).join().expect("the scenario's thread ends").unwrap());
+    scenario.end(&thread::spawn(add_through_faults).join().expect("the scenario's thread panicked").unwrap());
 }

@@ -1,4 +1,4 @@
-//! Runs the commands of the page `docs/postgres.md` on this machine, with a PostgreSQL in a temporary folder.
+//! Runs the commands in `docs/postgres.md` on this machine, with a PostgreSQL in a temporary folder.
 
 mod feed;
 
@@ -28,7 +28,7 @@ fn the_postgres_tutorial_works_as_documented() {
     let script = page::script(&page::file("docs/postgres.md").unwrap(), "sh local")
         .unwrap()
         .replace("5432", &server.client.address.port().to_string())
-        // Without a feed, the loops of the page would wait for ever, or until the row expires.
+        // Without a feed, the loops of the page would wait forever, or until the row expires.
         .replace("; do ", "; do [ $SECONDS -lt 120 ]; ")
         .replace("8080", &data.to_string())
         .replace("node dev ", &format!("node dev --port={data} --admin-port={admin} "));

@@ -34,7 +34,7 @@ fn run() -> Result<()> {
     Ok(())
 }
 
-/// Catches: a command that fails, which both frameworks turn into a miss or into `false` without a word.
+/// Catches: a command that fails, which both frameworks silently turn into a miss or `false`.
 #[test]
 fn rails_and_laravel_work_as_with_redis() {
     let scenario = Scenario::begin("rails_and_laravel");

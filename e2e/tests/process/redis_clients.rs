@@ -47,7 +47,7 @@ fn run() -> Result<String> {
         ensure!(result.trim() == "ok", "{name} printed {result:?}");
         passed.push(name);
     }
-    Ok(format!("{} connect, read, write, pipeline 100 GETs and meet errors", passed.join(", ")))
+    Ok(format!("{} connect, read, write, pipeline 100 GETs and report errors", passed.join(", ")))
 }
 
 /// Uses the libraries with a cache in Redis that the scenario `frameworks` leaves out.
@@ -67,7 +67,7 @@ fn run_caches() -> Result<()> {
     Ok(())
 }
 
-/// Catches: an answer at connect that a client does not expect; a failed load that looks like a missing key.
+/// Catches: a response at connect that a client does not expect; a failed load that looks like a missing key.
 #[test]
 fn redis_clients_work_with_the_cache() {
     let scenario = Scenario::begin("redis_clients");

@@ -1,4 +1,4 @@
-//! No Get returns a removed value while nodes restart, freeze, are cut off or are killed.
+//! No Get returns a removed value while nodes restart, freeze, are partitioned or are killed.
 
 mod five;
 
@@ -16,11 +16,11 @@ use groupcache_e2e::wait;
 
 /// Long enough for a load to overlap Removes.
 const LOAD: Duration = Duration::from_millis(5);
-/// The staleness bound. It is short, so that grants run out within seconds.
+/// The staleness bound. It is short, so that read leases expire within seconds.
 const BOUND: &str = "1s";
-/// Longer than grants last.
+/// Longer than a read lease.
 const FREEZE: Duration = Duration::from_secs(3);
-/// The duration of the cut.
+/// The duration of the partition.
 const CUT: Duration = Duration::from_secs(4);
 /// The default time between two faults. `GROUPCACHE_E2E_SECONDS` sets the duration of the whole run.
 const PHASE: Duration = Duration::from_secs(1);
@@ -44,12 +44,12 @@ fn check(name: &'static str, count: usize) -> Result<()> {
             nodes.nodes[at].wait_ready()?;
         }
         wait_for_removes(&check)?;
-        // A frozen node answers no call. Its clock goes on, and it does not know that it was frozen.
+        // A frozen node answers no call. Its clock keeps running, and it does not know that it was frozen.
         nodes.nodes[0].process()?.signal("STOP")?;
         thread::sleep(FREEZE);
         nodes.nodes[0].process()?.signal("CONT")?;
         wait_for_removes(&check)?;
-        // This node is cut off from its peers, but goes on answering its readers.
+        // This node is partitioned from its peers, but keeps answering its readers.
         nodes.nodes[2].proxy()?.cut();
         thread::sleep(CUT);
         cut_off += wait_for_removes(&check)?;
@@ -70,7 +70,7 @@ fn check(name: &'static str, count: usize) -> Result<()> {
     verdict.ensure_most_answered()?;
     assert!(verdict.removes > 100 && least > 0, "{}", verdict.summary());
     scenario.end(&format!(
-        "{count} nodes, {rounds} rounds of a rolling restart, a freeze of 3 s, a cut of 4 s ({cut_off} Removes meanwhile) and a kill: {}; {} loads",
+        "{count} nodes, {rounds} rounds of a rolling restart, a freeze of 3 s, a partition of 4 s ({cut_off} Removes meanwhile) and a kill: {}; {} loads",
         verdict.summary(),
         source.loads()
     ));
@@ -89,7 +89,8 @@ fn wait_for_removes(check: &Check) -> Result<u64> {
     })
 }
 
-/// Catches: a node that serves copies without grants; a Remove that does not wait until the grants have run out.
+/// Catches: a node that serves cached values without a read lease; a Remove that does not wait until the read leases
+/// have expired.
 #[test]
 fn removes_hold_on_three_nodes_through_restarts_a_freeze_and_a_kill() {
     check("removes_hold_3", 3).unwrap();

@@ -1,4 +1,4 @@
-//! A group without a loader is the same at every node: after changes anywhere, a kill, a restart and a cut.
+//! All nodes agree on a Replicated key-value group after writes at any node, a kill, a restart and a partition.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -43,7 +43,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Changes every key, at these nodes in turn; every third is deleted.
+    /// Writes every key, at these nodes in turn; every third is deleted.
     fn write_all(&mut self, nodes: &[usize], round: usize) -> Result<()> {
         for n in 0..KEYS {
             let value = (!(n + round).is_multiple_of(3)).then(|| format!("{n} of round {round}"));
@@ -52,9 +52,9 @@ impl Sessions {
         Ok(())
     }
 
-    /// Waits until a node that was cut off accepts changes again. Until then other nodes answer its Gets.
+    /// Waits until a node that was partitioned accepts writes again. Until then other nodes answer its Gets.
     fn wait_until_writable(&mut self, at: usize) -> Result<()> {
-        wait::until("the node to take a Set again", LIMIT, || {
+        wait::until("the node to accept a Set again", LIMIT, || {
             self.write(at, "key-30".to_owned(), Some("of the whole cluster".to_owned()))
         })
     }
@@ -82,7 +82,8 @@ impl Sessions {
     }
 }
 
-/// Lets many callers ask for a missing key at once, at these data ports; returns how many of them computed the value.
+/// Lets many callers ask for a missing key concurrently, at these data ports; returns how many of them computed the
+/// value.
 pub(crate) fn count_fills(nodes: &[SocketAddr]) -> Result<usize> {
     let folder = tempfile::tempdir()?;
     let computed = folder.path().join("computed");
@@ -101,7 +102,8 @@ pub(crate) fn count_fills(nodes: &[SocketAddr]) -> Result<usize> {
     Ok(fs::read_to_string(&computed).context("no caller has computed the value")?.lines().count())
 }
 
-/// Catches: a node that is ready before it holds everything; one that keeps what it has missed; a fill for each node.
+/// Catches: a node that is ready before it is in sync; one that keeps entries whose writes it missed; a fill for each
+/// node.
 #[test]
 fn all_nodes_agree_after_a_kill_a_restart_and_a_partition() {
     let scenario = Scenario::begin("replicated");
@@ -136,13 +138,13 @@ fn all_nodes_agree_after_a_kill_a_restart_and_a_partition() {
             .write(n % 2, format!("key-{n}"), (n % 2 == 0).then(|| "while c is cut off".to_owned()))
             .unwrap();
     }
-    let rejected = wait::until("the node that is cut off to refuse a Set", LIMIT, || {
+    let rejected = wait::until("the partitioned node to reject a Set", LIMIT, || {
         let response = sessions.send(2, "PUT", "key-30", "of a minority")?;
         ensure!(response.status == 503, "{response:?}");
         Ok(response)
     });
     rejected.unwrap();
-    // The node may have counted as part of a majority until it was barred, so the key may have any value.
+    // The node may have counted as part of a majority until it was fenced, so the key may have any value.
     sessions.write(0, "key-30".to_owned(), None).unwrap();
     sessions.nodes.nodes[2].proxy().unwrap().restore();
     sessions.wait_until_writable(2).unwrap();
@@ -150,7 +152,7 @@ fn all_nodes_agree_after_a_kill_a_restart_and_a_partition() {
     sessions.write_all(&[2, 0, 1], 2).unwrap();
     sessions.check_all_nodes().unwrap();
     scenario.end(&format!(
-        "3 nodes answer the same {} keys after Sets and Deletes anywhere, a kill and a cut; {CALLERS} callers that miss a key at once make {fills} fill",
+        "3 nodes answer the same {} keys after Sets and Deletes anywhere, a kill and a partition; {CALLERS} callers that miss a key concurrently cause {fills} fill",
         sessions.expected.len()
     ));
 }

@@ -1,4 +1,4 @@
-//! Traces by OpenTelemetry: from a caller through the nodes into the loader, and on to a collector.
+//! OpenTelemetry traces: from a caller through the nodes into the loader, and on to a collector.
 
 mod from_go;
 
@@ -84,7 +84,7 @@ fn a_trace_goes_through_node_owner_and_loader() {
     let unsampled = begin("GET", other, "unsampled", 1, "00").unwrap().finish().unwrap();
     let loaded = call("GET", other, "secret-key", 2).unwrap();
     assert_eq!(call("GET", owner, "secret-key", 3).unwrap(), loaded);
-    // HTTP/1.1 has a shorter way for hits.
+    // HTTP/1.1 has a fast path for hits.
     let plain = format!(
         "GET /v1/groups/counters/keys/secret-key HTTP/1.1\r\nhost: a\r\ntraceparent: 00-{}-{CALLER}-03\r\n\r\n",
         trace_id(4)
@@ -226,5 +226,5 @@ fn calls_succeed_whatever_the_collector_does() {
         };
         secured.wait_for("the spans that were queued when the node stopped", all_gets).unwrap();
     }
-    scenario.end("no call fails with a collector that is frozen, not trusted or misspelt; TLS works over both protocols");
+    scenario.end("no call fails with a collector that is frozen, not trusted or misspelled; TLS works over both protocols");
 }

@@ -92,9 +92,9 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
 
 fn run(name: &'static str, discovery: Discovery) {
     let scenario = Scenario::begin(name);
-    // On a thread of its own, because a thread cannot leave the namespace that it enters.
+    // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
     let thread = thread::spawn(move || upgrade_and_roll_back(name, discovery));
-    scenario.end(&thread.join().expect("the scenario's thread ends").expect("the scenario passes"));
+    scenario.end(&thread.join().expect("the scenario's thread panicked").expect("the scenario failed"));
 }
 
 /// Catches: a message that one of the two releases does not understand, or misunderstands; key-value entries that one

@@ -85,7 +85,7 @@ class Handler(BaseHTTPRequestHandler):
         self.answer(*((503, b"the database is down") if key == "fail" else (200, value)))
 
     def answer(self, status: int, body: bytes) -> None:
-        """Sends a whole response."""
+        """Sends a complete response."""
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

@@ -21,7 +21,7 @@ use crate::test::{minutes, packaged, rbac, registry, release};
 ///
 /// # Errors
 /// When a scenario fails; the message names the folder with the logs and the state of the cluster. Also when the
-/// operator has too few rights, or more than it needs.
+/// operator has too few RBAC permissions, or more than it needs.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let progress = world.progress;
     let mut scenarios = Scenarios::find("kubernetes", world)?;
@@ -29,7 +29,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if scenarios.has("together::operator_metrics") {
         tools::ensure_promtool(progress)?;
     }
-    // With `--only`, a developer waits for nothing but the named scenarios.
+    // With `--only`, only the selected scenarios run.
     let full_run = world.all && world.only.is_none();
     if full_run {
         registry::run(progress)?;
@@ -69,18 +69,19 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let result = scenarios.run(world);
     print!("{}", minutes::table(scenarios.logs(), started.elapsed()));
     let result = result.context(logs);
-    // The rights are checked also after a failure, because a missing right may be the reason. Unused rights are only
-    // reported if all scenarios have run.
+    // Permissions are checked even after a failure, because a missing one may be the cause. Unused permissions are
+    // reported only if all scenarios have run.
     let all_passed = full_run && result.is_ok();
     let cluster = world.cluster()?;
-    let rights = progress.step("the rights of the operator's account", || rbac::check(cluster, all_passed));
-    match (result, rights) {
-        (Err(error), Err(rights)) => Err(error).context(format!("{rights:#}")),
-        (result, rights) => result.and(rights),
+    let permissions =
+        progress.step("checking the operator's RBAC permissions", || rbac::check(cluster, all_passed));
+    match (result, permissions) {
+        (Err(error), Err(permissions)) => Err(error).context(format!("{permissions:#}")),
+        (result, permissions) => result.and(permissions),
     }
 }
 
-/// Tells the scenarios where the cluster is, and which of its processes and machines they may stop.
+/// Tells the scenarios where the cluster is, and which of its processes and hosts they may stop.
 fn set_cluster(cluster: &Cluster, scenarios: &mut Scenarios) {
     scenarios.set("KUBECTL", cluster.kubectl().get_program());
     scenarios.set("HELM", cluster.helm().get_program());

@@ -1,4 +1,4 @@
-//! The tier `process`: the scenarios of `e2e/tests/process`, with real processes on loopback.
+//! The tier `process`: the scenarios of `e2e/tests/process`, which run the binaries as local processes.
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::tools::{self, go_fleet, host, previous_release};
@@ -9,13 +9,13 @@ use crate::test::world::World;
 /// Installs the tools that the selected scenarios need, and runs them. Each prints its result in one line.
 ///
 /// # Errors
-/// When a program does not build or a scenario fails; the message names the folder of the logs.
+/// When a binary does not build or a scenario fails; the message names the folder of the logs.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if world.only.is_none() {
         // Only the scenarios that create network namespaces need root. With `--only`, they may not be selected.
         host::require_root_on_linux()?;
     }
-    // Before the build, which takes minutes, so that a misspelt `--only` fails at once.
+    // Before the build, which takes minutes, so that a misspelled `--only` fails immediately.
     let mut scenarios = Scenarios::find("process", world)?;
     tools::ensure_test_tools(world.progress)?;
     let with_namespaces = ["changes_stay", "connections", "cut_off", "joined", "owned", "upgrade"];

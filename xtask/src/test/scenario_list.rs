@@ -1,4 +1,4 @@
-//! The list of the scenarios: what each proves, and whether it runs for every change or only with `--all`.
+//! Lists the scenarios: what each proves, and whether it runs in CI or only with `--all`.
 
 use std::fs;
 use std::path::Path;
@@ -13,26 +13,26 @@ use self::Kind::{Behaviour, Promise};
 struct Entry {
     /// The module of the file, such as `alone::herd`.
     module: &'static str,
-    /// Whether the scenario runs for every change.
+    /// Whether the scenario runs in CI.
     always: bool,
     /// Whether the scenario mostly waits, so that others may run at the same time.
     waits: bool,
     kind: Kind,
-    /// In a few words, what no other scenario of the tier proves. P1 to P8 are the promises of `docs/reliability.md`.
+    /// What no other scenario of the tier proves. P1 to P8 are the guarantees in `docs/reliability.md`.
     proves: &'static str,
 }
 
-/// Decides whether a failed scenario runs once more.
+/// Decides whether a failed scenario is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// The scenario tests one of the promises P1 to P8, as all do that look for removed values. It is never repeated: a
-    /// promise that is broken once in fifty runs is broken.
+    /// The scenario tests one of the guarantees P1 to P8, which includes every check for stale reads. It is never
+    /// retried: a violation in one run out of fifty is still a bug.
     Promise,
     /// The scenario tests anything else. If it fails and then passes, the run ends with a warning.
     Behaviour,
 }
 
-/// A scenario that runs for every change.
+/// A scenario that runs in CI.
 const fn always(module: &'static str, kind: Kind, proves: &'static str) -> Entry {
     Entry { module, kind, always: true, waits: false, proves }
 }
@@ -50,20 +50,20 @@ impl Entry {
 
 const PROCESS: &[Entry] = &[
     always("alerts", Behaviour, "every alert fires when it should").waits(),
-    with_all("browser", Behaviour, "a node's page works in Chromium, on a phone, and with markup in keys"),
+    with_all("browser", Behaviour, "a node's status page works in Chromium, at phone width, and with markup in keys"),
     always(
         "changes_stay",
         Promise,
-        "P3: acknowledged changes stay while nodes are paused, killed and cut off, and callers repeat elsewhere",
+        "P3: acknowledged writes survive while nodes are paused, killed and partitioned, and callers retry elsewhere",
     ),
     with_all(
         "connections",
         Behaviour,
         "no call is lost when a connection closes, with Go, Python, Java and nginx",
     ),
-    always("cut_off", Promise, "P2: a Remove holds at a node that cannot be reached").waits(),
+    always("cut_off", Promise, "P2: a partitioned node serves no stale value").waits(),
     always("dashboard", Behaviour, "the dashboard queries only metrics that exist").waits(),
-    always("dev", Behaviour, "`groupcache-node dev` runs a file, follows its changes and stops in order")
+    always("dev", Behaviour, "`groupcache-node dev` runs a file, reloads it and shuts down gracefully")
         .waits(),
     always("drain", Behaviour, "SIGTERM fails no Get").waits(),
     always(
@@ -87,20 +87,20 @@ const PROCESS: &[Entry] = &[
     always(
         "joined",
         Promise,
-        "P1, P2: nodes without an operator, through a kill, a network partition and restarts",
+        "P1, P2: nodes that use gossip, through a kill, a network partition and restarts",
     ),
     with_all(
         "joined_replicated",
         Promise,
-        "P1: the same nodes replicate a group without a loader, and no removed key comes back",
+        "P1: no removed key comes back in a Replicated key-value group, with gossip",
     ),
     always(
         "joined_restarts",
         Promise,
-        "P3: three such nodes can lose one as soon as all are ready, and the last one keeps the values",
+        "P3: a gossip cluster of three can lose a node as soon as all are ready, and the last node keeps the values",
     )
     .waits(),
-    with_all("joined_restarts::five", Promise, "P3: five such nodes can lose two as soon as all are ready"),
+    with_all("joined_restarts::five", Promise, "P3: a gossip cluster of five can lose two nodes as soon as all are ready"),
     always("loader_fails", Promise, "P5: a failing loader affects only its own misses").waits(),
     always(
         "memory",
@@ -110,7 +110,7 @@ const PROCESS: &[Entry] = &[
     with_all(
         "memory::calls",
         Promise,
-        "P6: the same with 50,000 calls that wait, or whose small answers are not read",
+        "P6: the same with 50,000 calls that wait, or whose small responses are not read",
     ),
     with_all(
         "memory::mixed",
@@ -128,7 +128,7 @@ const PROCESS: &[Entry] = &[
     with_all(
         "owned",
         Promise,
-        "P3: an Owned group without a loader keeps its entries through a rolling restart, and a number through failures",
+        "P3: an Owned key-value group keeps its entries through a rolling restart, and a counter through failures",
     ),
     always(
         "postgres",
@@ -139,7 +139,7 @@ const PROCESS: &[Entry] = &[
     with_all(
         "postgres::feed",
         Behaviour,
-        "a commit is gone from five nodes within milliseconds, and none of 200,000 is lost through failures",
+        "a commit is invalidated at five nodes within milliseconds, and none of 200,000 is lost through failures",
     ),
     with_all("rails_and_laravel", Behaviour, "the caches of Rails and Laravel work as with redis-server"),
     with_all(
@@ -147,7 +147,7 @@ const PROCESS: &[Entry] = &[
         Behaviour,
         "a failover of PostgreSQL 17 loses no change, and leaves no row that the standby lacks",
     ),
-    with_all("postgres::feed::many", Behaviour, "100 rows in one call are quicker than one by one"),
+    with_all("postgres::feed::many", Behaviour, "100 rows in one call are faster than one by one"),
     with_all("postgres::feed::outage", Behaviour, "cached rows are served while the database is down"),
     with_all(
         "redis_clients",
@@ -163,7 +163,7 @@ const PROCESS: &[Entry] = &[
     always(
         "replicated",
         Promise,
-        "P3: every node holds all of a group without a loader, through a kill and a network partition",
+        "P3: all nodes agree on a Replicated key-value group, through a kill and a network partition",
     ),
     always(
         "traces",
@@ -185,22 +185,22 @@ const KUBERNETES: &[Entry] = &[
     with_all(
         "alone::ledger_lost",
         Promise,
-        "P1, and versions keep rising after the ledger is lost, or restored from an older copy",
+        "P1, and versions keep increasing after the ledger is lost, or restored from an older copy",
     ),
-    with_all("alone::machine_lost", Promise, "P1, P2: a machine is cut off, and another one drained"),
+    with_all("alone::machine_lost", Promise, "P1, P2: one host is partitioned, and another one drained"),
     with_all("alone::node_killed", Promise, "P8: a restarted node serves with the membership that it stored"),
     with_all("alone::operator_down", Promise, "P8: a minute without an operator"),
     always(
         "alone::operator_killed",
         Promise,
-        "P1, and no failed Get during a rolling restart while the operator is killed twice; versions only rise",
+        "P1, and no failed Get during a rolling restart while the operator is killed twice; versions only increase",
     ),
     with_all("alone::rolling_restart", Promise, "P1, and a rolling restart of five nodes causes few loads"),
-    with_all("alone::scale", Promise, "P1, and new nodes get their share of the keys and cause few loads"),
+    with_all("alone::scale", Promise, "P1, and new nodes get their partitions and cause few loads"),
     with_all(
         "alone::two_leaders",
         Promise,
-        "P1, and writes of an operator that has lost its Lease are refused",
+        "P1, and writes of an operator that has lost its Lease are rejected",
     ),
     with_all(
         "alone::upgraded",
@@ -210,14 +210,14 @@ const KUBERNETES: &[Entry] = &[
     with_all(
         "alone::wrong_image",
         Behaviour,
-        "a wrong image in the operator's chart costs one node of one cluster",
+        "a wrong image in the operator's chart affects one node of the canary cluster",
     ),
     always("together::bad_input", Behaviour, "invalid requests through Kubernetes get the documented errors"),
     with_all("together::broken_spec", Promise, "P1, and a revision that cannot start stops at most one node"),
-    with_all("together::certificates", Promise, "P1, and certificates and their authority are renewed"),
+    with_all("together::certificates", Promise, "P1, and certificates and their CA are rotated"),
     with_all("together::data_port", Promise, "P1, with TLS and tokens at the data port"),
     always("together::deletion", Behaviour, "all objects of a CacheCluster are deleted with it"),
-    always("together::live_configuration", Behaviour, "groups and a ttl change without a restart"),
+    always("together::live_configuration", Behaviour, "groups and a TTL change without a restart"),
     with_all(
         "together::mass_not_ready",
         Promise,
@@ -235,7 +235,7 @@ const KUBERNETES: &[Entry] = &[
         "`kubectl groupcache` works, and an Owned group keeps its values through a rollout",
     ),
     always("together::ready", Behaviour, "`helm --wait` waits until a CacheCluster is ready"),
-    always("together::refused_objects", Behaviour, "the API server refuses invalid CacheClusters"),
+    always("together::refused_objects", Behaviour, "the API server rejects invalid CacheClusters"),
     with_all(
         "together::secrets",
         Behaviour,
@@ -251,7 +251,7 @@ const KUBERNETES: &[Entry] = &[
 /// One test function in a scenario's file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Scenario {
-    /// The name in its test program: `alone::herd::a_thousand_gets_of_a_cold_key_make_one_load`.
+    /// The name in its test binary: `alone::herd::a_thousand_gets_of_a_cold_key_make_one_load`.
     pub(crate) name: String,
     pub(crate) always: bool,
     pub(crate) waits: bool,
@@ -341,7 +341,7 @@ mod tests {
         }
     }
 
-    /// Catches: a scenario of a promise that may fail once.
+    /// Catches: a scenario that tests a guarantee but is retried.
     #[test]
     fn the_scenarios_of_promises_and_no_others_name_a_promise() {
         for Entry { module, kind, proves, .. } in PROCESS.iter().chain(KUBERNETES) {

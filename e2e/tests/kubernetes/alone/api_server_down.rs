@@ -1,4 +1,4 @@
-//! The API server answers no request for a minute under load. Nodes serve, and the operator continues afterwards.
+//! The API server is unresponsive for a minute under load. Nodes keep serving, and the operator continues afterwards.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,12 +16,12 @@ use groupcache_e2e::stopped;
 use groupcache_e2e::versions::Versions;
 use groupcache_e2e::wait;
 
-/// How long the API server does not answer. This is what the scenario tests.
+/// How long the API server does not respond. This is what the scenario tests.
 const DURATION: Duration = Duration::from_secs(60);
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Catches: a node that needs the API server or the operator for a Get or a Remove; an operator that hangs on a request
-/// without an answer, or ends for good; a ring that shrinks because the control plane was away.
+/// without a response, or exits permanently; a ring that shrinks because the control plane was down.
 #[test]
 fn the_api_server_does_not_answer_for_a_minute() {
     scenario("api_server_down", |kubectl| -> Result<String> {
@@ -48,7 +48,7 @@ fn the_api_server_does_not_answer_for_a_minute() {
         let started = Instant::now();
         spec.groups.push(("second", 3600));
         spec.replicas = 4;
-        wait::until("the API server to take a change", LIMIT, || cluster.apply(&spec))?;
+        wait::until("the API server to accept a change", LIMIT, || cluster.apply(&spec))?;
         cluster.wait_converged(4)?;
         let recovered = started.elapsed();
         let (report, verdict) = (load::stop_process(load)?, check.end());
@@ -58,7 +58,7 @@ fn the_api_server_does_not_answer_for_a_minute() {
         let after = cluster.pods()?;
         ensure!(before.iter().all(|pod| after.contains(pod)), "before {before:?}, after {after:?}");
         Ok(format!(
-            "60 s without an answer: {}, {} Removes; a fourth node and a new group converged {} later; {}; {}",
+            "API server unresponsive for 60 s: {}, {} Removes; a fourth node and a new group converged {} later; {}; {}",
             report.summary(),
             format_count(removes),
             format_time(recovered),

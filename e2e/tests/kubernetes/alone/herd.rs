@@ -1,4 +1,4 @@
-//! A thousand callers ask for one missing key at the same moment: the loader is called once.
+//! Request coalescing: a thousand callers request one missing key concurrently, and the loader is called once.
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec};

@@ -11,13 +11,13 @@ use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scenario::format_time;
 use serde_json::Value;
 
-/// How long the kubelet does not run. This is what the scenario tests. After some seconds Kubernetes marks the machine
-/// as lost and its pods as not ready.
+/// How long the kubelet does not run. This is what the scenario tests. After some seconds Kubernetes marks the host as
+/// lost and its pods as not ready.
 const DURATION: Duration = Duration::from_secs(60);
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Catches: a client or an operator that gives up nodes on a machine that only looks lost; a ring that waits for the
-/// end of a deleted pod; a replaced pod that cannot join.
+/// Catches: a client or an operator that abandons nodes on a host that only looks lost; a ring that waits for the end
+/// of a deleted pod; a replaced pod that cannot join.
 #[test]
 fn no_get_fails_while_a_kubelet_is_down_for_a_minute() {
     scenario("kubelet_killed", |kubectl| -> Result<String> {
@@ -48,7 +48,7 @@ fn no_get_fails_while_a_kubelet_is_down_for_a_minute() {
         let recovered = started.elapsed();
 
         Ok(format!(
-            "a kubelet killed, and down for 60 s: the ring left a deleted pod out after {}, Kubernetes marked the machine as lost after {}; \
+            "a kubelet killed, and down for 60 s: the ring left a deleted pod out after {}, Kubernetes marked the host as lost after {}; \
              replaced and converged {} after the kubelet was started again; {}",
             format_time(ring_changed),
             format_time(marked_lost),

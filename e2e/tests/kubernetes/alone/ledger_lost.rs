@@ -1,4 +1,4 @@
-//! The ledger is deleted, then restored from an old copy, then its CacheCluster is made again. Versions only rise.
+//! The ledger is deleted, then restored from an old copy, then its CacheCluster is recreated. Versions only increase.
 
 use std::time::Instant;
 
@@ -55,7 +55,7 @@ fn versions_only_increase_when_the_ledger_is_lost_or_restored() {
         fixture.cluster.wait_converged(3)?;
         let replaced = started.elapsed();
         Ok(format!(
-            "deleted: converged in {}; restored from an old copy: in {}; its CacheCluster created again while pods ran: in {}; {}",
+            "deleted: converged in {}; restored from an old copy: in {}; its CacheCluster recreated while pods ran: in {}; {}",
             format_time(lost),
             format_time(restored),
             format_time(replaced),
@@ -72,7 +72,7 @@ fn ledger(kubectl: &Kubectl) -> Result<Value> {
     kubectl.get("configmap", &name())
 }
 
-/// Writes the old content over the present one, as a backup tool does.
+/// Writes the old content over the current one, as a backup tool does.
 fn restore(kubectl: &Kubectl, mut ledger: Value) -> Result<()> {
     let metadata = ledger["metadata"].as_object_mut().context("metadata")?;
     for key in ["resourceVersion", "uid", "creationTimestamp", "managedFields"] {

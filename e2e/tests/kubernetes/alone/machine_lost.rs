@@ -1,4 +1,4 @@
-//! A machine loses its network and gets it back, then another one is drained. Gets go on.
+//! One host is partitioned and reconnected, then another one is drained. Gets continue.
 
 use std::time::{Duration, Instant};
 
@@ -32,16 +32,16 @@ const SHORT_DEADLINE: [&str; 9] = [
     "--deadline=1s",
     "--timeline",
 ];
-/// After so many seconds no caller uses the lost machine any more.
+/// After this many seconds no caller uses the lost host any more.
 const RECOVERY_SECONDS: u64 = 5;
-/// The most loads per key that the lost machine's nodes owned: those before and after the change of the ring, and those
-/// after the machine is back.
+/// The maximum number of loads per key that the lost host's nodes owned: those before and after the membership change,
+/// and those after the host is back.
 const MAX_LOADS_PER_KEY: f64 = 1.05;
 /// The difference in seconds between the clocks of the load and of this scenario.
 const CLOCK_DIFFERENCE: u64 = 1;
 
-/// Catches: a client or a node that goes on waiting for a lost machine; an operator that ignores the disruption budget;
-/// nodes that cannot join when their machine is back.
+/// Catches: a client or a node that keeps waiting for a lost host; an operator that ignores the disruption budget;
+/// nodes that cannot join when their host is back.
 #[test]
 fn one_host_is_partitioned_and_another_is_drained() {
     scenario("machine_lost", |kubectl| -> Result<String> {
@@ -65,7 +65,7 @@ fn one_host_is_partitioned_and_another_is_drained() {
         let added = sources.keys.loads() - loads;
         ensure!(
             added as f64 <= owned as f64 * MAX_LOADS_PER_KEY,
-            "{added} loads were added for {owned} keys that the lost machine's nodes owned"
+            "{added} loads were added for {owned} keys that the lost host's nodes owned"
         );
         let drained = drain(kubectl, &cluster, (&many, &few))?;
         let verdict = check.end();
@@ -78,7 +78,7 @@ fn one_host_is_partitioned_and_another_is_drained() {
     });
 }
 
-/// Disconnects a machine until the ring has changed, and connects it again.
+/// Disconnects a host until the ring has changed, and connects it again.
 fn cut_off(
     kubectl: &Kubectl,
     network: &ClusterNetwork,
@@ -100,12 +100,12 @@ fn cut_off(
     let late = report.errors_after(second + RECOVERY_SECONDS + CLOCK_DIFFERENCE);
     ensure!(
         late == 0,
-        "{late} Gets failed more than {RECOVERY_SECONDS} s after the cut: {}",
+        "{late} Gets failed more than {RECOVERY_SECONDS} s after the partition: {}",
         report.error_summary()
     );
     Ok(format!(
-        "a machine cut off: the ring went on without it after {}, with it again {} after it was back; of {} Gets with a second of time {} failed \
-         ({:.3} %), all within {RECOVERY_SECONDS} s of the cut ({})",
+        "a host partitioned: the ring continued without it after {}, with it again {} after it was back; of {} Gets with a 1 s deadline {} failed \
+         ({:.3} %), all within {RECOVERY_SECONDS} s of the partition ({})",
         format_time(without),
         format_time(back),
         format_count(report.gets()),
@@ -115,7 +115,7 @@ fn cut_off(
     ))
 }
 
-/// Drains a machine as an administrator does. The disruption budget allows one missing node.
+/// Drains a host as an administrator does. The disruption budget allows one missing node.
 fn drain(kubectl: &Kubectl, cluster: &CacheCluster<'_>, (from, to): (&str, &str)) -> Result<String> {
     let watch = Watch::begin(kubectl, "budget", &["pdb", NAME], "{.status.currentHealthy}")?;
     let load = PodLoad::start_on(kubectl, "callers", to, &cluster.address(), &SHORT_DEADLINE[..7])?;
@@ -130,15 +130,11 @@ fn drain(kubectl: &Kubectl, cluster: &CacheCluster<'_>, (from, to): (&str, &str)
     let took = started.elapsed();
     drop(cordoned);
     let report = load.stop()?;
-    report.ensure_no_errors("while a machine was drained")?;
+    report.ensure_no_errors("while a host was drained")?;
     // The counter begins once the disruption budget has counted all three pods.
     let least = watch.numbers().into_iter().skip_while(|healthy| *healthy < 3).min();
     ensure!(least == Some(2), "the budget wants 2 healthy pods; the fewest were {least:?}");
-    Ok(format!(
-        "a machine with {moved} nodes drained: converged in {}, {}",
-        format_time(took),
-        report.summary()
-    ))
+    Ok(format!("a host with {moved} nodes drained: converged in {}, {}", format_time(took), report.summary()))
 }
 
 fn wait_seconds(load: &PodLoad<'_>, seconds: u64) -> Result<()> {

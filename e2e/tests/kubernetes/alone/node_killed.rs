@@ -1,4 +1,4 @@
-//! A node's process is killed while there is no operator. It starts again with the membership from its disk.
+//! A node's process is killed while there is no operator. It restarts with the membership from its disk.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use groupcache_e2e::wait;
 
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Catches: a snapshot that is not written to disk before it is in force, or not read at the start; peers that do not
+/// Catches: a snapshot that is not written to disk before it takes effect, or not read at the start; peers that do not
 /// notice the new process under the old name; a Get that fails with its owner.
 #[test]
 fn a_killed_node_restarts_with_its_stored_membership() {

@@ -1,4 +1,4 @@
-//! A new operator cannot start, and then no operator runs for a minute, under load. Gets and Removes go on.
+//! A new operator cannot start, and then no operator runs for a minute, under load. Gets and Removes continue.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ const DURATION: Duration = Duration::from_secs(60);
 const LIMIT: Duration = Duration::from_secs(180);
 
 /// Catches: a node that needs the operator to serve; a replaced pod that waits for the operator before it is ready;
-/// peers that go on calling the address of the old pod; a Remove that fails because of a new pod that is no member yet;
+/// peers that keep calling the address of the old pod; a Remove that fails because of a new pod that is no member yet;
 /// a chart that stops an operator before the next one is ready.
 #[test]
 fn no_get_fails_while_operators_cannot_start_or_are_down() {
@@ -60,7 +60,7 @@ fn no_get_fails_while_operators_cannot_start_or_are_down() {
     });
 }
 
-/// Rolls out operators with a wrong flag while the old ones go on; returns how long a change of the cluster took
+/// Rolls out operators with a wrong flag while the old ones continue; returns how long a change of the cluster took
 /// meanwhile.
 fn apply_during_broken_rollout(fixture: &mut Fixture<'_>) -> Result<Duration> {
     let _wrong_flag = wrong_flag::begin()?;

@@ -1,4 +1,6 @@
-//! The operator is killed during a rollout: after the first eviction, and while the ring settles. The rollout goes on.
+//! The operator is killed during a rollout: after the first eviction, and while the ring settles.
+//!
+//! The rollout continues.
 //!
 //! With `GROUPCACHE_E2E_POINTS=10` it is killed ten times instead, each time as soon as the ledger has changed.
 
@@ -27,7 +29,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 #[test]
 fn a_rollout_continues_after_its_operator_was_killed() {
     scenario("operator_killed", |kubectl| -> Result<String> {
-        // Every change of the ring takes about one staleness bound.
+        // Every membership change takes about one staleness bound.
         let fixture = Fixture::begin(kubectl, |spec| spec.bound_seconds = 2)?;
         let cluster = &fixture.cluster;
         let before = cluster.pods()?;
@@ -49,7 +51,7 @@ fn a_rollout_continues_after_its_operator_was_killed() {
             "one node may be missing at a time, and {MIN_READY} must be ready; the fewest were {least:?}"
         );
         let after = cluster.pods()?;
-        // Compares by uid: an old pod that is still terminating is not ready any more.
+        // Compares by UID: an old pod that is still terminating is not ready any more.
         let contains = |pods: &[Pod], pod: &Pod| pods.iter().any(|other| other.uid == pod.uid);
         let twice = pods.iter().find(|pod| !contains(&before, pod) && !contains(&after, pod));
         ensure!(twice.is_none(), "{twice:?} was replaced twice: {after:?}");
@@ -73,7 +75,7 @@ fn kill_twice(kubectl: &Kubectl, cluster: &CacheCluster<'_>, before: &[Pod]) -> 
     Ok(("after the first eviction and while the ring settled".to_owned(), first.into_iter().collect()))
 }
 
-/// Kills the operator so many times, each time as soon as the ledger has changed: each leader makes one step at most.
+/// Kills the operator this many times, each time as soon as the ledger has changed: each leader takes at most one step.
 fn kill_after_steps(
     kubectl: &Kubectl,
     cluster: &CacheCluster<'_>,

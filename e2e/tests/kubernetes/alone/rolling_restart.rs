@@ -1,4 +1,4 @@
-//! Five nodes restart one by one under load: no Get fails, and few keys are loaded again.
+//! Five nodes restart one by one under load: no Get fails, and few keys are reloaded.
 //!
 //! With `GROUPCACHE_E2E_KEYS=1000000` there are that many keys instead of 10,000, each read once a minute.
 
@@ -24,16 +24,16 @@ const NODES: u32 = 5;
 /// The number of nodes that must always be ready.
 const MIN_READY: u64 = 4;
 const KEYS: u64 = 10_000;
-/// The most loads that a restart of all nodes may add, as a share of the keys. It leaves room for a busy machine;
-/// without take-over there would be more than one load per key.
+/// The maximum number of loads that a restart of all nodes may add, as a fraction of the keys. It allows for a busy
+/// machine; without handoff there would be more than one load per key.
 const MAX_ADDED: f64 = 0.05;
 /// Gets of single keys at full speed.
 const LOAD: &str = "--group unicode --keys=10000 --zipf 0 --callers 64 --until-signal";
 /// The size of a value in the run with many keys.
 const VALUE_BYTES: usize = 40;
 
-/// Catches: a node that is stopped before the ring is at rest, or closes its port before clients know; a node whose
-/// entries are not taken over; a take-over that brings back removed values.
+/// Catches: a node that is stopped before the ring has settled, or closes its port before clients know; a node whose
+/// entries are not handed off; a handoff that brings back removed values.
 #[test]
 fn a_rolling_restart_fails_no_get_and_adds_few_loads() {
     scenario("rolling_restart", |kubectl| -> Result<String> {
@@ -41,8 +41,7 @@ fn a_rolling_restart_fails_no_get_and_adds_few_loads() {
         let sources = Sources::start(&network)?;
         let spec = ClusterSpec { replicas: NODES, drain_seconds: 10, ..sources.spec() };
         let custom = settings::number("KEYS");
-        let (keys, spec) =
-            (custom.unwrap_or(KEYS), if custom.is_some() { with_more_memory(spec) } else { spec });
+        let (keys, spec) = custom.map_or((KEYS, spec.clone()), |keys| (keys, with_more_memory(spec)));
         let cluster = CacheCluster::create(kubectl, &spec)?;
         let before = cluster.pods()?;
         let fleet = Fleet::follow(kubectl, before.len())?;
@@ -81,7 +80,7 @@ fn a_rolling_restart_fails_no_get_and_adds_few_loads() {
         let fraction = added as f64 / keys as f64;
         let line = format!(
             "{NODES} nodes in {}, filled in {}: {}, {} keys/s, {:.1} reads of a key a minute; {} loads added for {} warm keys, {:.1} % ({:.1} % of \
-             what changed its owner was handed over; {}); {}; {}",
+             what changed its owner was handed off; {}); {}; {}",
             format_time(took),
             format_time(filled),
             report.summary(),
@@ -96,17 +95,13 @@ fn a_rolling_restart_fails_no_get_and_adds_few_loads() {
             verdict.summary()
         );
         report.ensure_no_errors(&format!("during a rolling restart: {line}"))?;
-        ensure!(
-            fraction <= MAX_ADDED,
-            "more than {:.0} % of the keys were loaded: {line}",
-            MAX_ADDED * 100.0
-        );
+        ensure!(fraction <= MAX_ADDED, "over {:.0} % of the keys were reloaded: {line}", MAX_ADDED * 100.0);
         Ok(line)
     });
 }
 
 /// Starts the checker. With many keys it calls less often, and states are checked less often, so that the callers can
-/// use the processors.
+/// use the CPUs.
 fn start_check(sources: &Sources, fleet: &Fleet, many: bool) -> Result<Check> {
     if !many {
         return sources.check(fleet);
@@ -115,8 +110,8 @@ fn start_check(sources: &Sources, fleet: &Fleet, many: bool) -> Result<Check> {
     sources.check_slowly(fleet)
 }
 
-/// A spec with room for all keys, and for as many again that a node takes over while another one restarts. The time to
-/// take them over is the default, and the processor request fits the work with so many keys.
+/// A spec with enough memory for all keys, plus those that are handed off while another node restarts. It uses the
+/// default drain time, and a CPU request that fits this many keys.
 fn with_more_memory(spec: ClusterSpec) -> ClusterSpec {
     ClusterSpec { memory: "1Gi", max_bytes: "320Mi", cpu: "300m", drain_seconds: 35, ..spec }
 }

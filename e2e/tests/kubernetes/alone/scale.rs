@@ -1,4 +1,4 @@
-//! Three nodes become six, then three again, under load: new nodes get their share, and few keys are loaded again.
+//! Three nodes become six, then three again, under load: new nodes get their partitions, and few keys are reloaded.
 
 use std::time::{Duration, Instant};
 
@@ -22,15 +22,15 @@ const KEYS: usize = 10_000;
 const LOAD: [&str; 8] =
     ["--group", "unicode", "--keys=10000", "--zipf", "0", "--callers", "64", "--until-signal"];
 const GROUP: &str = "group=\"unicode\"";
-/// The most loads that one change of size may add, as a share of the keys. It leaves room for a busy machine. Half of
-/// the keys move, and would be loaded again without take-over and peeks.
+/// The maximum number of loads that one change of size may add, as a fraction of the keys. It allows for a busy
+/// machine. Half of the keys move, and would be loaded again without handoff and peeks.
 const MAX_ADDED: f64 = 0.05;
-/// The least part of an equal share of the Gets that a new node must get. The client uses nodes in turn, so it gets
-/// nearly a full share.
+/// The minimum fraction of an equal share of the Gets that a new node must get. The client uses nodes in turn, so it
+/// gets nearly a full share.
 const MIN_SHARE: f64 = 0.8;
 /// The time over which the Gets of each node are counted.
 const WINDOW: Duration = Duration::from_secs(3);
-/// The time limit for clients to use the new nodes. The client looks up addresses every 5 s, and the cluster's DNS may
+/// The timeout for clients to use the new nodes. The client looks up addresses every 5 s, and the cluster's DNS may
 /// cache them for as long. If it takes longer, the client does not look, and new nodes wait until connections end after
 /// ten minutes.
 const SHARE_LIMIT: Duration = Duration::from_secs(30);
@@ -39,7 +39,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 /// Catches: a node that is ready before it has a membership; a membership that only the new nodes get; a client that
 /// keeps its old addresses; a leaving node that closes its port before clients know; a ring that changes without
-/// take-over.
+/// handoff.
 #[test]
 fn a_cluster_grows_and_shrinks_under_load() {
     scenario("scale", |kubectl| -> Result<String> {
@@ -64,7 +64,7 @@ fn a_cluster_grows_and_shrinks_under_load() {
         report.ensure_no_errors("while the cluster grew and shrank")?;
         verdict.ensure_none_stale()?;
         Ok(format!(
-            "{FEW} to {MANY} nodes: converged in {}, {more}; {} after the change of size each new node got at least {:.0} % of an equal part of the Gets; \
+            "{FEW} to {MANY} nodes: converged in {}, {more}; {} after the change of size each new node got at least {:.0} % of an equal share of the Gets; \
              {MANY} to {FEW}: the last pod gone after {}, {less}; {}; {}; {}",
             format_time(up),
             format_time(shared),
@@ -88,7 +88,7 @@ fn scale_to(
     let (started, loads, causes_before) = (Instant::now(), sources.keys.loads(), LoadCauses::of(scraper));
     kubectl.run(&["scale", &format!("cc/{NAME}"), &format!("--replicas={nodes}")])?;
     cluster.wait_converged(nodes)?;
-    // Leaving pods go on serving while they drain. That time counts, too.
+    // Leaving pods keep serving while they drain. That time counts, too.
     wait::until(&format!("{nodes} pods to be left"), LIMIT, || {
         let pods = cluster.pods()?.len();
         ensure!(pods == nodes as usize, "{pods} pods");

@@ -1,4 +1,4 @@
-//! The leader hangs while it writes the ledger. Its write arrives when another operator leads, and is refused.
+//! The leader hangs while it writes the ledger. Its write arrives when another operator leads, and is rejected.
 
 use std::net::IpAddr;
 use std::process::Command;
@@ -33,12 +33,12 @@ const FILLERS: [&str; 8] = [
 ];
 /// A leader that has not written for this long has nothing to write: pauses within a reconcile are shorter.
 const IDLE_TIME: &str = "8 seconds ago";
-/// In this time a kernel retransmits lost packets: the pauses between its tries double. The operator's liveness probe
-/// kills it after about 55 s.
+/// In this time a kernel retransmits lost packets: with exponential backoff. The operator's liveness probe kills it
+/// after about 55 s.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Catches: an operator that writes the ledger without having read its state, continues from a version that it
-/// remembers, or goes on without the Lease; a node that adopts an older membership.
+/// remembers, or continues without the Lease; a node that adopts an older membership.
 #[test]
 fn a_late_write_of_a_former_leader_is_rejected() {
     scenario("two_leaders", |kubectl| -> Result<String> {
@@ -77,8 +77,8 @@ fn a_late_write_of_a_former_leader_is_rejected() {
         fixture.cluster.wait_converged(3)?;
 
         Ok(format!(
-            "the leader stopped with {bytes} bytes of the ledger under way: another one after {}, the bytes arrived after {}; it went on and ended \
-             {} later, {}; the ledger only rose, {}; {}",
+            "the leader stopped with {bytes} bytes of the ledger in flight: a new leader after {}, the bytes arrived after {}; it resumed and exited \
+             {} later, {}; the ledger's version only increased, {}; {}",
             format_time(taken_over),
             format_time(arrived),
             format_time(noticed),
@@ -100,18 +100,18 @@ fn wait_idle(kubectl: &Kubectl, address: IpAddr) -> Result<()> {
     })
 }
 
-/// Changes a group's ttl, which changes only the ledger.
+/// Changes a group's TTL, which changes only the ledger.
 fn change(fixture: &mut Fixture<'_>) -> Result<()> {
     fixture.spec.groups[0].1 += 1;
     fixture.apply()
 }
 
-/// Waits until the former leader has ended because it lost the Lease; returns how long that took.
+/// Waits until the former leader has exited because it lost the Lease; returns how long that took.
 fn wait_ended((former, restarts): (&str, u64), log: &ChildProcess, successor: &str) -> Result<Duration> {
     let started = Instant::now();
     Operator::wait_restarted(former, restarts)?;
     let (noticed, log) = (started.elapsed(), log.log_text());
-    ensure!(log.contains("no longer leads"), "{former} did not end because it lost the Lease: {log}");
+    ensure!(log.contains("no longer leads"), "{former} did not exit because it lost the Lease: {log}");
     ensure!(Operator::leader()? == successor, "{successor} led and does not any more");
     Ok(noticed)
 }
@@ -123,7 +123,7 @@ fn timestamp(when: &str) -> Result<String> {
     Ok(output.trim().to_owned())
 }
 
-/// The writes of the ledger from this address after a moment.
+/// The writes of the ledger from this address after a timestamp.
 fn ledger_writes(address: IpAddr, timestamp: &str) -> Result<(Vec<Write>, usize)> {
     let writes = audit::writes_since(&address.to_string(), timestamp)?;
     let all = writes.len();
@@ -146,7 +146,7 @@ fn late_writes(address: IpAddr, timestamp: &str) -> Result<String> {
     let taken = ledger_writes.iter().find(|write| write.code < 300);
     ensure!(taken.is_none(), "a write of the ledger by the former leader succeeded: {ledger_writes:?}");
     let rejected = ledger_writes.iter().filter(|write| write.code == 409).count();
-    ensure!(rejected > 0, "no late write of the ledger was refused with a conflict: {ledger_writes:?}");
+    ensure!(rejected > 0, "no late write of the ledger was rejected with a conflict: {ledger_writes:?}");
     Ok(format!(
         "{all} of its writes came late, {} of them of the ledger (answered {:?})",
         ledger_writes.len(),
@@ -159,7 +159,7 @@ fn check_versions(ledger: &Watch) -> Result<String> {
     let output = ledger.log_text();
     let versions: Vec<Version> = output.lines().filter_map(Version::parse).collect();
     let fell = versions.windows(2).find(|pair| pair[1] < pair[0]);
-    ensure!(fell.is_none(), "the ledger went back: {fell:?}");
+    ensure!(fell.is_none(), "the ledger's version decreased: {fell:?}");
     let (first, last) = (versions.first().context("the watch printed no version")?, versions.last());
     Ok(format!("from {first} to {}", last.unwrap_or(first)))
 }

@@ -1,4 +1,4 @@
-//! A wrong tag for the nodes' image in the operator's chart, with ten clusters.
+//! A wrong node image tag in the operator's chart affects only one node of the canary, out of ten clusters.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -40,8 +40,8 @@ fn a_broken_image_affects_one_node_of_the_canary_cluster() {
         kubectl.apply(&yaml.join("---\n"))?;
         wait_ready(kubectl)?;
 
-        let _release = Undo::later("this release is not installed again", || Release::current()?.install());
-        // No registry listens there, so the pull fails at once.
+        let _release = Undo::later("this release was not reinstalled", || Release::current()?.install());
+        // No registry listens there, so the pull fails immediately.
         Release::current()?.with_node_image("127.0.0.1:1/none:0").install()?;
         wait::until("a cluster with the wrong image", LIMIT, || {
             let reasons = degraded(kubectl)?;

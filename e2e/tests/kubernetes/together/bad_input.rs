@@ -1,4 +1,4 @@
-//! Invalid requests get the documented answers, and random bytes at the ports do not end a node.
+//! Invalid requests get the documented errors, and random bytes at the ports do not crash a node.
 
 use std::process::Command;
 
@@ -11,7 +11,7 @@ use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::program;
 use groupcache_e2e::settings;
 
-/// Bytes of no protocol, and invalid beginnings of protocols.
+/// Random bytes, and invalid protocol prefixes.
 const GARBAGE: [&[u8]; 5] = [
     b"\0\xff\0\xff\0\xff\0\xff",
     b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff",
@@ -21,7 +21,7 @@ const GARBAGE: [&[u8]; 5] = [
 ];
 
 /// Catches: a key whose length is not checked; an unknown group that is answered like a missing key; a panic on a
-/// connection that ends the process.
+/// connection that crashes the process.
 #[test]
 fn invalid_requests_get_the_documented_errors_and_crash_no_node() {
     scenario("bad_input", |kubectl| -> Result<String> {
@@ -83,7 +83,7 @@ fn invalid_requests_get_the_documented_errors_and_crash_no_node() {
         let after = cluster.pods()?;
         ensure!(before == after, "pods changed: before {before:?}, after {after:?}");
         Ok(format!(
-            "9 invalid requests got the documented answers; {} invalid byte sequences at three ports did not end the node",
+            "9 invalid requests got the documented errors; {} invalid byte sequences at three ports did not crash the node",
             3 * GARBAGE.len()
         ))
     });

@@ -35,7 +35,7 @@ const LOAD: [&str; 11] = [
     "--until-signal",
 ];
 
-/// Catches: a rollout that goes on although the last node does not run, or waits for the broken pod after the spec is
+/// Catches: a rollout that continues although the last node does not run, or waits for the broken pod after the spec is
 /// corrected; a status without the cause; nodes that drop cached values when the loader fails; a Remove that ignores
 /// the missing node.
 #[test]
@@ -57,16 +57,16 @@ fn a_broken_spec_stops_at_most_one_node_and_fails_no_get() {
             ClusterSpec { loader: format!("dns:///nowhere.{}:9000", kubectl.namespace()), ..good.clone() };
         check_missing_loader(&cluster, &good, &missing_loader, &fleet)?;
 
-        // No registry listens there, so the pull fails at once.
+        // No registry listens there, so the pull fails immediately.
         let no_image = ClusterSpec { image: Some("127.0.0.1:1/none:0".to_owned()), ..good.clone() };
         let too_large = ClusterSpec { cpu: "1000", ..good.clone() };
-        // This program exists and refuses the flags of a node.
+        // This binary exists and rejects the flags of a node.
         let crashes = ClusterSpec { image: Some(settings::text("CTL_IMAGE")?), ..good.clone() };
         let mut summaries = Vec::new();
         for (reason, why, broken) in [
             ("ImagePullFailed", "127.0.0.1:1/none:0", no_image),
             ("Unschedulable", "Insufficient cpu", too_large),
-            // The exit code of programs that refuse their flags.
+            // The exit code of binaries that reject their flags.
             ("Crashing", "exit code 2", crashes),
         ] {
             let took = break_and_correct(&cluster, &good, &broken, (reason, why))?;

@@ -1,4 +1,4 @@
-//! The nodes' certificate and then its authority are replaced under load: no Get fails.
+//! The nodes' certificate and then its certificate authority (CA) are rotated under load: no Get fails.
 
 use std::time::{Duration, Instant};
 
@@ -35,7 +35,7 @@ fn the_cluster_ports_certificates_are_replaced_under_load() {
         let after = cluster.pods()?;
         ensure!(before.iter().all(|pod| after.contains(pod)), "before {before:?}, after {after:?}");
         Ok(format!(
-            "a new certificate of the same authority at every node in {}, a new authority in {}, no pod restarted; a missing and an invalid Secret were \
+            "a new certificate from the same CA at every node in {}, a new CA in {}, no pod restarted; a missing and an invalid Secret were \
              reported, and changed nothing; {}",
             format_time(renewed),
             format_time(replaced),
@@ -44,7 +44,7 @@ fn the_cluster_ports_certificates_are_replaced_under_load() {
     });
 }
 
-/// Deletes the Secret, as a user might; the nodes must get a new certificate of the same authority.
+/// Deletes the Secret, as a user might; the nodes must get a new certificate from the same CA.
 fn renew_certificate(kubectl: &Kubectl, cluster: &CacheCluster<'_>, nodes: &[Pod]) -> Result<Duration> {
     let expiries = || nodes.iter().map(|pod| expiry(kubectl, pod)).collect::<Result<Vec<_>>>();
     let (old, issuer) = (expiries()?, ca(kubectl)?);
@@ -59,15 +59,15 @@ fn renew_certificate(kubectl: &Kubectl, cluster: &CacheCluster<'_>, nodes: &[Pod
         Ok(())
     })?;
     let took = started.elapsed();
-    ensure!(ca(kubectl)? == issuer, "the authority changed");
-    ensure!(trusted(kubectl)? == issuer, "the nodes trust another authority than before");
-    // Open connections go on, so a fourth node is added: it must connect to the others with the new certificate.
+    ensure!(ca(kubectl)? == issuer, "the CA changed");
+    ensure!(trusted(kubectl)? == issuer, "the nodes trust a different CA than before");
+    // Open connections continue, so a fourth node is added: it must connect to the others with the new certificate.
     kubectl.run(&["scale", &format!("cc/{NAME}"), "--replicas=4"])?;
     cluster.wait_converged(4)?;
     Ok(took)
 }
 
-/// Replaces the authority with the annotation for users.
+/// Replaces the CA with the annotation for users.
 fn rotate_ca(kubectl: &Kubectl) -> Result<Duration> {
     let old = ca(kubectl)?;
     let started = Instant::now();
@@ -76,12 +76,12 @@ fn rotate_ca(kubectl: &Kubectl) -> Result<Duration> {
     wait_certificates(kubectl, "True", "Issued")?;
     let took = started.elapsed();
     let new = ca(kubectl)?;
-    ensure!(old != new, "the authority did not change");
-    ensure!(trusted(kubectl)? == new, "the nodes do not trust the new authority");
+    ensure!(old != new, "the CA did not change");
+    ensure!(trusted(kubectl)? == new, "the nodes do not trust the new CA");
     Ok(took)
 }
 
-/// Configures a user's authority three times: with a missing Secret, with one that holds no authority, and with the one
+/// Configures a user's CA three times: with a missing Secret, with one that holds no CA certificate, and with the one
 /// in use.
 fn check_invalid_cas(kubectl: &Kubectl) -> Result<()> {
     let ours = json!({"spec": {"tls": {"peer": {"mode": "CaSecret", "secretName": "ours"}}}}).to_string();
@@ -127,7 +127,7 @@ fn ca(kubectl: &Kubectl) -> Result<Value> {
     Ok(data(kubectl, &format!("{NAME}-peer-ca"))?["tls.crt"].clone())
 }
 
-/// The authorities that the nodes trust.
+/// The CAs that the nodes trust.
 fn trusted(kubectl: &Kubectl) -> Result<Value> {
     Ok(data(kubectl, &format!("{NAME}-peer-tls"))?["ca.crt"].clone())
 }

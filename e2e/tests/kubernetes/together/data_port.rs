@@ -138,7 +138,7 @@ fn enable_before_secret(
     Ok(started.elapsed())
 }
 
-/// Checks the rights of each token, and calls without a valid token.
+/// Checks the permissions of each token, and calls without a valid token.
 fn check_permissions(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<()> {
     let forward = PortForward::open(kubectl, pod, 8080)?;
     ensure!(get(&forward, Some(files), Some(FIRST))?.stdout == "CRAB", "the reader is not answered");
@@ -158,7 +158,7 @@ fn check_permissions(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<()
     Ok(())
 }
 
-/// Edits the Secret, and waits until the node accepts the new token and refuses the old one.
+/// Edits the Secret, and waits until the node accepts the new token and rejects the old one.
 fn replace_token(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<Duration> {
     let started = Instant::now();
     apply_tokens(kubectl, SECOND)?;
@@ -185,7 +185,7 @@ fn apply_tokens(kubectl: &Kubectl, reader: &str) -> Result<()> {
     kubectl.apply(&secret.to_string())
 }
 
-/// Makes an authority and a certificate for the data port.
+/// Creates a CA and a certificate for the data port.
 fn certificate(files: &TempDir) -> Result<()> {
     let (ca_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
     let mut params = CertificateParams::default();

@@ -35,7 +35,7 @@ fn children_are_deleted_with_their_cluster() {
             ensure!(left.is_empty() && labelled == 0, "{}", left.join(", "));
             Ok(())
         })?;
-        ensure!(loader.loads().is_ok(), "the loader went too");
+        ensure!(loader.loads().is_ok(), "the loader was deleted too");
         Ok(format!("{children} children gone {} after `kubectl delete cc`", format_time(started.elapsed())))
     });
 }

@@ -1,4 +1,4 @@
-//! `kubectl apply` changes groups and a ttl without a restart; then nodes get more memory, and groups larger budgets.
+//! `kubectl apply` changes groups and a TTL without a restart; then nodes get more memory, and groups larger budgets.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use groupcache_e2e::wait;
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Catches: groups in the pod template, whose change would replace the pods; a push that reaches only some nodes; a
-/// node that keeps the first ttl of a group.
+/// node that keeps the first TTL of a group.
 #[test]
 fn a_new_group_and_a_new_ttl_apply_without_a_restart() {
     scenario("live_configuration", |kubectl| -> Result<String> {
@@ -38,8 +38,8 @@ fn a_new_group_and_a_new_ttl_apply_without_a_restart() {
             })?;
         }
         let took = started.elapsed();
-        // With the old ttl of an hour the key would be loaded only once.
-        let loads = wait::until("a key to be loaded anew after 2 s", LIMIT, || {
+        // With the old TTL of an hour the key would be loaded only once.
+        let loads = wait::until("a key to be reloaded after 2 s", LIMIT, || {
             get(kubectl, &before[0], "unicode", "U+0042")?;
             let loads = loader.loads_of("U+0042")?;
             ensure!(loads >= 2, "{loads} loads");
@@ -50,16 +50,16 @@ fn a_new_group_and_a_new_ttl_apply_without_a_restart() {
         ensure!(before == after, "pods changed: before {before:?}, after {after:?}");
         let larger = more_memory(&cluster, &mut spec)?;
         Ok(format!(
-            "a new group answered at all three nodes {} after apply, a new ttl was used ({loads} loads), no pod restarted; \
-             more memory and groups that need it, applied together, were in force after {}",
+            "a new group answered at all three nodes {} after apply, a new TTL was used ({loads} loads), no pod restarted; \
+             more memory and groups that need it, applied together, took effect after {}",
             format_time(took),
             format_time(larger)
         ))
     });
 }
 
-/// Larger budgets that need more memory must be sent only when all pods are new. An old pod would refuse them, and with
-/// them every change of the ring.
+/// Larger budgets that need more memory must be sent only when all pods are new. An old pod would reject them, and with
+/// them every membership change.
 fn more_memory(cluster: &CacheCluster<'_>, spec: &mut ClusterSpec) -> Result<Duration> {
     let (before, started) = (cluster.pods()?, Instant::now());
     (spec.memory, spec.max_bytes) = ("256Mi", "80Mi");

@@ -9,8 +9,8 @@ use groupcache_e2e::promtool;
 /// A loader that no node calls.
 const NOWHERE: &str = "dns:///nowhere:9000";
 
-/// Catches: a counter whose name does not end in `_total`; a unit that is no base unit; a metric without help; a family
-/// whose samples are not together.
+/// Catches: a counter whose name does not end in `_total`; a unit that is not a base unit; a metric without help; a
+/// family whose samples are not together.
 #[test]
 fn promtool_accepts_the_operators_metrics() {
     scenario("operator_metrics", |kubectl| -> Result<String> {

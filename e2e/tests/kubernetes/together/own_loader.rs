@@ -1,4 +1,4 @@
-//! Runs the commands of the page `docs/your-own-loader.md` with its Python loader, as a new user would.
+//! Runs the commands in `docs/your-own-loader.md` with its Python loader, as a new user would.
 
 use std::fs;
 use std::process::Command;

@@ -43,8 +43,8 @@ fn plugin(kubectl: &Kubectl, arguments: &[&str]) -> Result<String> {
     program::output(command.args(["groupcache", "-n", kubectl.namespace()]).args(arguments), None)
 }
 
-/// Catches: port-forwards or Secrets that only an imitated API server accepts; a rollout that ends a pod before its
-/// entries have moved; nodes that do not start without their collector.
+/// Catches: port-forwards or Secrets that only a fake API server accepts; a rollout that ends a pod before its entries
+/// have moved; nodes that do not start without their collector.
 #[test]
 fn the_plugin_finds_the_nodes_and_their_values_survive_a_rollout() {
     scenario("plugin", |kubectl| -> Result<String> {
@@ -75,7 +75,7 @@ fn the_plugin_finds_the_nodes_and_their_values_survive_a_rollout() {
         let log = kubectl.run(&["logs", &before[0].name])?;
         ensure!(log.contains("sending traces"), "{log}");
         Ok(format!(
-            "{KEYS} values with one copy each were set and found by the plugin, before and after a rollout"
+            "{KEYS} values with one replica each were set and found by the plugin, before and after a rollout"
         ))
     });
 }

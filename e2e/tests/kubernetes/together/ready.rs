@@ -19,10 +19,10 @@ fn helm_waits_for_a_cluster_and_names_the_cause() {
             bound_seconds: 1,
             ..ClusterSpec::three_nodes("nowhere:9000".to_owned())
         };
-        // No registry listens there, so the pull fails at once.
+        // No registry listens there, so the pull fails immediately.
         let broken = ClusterSpec { image: Some("127.0.0.1:1/none:0".to_owned()), ..spec.clone() };
         let rejected = release::install_objects(kubectl, &broken.yaml(), "5s")?;
-        ensure!(!rejected.success, "Helm takes a cluster without nodes for ready: {rejected:?}");
+        ensure!(!rejected.success, "Helm considers a cluster without nodes ready: {rejected:?}");
         ensure!(rejected.stderr.contains("CacheCluster"), "Helm failed for another reason: {rejected:?}");
 
         let started = Instant::now();

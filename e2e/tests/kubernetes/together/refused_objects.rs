@@ -1,9 +1,9 @@
-//! The API server refuses invalid CacheClusters, and its message names the field and the rule.
+//! The API server rejects invalid CacheClusters, and its message names the field and the rule.
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::namespace::scenario;
 
-/// An object that the API server must refuse, with its fault and parts of the expected message.
+/// An object that the API server must reject, with its violation and parts of the expected message.
 struct InvalidObject {
     violation: &'static str,
     name: &'static str,
@@ -15,7 +15,7 @@ const LOADER: &str = "{name: names, grpc: {target: \"names:9000\"}}";
 
 const INVALID_OBJECTS: &[InvalidObject] = &[
     InvalidObject {
-        violation: "a budget of nothing",
+        violation: "a memory budget of zero",
         name: "bad",
         spec: "groups: [{name: g, maxBytes: \"0\", loaderName: names}], loaders: [LOADER]",
         message: &["maxBytes", "must be greater than 0"],
@@ -66,7 +66,7 @@ const INVALID_OBJECTS: &[InvalidObject] = &[
         ],
     },
     InvalidObject {
-        violation: "a private key beside a loader's authorities",
+        violation: "a private key in a loader's CA bundle",
         name: "bad",
         spec: "groups: [], loaders: [{name: names, grpc: {target: \"names:9000\"}, tls: {caBundle: \"-----BEGIN CERTIFICATE-----, -----BEGIN PRIVATE KEY-----\"}}]",
         message: &["spec.loaders[0].tls.caBundle", "must not hold a private key"],
@@ -120,7 +120,7 @@ fn invalid_objects_are_rejected_with_the_field_and_the_rule() {
             }
         }
         Ok(format!(
-            "{} of {} invalid objects refused, each message names the field and the rule",
+            "{} of {} invalid objects rejected, each message names the field and the rule",
             INVALID_OBJECTS.len(),
             INVALID_OBJECTS.len()
         ))

@@ -92,7 +92,7 @@ fn add_database(
     let query = "select name as key, id from rows where name = any($1)";
     let address = server.client.address.to_string();
     let database = json!({"name": name, "address": address, "database": "postgres", "secretName": name, "maxConnections": 1});
-    // Values expire at once, so that the load goes on.
+    // Values expire quickly, so that the loader keeps being called.
     let group = json!({"name": name, "maxBytes": "1Mi", "ttlSeconds": 1, "loaderName": name});
     let databases = if name == "first" {
         ("/spec/databases", json!([database]))
@@ -117,7 +117,7 @@ fn add_database(
     Ok(started.elapsed())
 }
 
-/// Starts a PostgreSQL in the cluster's network, which runs on no machine.
+/// Starts a PostgreSQL in the cluster's network, which runs on no host.
 fn start_server(network: &ClusterNetwork) -> Result<Server> {
     let inside = network.inside("env");
     let launcher = [inside.get_program()].into_iter().chain(inside.get_args()).map(OsString::from).collect();

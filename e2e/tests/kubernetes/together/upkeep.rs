@@ -50,7 +50,7 @@ fn check_disruption_budget(kubectl: &Kubectl, cluster: &CacheCluster<'_>) -> Res
     let first = evict(kubectl, &pods[0].name)?;
     ensure!(first.success, "{} could not be evicted: {}", pods[0].name, first.stderr);
     let second = evict(kubectl, &pods[1].name)?;
-    ensure!(!second.success, "{} was evicted beside {}", pods[1].name, pods[0].name);
+    ensure!(!second.success, "{} was evicted together with {}", pods[1].name, pods[0].name);
     ensure!(second.stderr.contains("disruption budget"), "the second eviction: {}", second.stderr);
     cluster.wait_replaced(&pods[0])?;
     cluster.wait_converged(2)
@@ -124,7 +124,7 @@ fn check_missing_kind(kubectl: &Kubectl) -> Result<()> {
     set(kubectl, &json!({"monitoring": null}))?;
     wait_count(kubectl, "podmonitors", 0)?;
     let not_degraded = |cc: &Value| message(cc, "Degraded").is_empty();
-    kubectl.wait(("cc", NAME), "no fault", LIMIT, not_degraded, |cc| cc["status"].to_string()).map(drop)
+    kubectl.wait(("cc", NAME), "not degraded", LIMIT, not_degraded, |cc| cc["status"].to_string()).map(drop)
 }
 
 fn check_invalid_override(kubectl: &Kubectl, cluster: &CacheCluster<'_>) -> Result<()> {
@@ -132,14 +132,14 @@ fn check_invalid_override(kubectl: &Kubectl, cluster: &CacheCluster<'_>) -> Resu
     set(kubectl, &json!({"podOverrides": {"runtimeClas": "gvisor"}}))?;
     let is_reported =
         |cc: &Value| message(cc, "Degraded").contains("spec.podOverrides.runtimeClas is not a field");
-    kubectl.wait(("cc", NAME), "the misspelt field", LIMIT, is_reported, |cc| cc["status"].to_string())?;
+    kubectl.wait(("cc", NAME), "the misspelled field", LIMIT, is_reported, |cc| cc["status"].to_string())?;
     ensure!(cluster.pods()? == before, "pods were replaced because of an unknown field");
     set(kubectl, &json!({"podOverrides": {"runtimeClas": null}}))?;
     cluster.wait_converged(2)
 }
 
 fn check_quota(kubectl: &Kubectl, cluster: &CacheCluster<'_>) -> Result<()> {
-    // The quota is the present number of pods: the loader and others count, too.
+    // The quota is the current number of pods: the loader and others count, too.
     let pods = kubectl.list("pods", "")?.len();
     kubectl.run(&["create", "quota", "tight", &format!("--hard=pods={pods}")])?;
     let pods = pods.to_string();

@@ -1,4 +1,4 @@
-//! The same with 100,000 Gets for each library.
+//! The `go_fleet` scenario with 100,000 Gets for each library.
 
 use groupcache_e2e::go_fleet::{GoFleet, Library};
 use groupcache_e2e::scenario::{Scenario, format_count};
@@ -22,7 +22,7 @@ fn a_hundred_thousand_gets_load_each_key_once() {
         gets += check_single_loads(&mut fleet, &keys("after", 1_000)).unwrap();
     }
     scenario.end(&format!(
-        "{} Gets, {} Removes, two rolling restarts: 0 errors, 0 wrong values, 1 load a key while the ring was calm",
+        "{} Gets, {} Removes, two rolling restarts: 0 errors, 0 wrong values, 1 load a key while the ring was stable",
         format_count(gets),
         format_count(removes)
     ));

@@ -1,4 +1,4 @@
-//! Hundreds of clients with a hundred calls each: they wait for a slow key, or do not read their small answers.
+//! Hundreds of clients with a hundred calls each: they wait for a slow key, or do not read their small responses.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -12,7 +12,7 @@ use super::{GET_TIMEOUT, LIMIT, MAX_KIB, MIB, peak, start_node};
 
 const CLIENTS: u32 = 400;
 const CALLS: u32 = 128;
-/// Just below the size from which each answer counts.
+/// Just below the size at which a response counts against the memory budget.
 const VALUE_BYTES: usize = 3_900;
 
 /// The frames of HTTP/2 that a client sends.
@@ -35,7 +35,7 @@ fn with_length(text: &str) -> Vec<u8> {
 }
 
 /// All bytes of a client: its Gets of one key over gRPC, and a ping. It never enlarges its flow-control window, as if
-/// it read no answer.
+/// it read no response.
 fn requests(key: &str) -> Vec<u8> {
     // POST, http and the names of further fields by their index in the table of RFC 7541.
     let headers = [
@@ -77,8 +77,7 @@ fn send(node: SocketAddr, requests: &[u8]) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// Catches: calls and small answers that no budget covers. The node used 455 MiB for unread answers, and more for calls
-/// that waited.
+/// Catches: calls and small responses that no memory budget covers.
 #[test]
 fn a_node_stays_within_its_memory_with_fifty_thousand_calls() {
     let scenario = Scenario::begin("memory_calls");
@@ -107,7 +106,7 @@ fn a_node_stays_within_its_memory_with_fifty_thousand_calls() {
         most / 1024
     });
     scenario.end(&format!(
-        "of {LIMIT}: at most {} MiB with {} small answers that {CLIENTS} clients did not read, {} MiB with as many calls that waited for a load",
+        "of {LIMIT}: at most {} MiB with {} small responses that {CLIENTS} clients did not read, {} MiB with as many calls that waited for a load",
         most[0],
         format_count((CLIENTS * CALLS).into()),
         most[1]

@@ -28,6 +28,8 @@ struct Counters {
     answered: AtomicU64,
     bytes: AtomicU64,
     rejected: AtomicU64,
+    /// How many of the rejected calls were GetManys.
+    rejected_batches: AtomicU64,
 }
 
 impl Counters {
@@ -47,7 +49,7 @@ fn keys(seed: u64) -> impl Iterator<Item = String> {
     })
 }
 
-/// Sends Gets and reads each answer at once.
+/// Sends Gets and reads each response immediately.
 fn reader(node: SocketAddr, seed: u64, prefix: &str, counters: &Counters) -> Result<()> {
     let mut caller = Caller::of(node);
     for key in keys(seed).take_while(|_| counters.is_running()) {
@@ -64,7 +66,7 @@ fn reader(node: SocketAddr, seed: u64, prefix: &str, counters: &Counters) -> Res
     Ok(())
 }
 
-/// Sends Gets and reads the answers slowly, until the node closes the connection.
+/// Sends Gets and reads the responses slowly, until the node closes the connection.
 fn slow_reader(node: SocketAddr, seed: u64, counters: &Counters) -> Result<()> {
     let mut buffer = vec![0; SLOW_READ_BYTES];
     for key in keys(seed).take_while(|_| counters.is_running()) {
@@ -86,12 +88,15 @@ fn batch_reader(node: SocketAddr, seed: u64, counters: &Counters) -> Result<()> 
     while counters.is_running() {
         let batch: Vec<_> = keys.by_ref().take(100).collect();
         // A call counts as rejected if the node rejected all of its keys.
-        counters.rejected.fetch_add(u64::from(get_many(node, &batch)? == 0), Ordering::Relaxed);
+        if get_many(node, &batch)? == 0 {
+            counters.rejected.fetch_add(1, Ordering::Relaxed);
+            counters.rejected_batches.fetch_add(1, Ordering::Relaxed);
+        }
     }
     Ok(())
 }
 
-/// Catches: bytes in transit that no budget covers.
+/// Catches: bytes in flight that no memory budget covers.
 #[test]
 fn a_node_stays_within_its_memory_at_full_speed() {
     let scenario = Scenario::begin("memory_mixed");
@@ -120,10 +125,12 @@ fn a_node_stays_within_its_memory_at_full_speed() {
     let most = peak(&mut nodes).unwrap();
     let [answered, bytes, rejected] =
         [&counters.answered, &counters.bytes, &counters.rejected].map(|count| count.load(Ordering::Relaxed));
-    assert!(most <= MAX_KIB, "{most} KiB; {answered} answered, {rejected} refused");
-    assert!(rejected * 4 < answered, "{rejected} refused, {answered} answered");
+    let batches = counters.rejected_batches.load(Ordering::Relaxed);
+    let counts = format!("{most} KiB; {answered} answered, {rejected} rejected, of which {batches} GetManys");
+    assert!(most <= MAX_KIB, "{counts}");
+    assert!(rejected * 4 < answered, "{counts}");
     scenario.end(&format!(
-        "of {LIMIT}: at most {} MiB in {seconds} s; {} Gets answered with {} MiB a second, {} refused",
+        "of {LIMIT}: at most {} MiB in {seconds} s; {} Gets answered with {} MiB/s, {} rejected",
         most / 1024,
         format_count(answered),
         (bytes / seconds) >> 20,

@@ -1,4 +1,4 @@
-//! Five nodes follow a table that writers only write to, through failures of the nodes and of the database.
+//! Five nodes follow a table's change feed through failures of the nodes and of the database.
 
 mod failover;
 mod many;
@@ -35,7 +35,7 @@ const TABLE: &str = "create table items (id int primary key, version bigint);
 /// How many changes the writers make during the failures.
 const CHANGES: u64 = 200_000;
 
-/// The nodes and their database. The nodes end first.
+/// The nodes and their database. The nodes are stopped first.
 struct FeedCluster {
     nodes: Nodes,
     server: Server,
@@ -48,7 +48,7 @@ impl FeedCluster {
         Self::start_with(name, postgres::start(&format!("{name}-database"))?, NODES)
     }
 
-    /// The same with this database and so many nodes.
+    /// Like `start`, with a given database and number of nodes.
     fn start_with(name: &str, server: Server, count: usize) -> Result<Self> {
         server.client.run(TABLE)?;
         let logins = tempfile::tempdir()?;
@@ -83,9 +83,9 @@ impl FeedCluster {
         Ok(cluster)
     }
 
-    /// Waits until all nodes say that they miss nothing.
+    /// Waits until all nodes report that the feed is caught up.
     fn wait_caught_up(&self) -> Result<()> {
-        wait::until("nodes that follow all changes", LIMIT, || {
+        wait::until("the feed to catch up at all nodes", LIMIT, || {
             for node in &self.nodes.nodes {
                 let caught_up = node.metric("groupcache_feed_whole{database=\"shop\"}")?;
                 ensure!(caught_up == Some(1.0), "node {}: {caught_up:?}", node.name);
@@ -94,7 +94,7 @@ impl FeedCluster {
         })
     }
 
-    /// How often the nodes have emptied a group.
+    /// How often the nodes have flushed a group.
     fn flushes(&self) -> Result<f64> {
         let name = "groupcache_feed_flushes_total{database=\"shop\"}";
         self.nodes.nodes.iter().map(|node| Ok(node.metric(name)?.unwrap_or_default())).sum()
@@ -111,9 +111,9 @@ impl FeedCluster {
         })
     }
 
-    /// Changes a row, and measures from the answer of the database until each node returns the new version.
+    /// Changes a row, and measures from the response of the database until each node returns the new version.
     fn time_of_change(&self, callers: &mut [Caller], key: usize) -> Result<Duration> {
-        // A row that is not cached would be new at once.
+        // A row that is not cached would be fresh immediately.
         callers.iter_mut().try_for_each(|caller| get(caller, key).map(drop))?;
         let change = format!("update items set version = version + 1 where id = {key} returning version");
         let version: u64 = self.server.client.run(&change)?.parse()?;
@@ -130,11 +130,11 @@ impl FeedCluster {
         Ok(committed.elapsed())
     }
 
-    /// The most memory that a node has taken, in KiB.
+    /// The peak memory of a node, in KiB.
     fn peak(&mut self, node: usize) -> Result<u64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.nodes.nodes[node].process()?.id()))?;
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
-        Ok(peak.context("the system does not tell the memory of a process")?.parse()?)
+        Ok(peak.context("/proc does not report the peak memory")?.parse()?)
     }
 
     /// Waits until each node has each row as it is in the database.
@@ -148,7 +148,7 @@ impl FeedCluster {
                 };
                 let old = rows.iter().enumerate().map(is_old).collect::<Result<Vec<_>>>()?;
                 let count = old.iter().filter(|is_old| **is_old).count();
-                ensure!(count == 0, "{count} are old at {address}");
+                ensure!(count == 0, "{count} are stale at {address}");
                 Ok(())
             })?;
         }
@@ -180,7 +180,7 @@ fn a_commit_invalidates_its_rows_at_all_nodes() {
         let taken = (cluster.peak(reader)? - before) >> 10;
         ensure!(taken <= 32, "the large transaction takes {taken} MiB");
         Ok(format!(
-            "{gets} at {NODES} nodes; a commit is gone from all of them after {median:.1} ms, p99 {p99:.1} ms; after an insert of 1,000,000 rows the next one takes {}, after an update of them without callers {}, and the node that reads {taken} MiB more",
+            "{gets} at {NODES} nodes; a commit is invalidated at all of them after {median:.1} ms, p99 {p99:.1} ms; after an insert of 1,000,000 rows the next one takes {}, after an update of them without callers {}, and the node that reads {taken} MiB more",
             format_time(next),
             format_time(after_update)
         ))

@@ -1,6 +1,6 @@
-//! The primary server of a PostgreSQL 17 crashes, and its standby takes its address.
+//! The primary server of a PostgreSQL 17 crashes, and its standby takes over its address.
 //!
-//! `GROUPCACHE_E2E_CHANGES` sets another number of changes than 200,000.
+//! `GROUPCACHE_E2E_CHANGES` overrides the default of 200,000 changes.
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::scenario::{Scenario, format_count};
@@ -81,18 +81,18 @@ fn with_a_synchronous_standby_no_change_is_lost_and_the_entries_stay() {
         let (reader, flushes) = (cluster.reader()?, cluster.flushes()?);
         cluster.wait_equal()?;
 
-        // Only the standby can tell of this commit: the reader is frozen, and no later change hides its loss.
+        // Only the standby can report this commit: the reader is frozen, and no later change hides its loss.
         cluster.nodes.nodes[reader].process()?.signal("STOP")?;
         cluster.server.client.run(CHANGE_ALL)?;
         cluster.server.crash();
         cluster.nodes.nodes[reader].process()?.signal("CONT")?;
         promote(&mut cluster, standby)?;
         cluster.wait_equal()?;
-        ensure!(cluster.flushes()? == flushes, "the group was emptied");
+        ensure!(cluster.flushes()? == flushes, "the group was flushed");
 
         let changes = Writers::begin(&cluster.server.client).end(least)?;
         cluster.wait_equal()?;
-        Ok(format!("{} changes: none lost, and no group emptied", format_count(changes)))
+        Ok(format!("{} changes: none lost, and no group flushed", format_count(changes)))
     };
     let scenario = Scenario::begin("postgres::feed::failover, synchronous");
     scenario.end(&run().unwrap());

@@ -13,7 +13,7 @@ use super::{FeedCluster, LIMIT, ROWS};
 const KEYS: usize = 100;
 const ROUNDS: usize = 21;
 
-/// Gets these keys with MGET, so many in each command. Returns the time for all.
+/// Gets these keys with MGET, this many in each command. Returns the time for all.
 fn time_of(node: &mut BufReader<TcpStream>, keys: &[String], batch_size: usize) -> Result<Duration> {
     let started = Instant::now();
     for keys in keys.chunks(batch_size) {

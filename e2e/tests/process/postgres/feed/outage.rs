@@ -26,8 +26,8 @@ fn get_all(callers: &mut [Caller], group: &str, keys: Range<usize>, expected: u1
     Ok(keys.len() as u64)
 }
 
-/// Catches: entries that are dropped when the feed breaks, an expired value that is withheld although the group allows
-/// it, and connections that are dead after the outage.
+/// Catches: entries that are dropped when the feed breaks, an expired value that is not served although the group
+/// allows it, and connections that are dead after the outage.
 #[test]
 fn cached_rows_are_served_while_the_database_is_down() {
     let run = || -> Result<String> {
@@ -65,7 +65,7 @@ fn cached_rows_are_served_while_the_database_is_down() {
         cluster.server.client.run("update items set version = version + 1")?;
         cluster.wait_equal()?;
         Ok(format!(
-            "0 of {} Gets of cached and expired rows failed in {}, beside {}; all nodes loaded again after {}, and 0 of the next {} loads failed",
+            "0 of {} Gets of cached and expired rows failed in {}, alongside {}; all nodes loaded again after {}, and 0 of the next {} loads failed",
             format_count(gets),
             format_time(OUTAGE),
             readers.end()?,

@@ -16,7 +16,7 @@ use groupcache_postgres_server::client::Client;
 use super::{LIMIT, ROWS};
 
 /// How old a row may be: a frozen reader loses its slot after 5 s, the next one begins within 1 s, and its first Remove
-/// waits until the frozen node may not serve copies any more. The database is away for some seconds, too.
+/// waits until the frozen node's read lease has expired. The database is down for some seconds, too.
 pub(super) const MAX_LAG: Duration = Duration::from_secs(12);
 
 const READERS: usize = 64;
@@ -25,7 +25,7 @@ const GET_TIMEOUT: Duration = Duration::from_secs(2);
 /// The script of a writer.
 const CHANGE: &str = "\\set id random(0, 999)\nupdate items set version = version + 1 where id = :id;\n";
 
-/// Between two Gets of a reader, and between two looks at the database.
+/// Between two Gets of a reader, and between two samples of the database.
 const PAUSE: Duration = Duration::from_millis(10);
 const FOLLOW_PAUSE: Duration = Duration::from_millis(500);
 
@@ -63,7 +63,7 @@ impl Readers {
         self.threads.push(thread::spawn(move || shared.follow(&client)));
     }
 
-    /// Ends the readers, and says what they did.
+    /// Stops the readers and returns a summary.
     pub(super) fn end(mut self) -> Result<String> {
         self.stop();
         let [gets, old] = [&self.shared.gets, &self.shared.old].map(|count| count.load(Ordering::Relaxed));
@@ -90,7 +90,7 @@ impl ReadersState {
         while !self.stopped.load(Ordering::Relaxed) {
             key = (key * 31 + 17) % ROWS;
             let floor = self.floors[key].load(Ordering::Relaxed);
-            // It fails while the node is away.
+            // It fails while the node is down.
             if let Ok(version) = get(&mut caller, key) {
                 self.gets.fetch_add(1, Ordering::Relaxed);
                 self.old.fetch_add(u64::from(version < floor), Ordering::Relaxed);
@@ -102,7 +102,7 @@ impl ReadersState {
     fn follow(&self, server: &Client) {
         let mut samples = Vec::new();
         while !self.stopped.load(Ordering::Relaxed) {
-            // It fails while the database is away.
+            // It fails while the database is down.
             if let Ok(versions) = versions(server) {
                 samples.push((Instant::now(), versions));
             }
@@ -148,14 +148,14 @@ impl Writers {
             while is_running.strong_count() > 0 {
                 let mut bench = client.command("pgbench");
                 bench.args(["--no-vacuum", "--client=4", "--time=2", "--rate=3000", "--file=-", "postgres"]);
-                // It fails while the database is away.
+                // It fails while the database is down.
                 program::run(&mut bench, Some(CHANGE)).ok();
             }
         });
         Self { server: server.clone(), running, thread }
     }
 
-    /// Ends them once they have made so many changes; returns the number.
+    /// Ends them once they have made this many changes; returns the number.
     pub(super) fn end(self, least: u64) -> Result<u64> {
         let changes =
             || Ok::<u64, anyhow::Error>(self.server.run("select sum(version) from items")?.parse()?);
