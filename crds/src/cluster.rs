@@ -23,17 +23,17 @@ use crate::service::BalancedService;
 use crate::status::CacheClusterStatus;
 use crate::tls::Tls;
 
-/// Longest name of a `CacheCluster`, so that the names made from it (`<name>-members-…`) have at most 63 characters.
+/// Maximum length of a `CacheCluster` name, so that derived names (`<name>-members-…`) fit in 63 characters.
 pub const MAX_NAME_LENGTH: usize = 40;
 
-/// The message about budgets that do not fit into the memory limit, with their sum and the limit that they need. API
-/// servers refuse expressions that join texts of unknown length, so it uses `format`.
+/// The error message for memory budgets that exceed the memory limit. It uses `format`, because the API server rejects
+/// expressions that concatenate strings of unbounded length.
 const BUDGETS_TOO_LARGE: &str = "'groups[].maxBytes together must not be greater than memory.cachePercent (%d) of \
     resources.limits.memory: they are %dMi and need a limit of %dMi'.format([self.memory.cachePercent, \
     self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() / 1048576, \
     self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() * 100 / self.memory.cachePercent / 1048576 + 1])";
 
-/// The desired state of a cluster.
+/// Specification of the desired state of the cluster.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "groupcache.dev",
@@ -161,125 +161,124 @@ const BUDGETS_TOO_LARGE: &str = "'groups[].maxBytes together must not be greater
         .field_path(".goPeers")
 )]
 pub struct CacheClusterSpec {
-    /// The number of nodes. `kubectl scale` and autoscalers change it. 0 stops all nodes.
+    /// Number of cache nodes. Can be set by `kubectl scale` and autoscalers. 0 stops all nodes.
     #[serde(default = "default_replicas")]
     #[schemars(range(min = 0, max = 256))]
     pub replicas: i32,
 
-    /// The image of the nodes. Unset: the image of the operator's release, which `status.image` shows.
+    /// Container image of the nodes. Defaults to the image of the operator's release, shown in `status.image`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
 
-    /// When the image is pulled.
+    /// Pull policy for the node image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_pull_policy: Option<ImagePullPolicy>,
 
-    /// Secrets of this namespace with the credentials of the image's registry. Changing it rolls the pods.
+    /// Secrets in the same namespace with credentials for the image registry. Changing them triggers a rolling update.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub image_pull_secrets: Vec<SecretName>,
 
-    /// Requests and limits of each node. `limits.memory` must be set if there are groups.
+    /// Resource requests and limits of each node. `limits.memory` is required if any groups are defined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
 
-    /// The share of the memory limit that groups may use.
+    /// How much of the memory limit is available to the groups.
     #[serde(default)]
     pub memory: Memory,
 
-    /// The key spaces. Changes apply to running nodes; no pod is restarted.
+    /// Groups (keyspaces) that the cluster serves. Changes are applied without a restart.
     #[serde(default)]
     #[schemars(length(max = 64))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub groups: Vec<Group>,
 
-    /// The services and queries that load the groups' values. Changes apply to running nodes; no pod is restarted.
+    /// Services and SQL queries that load values on a cache miss. Changes are applied without a restart.
     #[serde(default)]
     #[schemars(length(max = 16))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub loaders: Vec<Loader>,
 
-    /// The databases that loaders of the kind `sql` query, and `changeFeeds` follow. Changes apply to running nodes; no
-    /// pod is restarted.
+    /// PostgreSQL databases used by `sql` loaders and `changeFeeds`. Changes are applied without a restart.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub databases: Vec<Database>,
 
-    /// Tables of these databases whose changes remove entries from groups, so that applications need not call Remove.
-    /// Changes apply to running nodes; no pod is restarted.
+    /// Change feeds, which invalidate entries when database rows change, so that applications do not have to call
+    /// Remove. Changes are applied without a restart.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["database"]))]
     pub change_feeds: Vec<ChangeFeed>,
 
-    /// How long a Remove may take if nodes cannot be reached.
+    /// Invalidation timing, which determines how long a Remove takes when nodes are unreachable.
     #[serde(default)]
     pub invalidation: Invalidation,
 
-    /// Certificates of the cluster port, and encryption of the data port.
+    /// TLS configuration of the cluster port and the data port.
     #[serde(default)]
     pub tls: Tls,
 
-    /// Tokens for the data port. Unset: every client that reaches the port may call it.
+    /// Bearer token authentication for the data port. If unset, any client that can reach the port has full access.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
 
-    /// `redis: {}` opens port 6379 for clients of Redis, with the TLS settings and tokens of the data port. Unset: the
-    /// port is closed. Opening or closing it rolls the pods.
+    /// Set `redis: {}` to serve the Redis protocol on port 6379, with the same TLS settings and tokens as the data
+    /// port. Disabled by default. Enabling or disabling it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub redis: Option<RedisPort>,
 
-    /// Go processes of the groupcache family that use the data port as peers, and may own keys beside the nodes. Unset:
-    /// the data port does not speak their protocols.
+    /// Interoperability with Go processes that use a groupcache library, either as clients or as peers that own keys.
+    /// If unset, the data port does not serve their protocols.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub go_peers: Option<GoPeers>,
 
-    /// Seconds for which a stopping node continues to serve, so that clients have time to move to other nodes. Changing
-    /// it rolls the pods.
+    /// How long a terminating node keeps serving so that clients can move to other nodes, in seconds. Changing it
+    /// triggers a rolling update.
     #[serde(default = "default_drain_seconds")]
     #[schemars(range(min = 0, max = 600))]
     pub drain_seconds: i32,
 
-    /// The machines on which nodes run. Changing it rolls the pods.
+    /// Pod scheduling constraints. Changing them triggers a rolling update.
     #[serde(default)]
     pub scheduling: Scheduling,
 
-    /// Labels and annotations of the pods. Changing them rolls the pods.
+    /// Additional labels and annotations for the pods. Changing them triggers a rolling update.
     #[serde(default)]
     pub pod_metadata: OwnMetadata,
 
-    /// The user and group under which the nodes run. Unset: the default with which the operator was installed. Changing
-    /// it rolls the pods.
+    /// User and group that the pods run as. Defaults to the value that the operator was installed with. Changing it
+    /// triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pod_user: Option<PodUser>,
 
-    /// Fields of a pod's `spec` that a CacheCluster does not have, such as further containers, volumes or
-    /// `runtimeClassName`. They are merged into the pods that the operator makes. Containers, volumes and variables
-    /// with the same name are merged, too. The nodes' container is `cache`. Changing it rolls the pods.
+    /// Partial pod `spec` that is merged into the generated pods, for settings that a CacheCluster does not expose,
+    /// such as sidecars, volumes or `runtimeClassName`. Containers, volumes and environment variables are merged by
+    /// name; the main container is named `cache`. Changing it triggers a rolling update.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "kubernetes::raw")]
     pub pod_overrides: Option<Map<String, Value>>,
 
-    /// Labels and annotations of the Services that applications use, `<name>` and `<name>-lb`.
+    /// Additional labels and annotations for the client Services, `<name>` and `<name>-lb`.
     #[serde(default)]
     pub service_metadata: OwnMetadata,
 
-    /// The Service `<name>-lb`, one address for clients that cannot balance over the nodes themselves.
+    /// Configuration of the `<name>-lb` Service, a single address for clients without client-side load balancing.
     #[serde(default)]
     pub balanced_service: BalancedService,
 
-    /// How many nodes may be evicted at the same time.
+    /// Configuration of the PodDisruptionBudget, which limits concurrent evictions.
     #[serde(default)]
     pub pod_disruption_budget: PodDisruptionBudget,
 
-    /// Which connections to the nodes are allowed.
+    /// Configuration of the NetworkPolicy, which restricts ingress to the nodes.
     #[serde(default)]
     pub network_policy: NetworkPolicy,
 
-    /// How Prometheus finds the nodes' metrics.
+    /// Configuration of Prometheus scraping.
     #[serde(default)]
     pub monitoring: Monitoring,
 
@@ -313,34 +312,34 @@ impl CacheClusterSpec {
     }
 }
 
-/// A Secret of this namespace.
+/// Reference to a Secret in the same namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SecretName {
-    /// The Secret's name.
+    /// Name of the Secret.
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
 }
 
-/// The user and group under which the nodes run. Unset: the default with which the operator was installed. Changing it
-/// rolls the pods.
+/// User and group that the pods run as. Defaults to the value that the operator was installed with. Changing it
+/// triggers a rolling update.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum PodUser {
-    /// User and group 65532.
+    /// UID and GID 65532.
     #[default]
     Fixed,
-    /// The user and group that the Kubernetes cluster assigns, as OpenShift's default policy demands. To set your own,
-    /// use `podOverrides.securityContext`.
+    /// IDs assigned by the platform, as OpenShift's default policy requires. To choose your own, use
+    /// `podOverrides.securityContext`.
     Assigned,
 }
 
-/// When the image is pulled.
+/// Pull policy for the node image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ImagePullPolicy {
-    /// At every start of a pod.
+    /// Pull the image whenever a pod starts.
     Always,
-    /// If the machine does not have the image.
+    /// Pull the image only if it is not on the Kubernetes node.
     IfNotPresent,
-    /// The image is not pulled: the machine must already have it.
+    /// Never pull. The image must already be on the Kubernetes node.
     Never,
 }
 

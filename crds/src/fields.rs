@@ -1,4 +1,4 @@
-//! The fields of the definition as plain text, so that definitions can be compared without this crate's code.
+//! Lists the CRD's fields as plain text, so that CRDs can be compared without this crate's code.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ pub const PATH: &str = "crds/fields.txt";
 /// The committed list. Each line has the version, a space, and the path of a field, with `[]` for the items of a list.
 pub const HELD: &str = include_str!("../fields.txt");
 
-/// Makes the list from a definition.
+/// Builds the list from a CRD.
 #[must_use]
 pub fn list(definition: &Value) -> String {
     let mut lines = Vec::new();

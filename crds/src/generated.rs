@@ -2,10 +2,10 @@
 
 use crate::{fields, manifest, reference, schema};
 
-/// The path of each file from the repository's root, with its text.
+/// Returns each file's path, relative to the repository root, and its content.
 ///
 /// # Errors
-/// If the definition does not serialize, which no definition does.
+/// If the CRD cannot be serialized, which does not happen in practice.
 pub fn files() -> Result<[(&'static str, String); 5], Box<dyn std::error::Error>> {
     Ok([
         (manifest::PLAIN_PATH, manifest::plain()?),

@@ -1,15 +1,15 @@
-//! Schemas of Kubernetes' own types, with added limits, and with descriptions cut to one sentence for each field.
+//! Schemas of Kubernetes types, with added limits and with each description truncated to one sentence.
 //!
-//! With the full descriptions the definition would have 76 kB as JSON instead of 57, and it has to fit into an
-//! annotation. The limits are here so that everything in a CacheCluster has one. The API server checks the values again
-//! when the operator puts them into its own objects.
+//! The CRD has to fit in an annotation, and the full descriptions would add about 19 kB of JSON. The limits ensure that
+//! every field of a CacheCluster is bounded. The API server validates the values again when the operator copies them
+//! into the objects that it creates.
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde_json::{Map, Value, json};
 
-/// Most entries of a list or map.
+/// Maximum number of entries in a list or map.
 const MAX_ENTRIES: u32 = 64;
-/// Longest text. The name of a label has at most 317 characters, and its value 63.
+/// Maximum string length. A label key has at most 317 characters, and a label value 63.
 const MAX_TEXT: u32 = 317;
 
 /// The schema of a Kubernetes type.
@@ -61,8 +61,8 @@ fn add_limits(schema: &mut Map<String, Value>) {
     }
 }
 
-/// The text up to the end of its first sentence. A full stop before a small letter, as in "e.g. a", is not an end, and
-/// "Required." alone does not count as a sentence.
+/// Returns the first sentence. A period before a lowercase letter, as in "e.g. a", does not end a sentence, and neither
+/// does a leading "Required.".
 fn first_sentence(text: &str) -> String {
     let line = text.lines().next().unwrap_or_default();
     let end = line.match_indices(". ").map(|(at, _)| at).find(|at| {

@@ -1,17 +1,19 @@
 //! The `CacheCluster` types with their CEL rules, and the files that are generated from them.
 //!
-//! * [`cluster`]: the object itself. Start here. The types of its groups, loaders, access and invalidation are in
-//!   `groupcache-settings`.
-//! * [`tls`]: certificates of the cluster port and of the data port.
-//! * [`scheduling`]: the machines on which nodes run; [`metadata`]: the user's own labels and annotations.
-//! * [`service`]: the Service with one address for all nodes.
-//! * [`upkeep`]: the objects that the operator keeps beside the pods, and whether it manages the cluster at all.
-//! * [`status`]: the status that the operator writes.
-//! * [`manifest`]: the YAML of the definition, plain and for the chart; [`mod@reference`]: the page that explains it.
-//! * [`fields`]: the names of all fields; [`schema`]: the schema alone; [`generated`]: all generated files.
+//! This crate is internal to the project and has no stable API (see `docs/reference/rust-api.md`).
 //!
-//! This crate does not call the API server. The operator checks every object again, because the definition in a cluster
-//! may be older than the operator.
+//! * [`cluster`]: the custom resource. Start here. The types for groups, loaders, access and invalidation are in
+//!   `groupcache-settings`.
+//! * [`tls`]: certificates of the cluster port and the data port.
+//! * [`scheduling`]: pod scheduling; [`metadata`]: user-defined labels and annotations.
+//! * [`service`]: the load-balanced Service.
+//! * [`management`]: the management state, and optional resources such as the PodDisruptionBudget.
+//! * [`status`]: the status subresource.
+//! * [`manifest`]: the CRD as plain YAML and as a chart template; [`mod@reference`]: the API reference page.
+//! * [`fields`]: the list of field paths; [`schema`]: the bare schema; [`generated`]: all generated files.
+//!
+//! This crate does not call the API server. The operator validates every object again, because the installed CRD may be
+//! older than the operator.
 
 #![allow(
     unreachable_pub,

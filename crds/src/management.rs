@@ -1,4 +1,4 @@
-//! The objects that the operator keeps beside the pods, and whether it manages a cluster at all.
+//! The management state of a cluster, and the optional resources that the operator creates for it.
 
 use std::collections::BTreeMap;
 
@@ -9,25 +9,25 @@ use serde::{Deserialize, Serialize};
 /// Whether the operator manages a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ManagementState {
-    /// The operator creates and repairs all objects of the cluster.
+    /// The operator reconciles all resources of the cluster.
     #[default]
     Managed,
-    /// The operator creates, repairs, scales and replaces nothing, and does not apply changes of the spec. Nodes
-    /// continue to serve. The ring still follows the pods that exist, and certificates are renewed.
+    /// The operator does not create, repair, scale or replace anything, and does not apply spec changes. Nodes keep
+    /// serving, the membership still tracks the existing pods, and certificates are still renewed.
     Paused,
 }
 
-/// Whether the operator keeps an object.
+/// Whether the operator manages an optional resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Keep {
-    /// The operator creates and repairs the object, and deletes it when it is no longer needed.
+    /// The operator reconciles the resource, and deletes it when it is no longer needed.
     Managed,
-    /// The operator creates no such object.
+    /// The operator does not create the resource.
     Disabled,
 }
 
-/// How many nodes may be evicted at the same time while machines are drained. There is no budget for fewer than two
-/// nodes, because it could only block the eviction.
+/// Limits concurrent evictions while Kubernetes nodes are drained. No budget is created for fewer than two replicas,
+/// because it could only block the drain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodDisruptionBudget {
@@ -35,7 +35,7 @@ pub struct PodDisruptionBudget {
     #[serde(default = "managed")]
     pub mode: Keep,
 
-    /// Most nodes that may be unavailable at the same time. Nodes that are not ready may always be evicted.
+    /// Maximum number of pods that may be unavailable at the same time. Pods that are not ready can always be evicted.
     #[serde(default = "default_max_unavailable")]
     #[schemars(range(min = 1, max = 255))]
     pub max_unavailable: i32,
@@ -48,14 +48,14 @@ impl Default for PodDisruptionBudget {
     }
 }
 
-/// Which connections to the nodes are allowed: all to the data and admin ports, and to the cluster port only those from
-/// the cluster's own nodes and from the operator's namespace. It has an effect only if the Kubernetes network enforces
-/// policies. Connections that nodes open are not limited.
+/// Restricts ingress to the nodes. The data and admin ports accept all connections; the cluster port accepts only the
+/// cluster's own pods and the operator's namespace. Egress is not restricted. Requires a network plugin that enforces
+/// policies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkPolicy {
-    /// Whether the operator creates a NetworkPolicy. To allow fewer connections, choose `Disabled` and create your own
-    /// policy: a connection is allowed if any policy allows it.
+    /// Whether the operator creates a NetworkPolicy. Policies are additive, so to restrict access further, choose
+    /// `Disabled` and create your own.
     #[serde(default = "managed")]
     pub mode: Keep,
 }
@@ -66,7 +66,7 @@ impl Default for NetworkPolicy {
     }
 }
 
-/// How Prometheus finds the nodes' metrics.
+/// Configuration of Prometheus scraping.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Monitoring {
@@ -74,7 +74,7 @@ pub struct Monitoring {
     pub pod_monitor: PodMonitor,
 }
 
-/// A PodMonitor, which tells the Prometheus operator to read the nodes' metrics. Its kind must be installed.
+/// A PodMonitor that has the Prometheus operator scrape the nodes. Requires the PodMonitor CRD.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodMonitor {
@@ -82,12 +82,12 @@ pub struct PodMonitor {
     #[serde(default = "disabled")]
     pub mode: Keep,
 
-    /// Labels by which your Prometheus selects PodMonitors.
+    /// Labels to add to the PodMonitor, so that your Prometheus selects it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
     pub labels: BTreeMap<String, LabelValue>,
 
-    /// Seconds between two scrapes.
+    /// Scrape interval, in seconds.
     #[serde(default = "default_interval_seconds")]
     #[schemars(range(min = 1, max = 3600))]
     pub interval_seconds: i32,

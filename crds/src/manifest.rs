@@ -1,4 +1,4 @@
-//! The YAML of the definition: plain for `kubectl apply`, and as a template for the chart.
+//! Renders the CRD as plain YAML for `kubectl apply`, and as a template for the chart.
 
 use kube::CustomResourceExt;
 use serde_json::Value;
@@ -8,17 +8,17 @@ use crate::cluster::CacheCluster;
 /// The path of the plain YAML, from the repository's root.
 pub const PLAIN_PATH: &str = "crds/cacheclusters.yaml";
 
-/// The path of the chart's copy, from the repository's root. It is no link to the plain YAML: Helm would mention the
-/// link in the output of every command, and Flux leaves links out of a chart that it reads from git.
+/// The path of the chart's copy, relative to the repository root. It is not a symlink: Helm would report the link in
+/// the output of every command, and Flux omits symlinks from charts that it reads from Git.
 pub const CHART_PATH: &str = "charts/groupcache-operator/templates/crds/cacheclusters.yaml";
 
 const HEADER: &str =
     "# Generated from the Rust types in crds/src by `cargo xtask crds`; not to be edited by hand.\n";
 
-/// The definition as a JSON value, without the parts that only a server fills in.
+/// The CRD as JSON, without the fields that the server populates.
 ///
 /// # Errors
-/// If the definition does not serialize, which no definition does.
+/// If the CRD cannot be serialized, which does not happen in practice.
 pub fn definition() -> Result<Value, serde_json::Error> {
     let mut definition = serde_json::to_value(CacheCluster::crd())?;
     if let Some(object) = definition.as_object_mut() {

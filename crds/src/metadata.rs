@@ -1,4 +1,4 @@
-//! The user's own labels and annotations for the objects of a cluster.
+//! User-defined labels and annotations for a cluster's resources.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::management::LabelValue;
 
-/// Labels and annotations for other programs, such as service meshes, cost reports and policies.
+/// Additional labels and annotations, for example for service meshes, cost reporting or policy engines.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -20,12 +20,12 @@ use crate::management::LabelValue;
         .field_path(".annotations")
 )]
 pub struct OwnMetadata {
-    /// Labels in addition to the operator's.
+    /// Labels to add to those that the operator sets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
     pub labels: BTreeMap<String, LabelValue>,
 
-    /// Annotations in addition to the operator's.
+    /// Annotations to add to those that the operator sets.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub annotations: BTreeMap<String, AnnotationValue>,

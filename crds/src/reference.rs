@@ -1,4 +1,4 @@
-//! Generates the page that explains every field of a `CacheCluster`, from the definition.
+//! Generates the `CacheCluster` API reference page from the CRD.
 
 mod object;
 mod table;
@@ -110,14 +110,14 @@ fn section(object: &Object<'_>) -> String {
     text
 }
 
-/// The rules between several fields, with the messages of the API server.
+/// The cross-field validation rules, with their error messages.
 fn rules(schema: &Value) -> String {
     let mut text = String::new();
     for rule in schema["x-kubernetes-validations"].as_array().into_iter().flatten() {
         if text.is_empty() {
             text.push_str("\nRules that the API server checks, with their messages:\n\n");
         }
-        // A message with numbers is an expression: a text in quotes, and the numbers for it.
+        // A `messageExpression` is a quoted format string followed by its arguments.
         let computed = rule["messageExpression"].as_str().and_then(|text| text.split('\'').nth(1));
         let message = words::text(&rule["message"]) + &computed.unwrap_or_default().replace("%d", "…");
         text.push_str(&format!("* {message}\\\n  `{}`\n", words::text(&rule["rule"])));

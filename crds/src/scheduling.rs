@@ -1,4 +1,4 @@
-//! The machines on which nodes run, and how nodes are spread over them.
+//! Pod scheduling constraints, and how pods are spread across zones and hosts.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::kubernetes;
 use crate::management::LabelValue;
 
-/// The machines on which nodes run. Changing it rolls the pods.
+/// Pod scheduling constraints. Changing them triggers a rolling update.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -19,27 +19,27 @@ use crate::management::LabelValue;
         .field_path(".spread")
 )]
 pub struct Scheduling {
-    /// How nodes are spread over zones and over machines.
+    /// How pods are spread across zones and Kubernetes nodes.
     #[serde(default)]
     pub spread: Spread,
 
-    /// Constraints as in a pod, which replace those of `spread`. Without a `labelSelector` they select the nodes of
-    /// this cluster.
+    /// Topology spread constraints, which replace those generated from `spread`. A constraint without a `labelSelector`
+    /// selects this cluster's pods.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "kubernetes::list_schema::<TopologySpreadConstraint>")]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
 
-    /// The machines and other pods that nodes should run near to or away from, as in a pod.
+    /// Node affinity, pod affinity and pod anti-affinity, as in a pod spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "kubernetes::schema::<Affinity>")]
     pub affinity: Option<Affinity>,
 
-    /// Nodes run only on machines with all of these labels.
+    /// Labels that a Kubernetes node must have for the pods to be scheduled on it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
     pub node_selector: BTreeMap<String, LabelValue>,
 
-    /// Taints that the nodes tolerate.
+    /// Tolerations of the pods.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
@@ -51,21 +51,20 @@ pub struct Scheduling {
     pub priority_class_name: Option<String>,
 }
 
-/// How nodes are spread over zones and over machines.
+/// How pods are spread across zones and Kubernetes nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Spread {
-    /// On different machines and in different zones if possible. If there are not enough machines, several nodes run on
-    /// one.
+    /// Best effort. Pods share a Kubernetes node if there are not enough of them.
     #[default]
     Preferred,
-    /// Always evenly. A node waits if it would make the numbers differ by more than one. Machines must have the label
-    /// `topology.kubernetes.io/zone`.
+    /// A pod stays pending if scheduling it would make the skew greater than 1. Kubernetes nodes must have the
+    /// `topology.kubernetes.io/zone` label.
     Required,
-    /// As the scheduler decides.
+    /// No constraints are generated.
     Disabled,
 }
 
-/// A taint that the nodes tolerate, as in a pod.
+/// A toleration, as in a pod spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -80,46 +79,46 @@ pub enum Spread {
         .field_path(".effect")
 )]
 pub struct Toleration {
-    /// The taint's key. Unset: all taints.
+    /// Taint key to match. If unset, all taints match.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub key: Option<String>,
 
-    /// How `key` and `value` are compared with a taint. Unset: `Equal`.
+    /// How `key` and `value` are matched against a taint. Defaults to `Equal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator: Option<TolerationOperator>,
 
-    /// The taint's value, for `Equal`.
+    /// Taint value to match when the operator is `Equal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 63))]
     pub value: Option<String>,
 
-    /// The taint's effect. Unset: all effects.
+    /// Taint effect to match. If unset, all effects match.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub effect: Option<TaintEffect>,
 
-    /// Seconds for which the taint is tolerated. Unset: for ever.
+    /// How long the taint is tolerated, in seconds. If unset, it is tolerated indefinitely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 31_536_000))]
     pub toleration_seconds: Option<i64>,
 }
 
-/// How `key` and `value` are compared with a taint.
+/// How `key` and `value` are matched against a taint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TolerationOperator {
-    /// The taint has this key, whatever its value.
+    /// Matches the key, with any value.
     Exists,
-    /// The taint has this key and this value.
+    /// Matches the key and the value.
     Equal,
 }
 
 /// The effect of a taint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TaintEffect {
-    /// The machine gets no new pods.
+    /// New pods are not scheduled on the Kubernetes node.
     NoSchedule,
-    /// The machine gets new pods only if there is no other machine.
+    /// The scheduler avoids the Kubernetes node if it can.
     PreferNoSchedule,
-    /// The machine gets no new pods, and its present pods are evicted.
+    /// New pods are not scheduled on the Kubernetes node, and running pods are evicted.
     NoExecute,
 }

@@ -1,4 +1,4 @@
-//! The schema without descriptions, for programs that check a `CacheCluster` themselves.
+//! The schema without descriptions, for binaries that validate a `CacheCluster` themselves.
 
 use serde_json::Value;
 

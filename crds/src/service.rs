@@ -1,42 +1,42 @@
-//! The Service with one address for all nodes.
+//! The load-balanced Service, a single address for all nodes.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The Service `<name>-lb`, one address for all nodes. If you need other settings, create your own Service that selects
-/// `groupcache.dev/cluster: <name>`.
+/// The `<name>-lb` Service, a single address for all nodes. For settings not available here, create your own Service
+/// with the selector `groupcache.dev/cluster: <name>`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BalancedService {
-    /// From where the Service can be reached. Before you open it beyond the Kubernetes cluster, protect the data port
-    /// with `tls.data` and `access`.
+    /// Type of the Service. Before exposing it outside the Kubernetes cluster, secure the data port with `tls.data` and
+    /// `access`.
     #[serde(rename = "type")]
     pub type_: ServiceType,
 
-    /// The nodes to which a client is connected. Unset: any node.
+    /// Topology preference for routing client connections. If unset, any node may be chosen.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub traffic_distribution: Option<TrafficDistribution>,
 }
 
-/// From where a Service can be reached.
+/// The type of a Service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ServiceType {
-    /// From within the Kubernetes cluster.
+    /// Reachable only within the Kubernetes cluster.
     #[default]
     ClusterIP,
-    /// Also through a port of every machine.
+    /// Also exposed on a port of every Kubernetes node.
     NodePort,
-    /// Also at an external address that the cloud provider assigns.
+    /// Also exposed through the cloud provider's load balancer.
     LoadBalancer,
 }
 
-/// The nodes to which a client is connected.
+/// Topology preference for routing client connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum TrafficDistribution {
-    /// Nodes in the client's zone, if there are any.
+    /// Prefer pods in the client's zone.
     PreferClose,
-    /// The same as `PreferClose`, from Kubernetes 1.35 on.
+    /// Same as `PreferClose`. Requires Kubernetes 1.35 or later.
     PreferSameZone,
-    /// Nodes on the client's machine, if there are any; from Kubernetes 1.35 on.
+    /// Prefer pods on the client's Kubernetes node. Requires Kubernetes 1.35 or later.
     PreferSameNode,
 }

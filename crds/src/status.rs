@@ -4,125 +4,127 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The state of the cluster. Only the operator writes it.
+/// Most recently observed state of the cluster. Populated by the operator; read-only.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
-// Without a status, tools that wait for an object take it for ready. So a new one has a status from the beginning.
+// Tools that wait for readiness treat an object without a status as ready, so new objects get a default status.
 #[schemars(extend("default" = {"observedGeneration": -1}))]
 pub struct CacheClusterStatus {
     /// The `metadata.generation` that this status describes; -1 until the operator has seen the object.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Pods that exist.
+    /// Total number of pods.
     pub replicas: i32,
 
-    /// Pods that are ready.
+    /// Number of ready pods.
     pub ready_replicas: i32,
 
-    /// Pods that run the current pod template.
+    /// Number of pods that run the current pod template.
     pub updated_replicas: i32,
 
-    /// The selector of the cluster's pods, for autoscalers.
+    /// Label selector of the cluster's pods, used by autoscalers.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub selector: Option<String>,
 
-    /// The image that the nodes should run.
+    /// Desired container image of the nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512))]
     pub image: Option<String>,
 
-    /// The addresses for applications.
+    /// Addresses that clients connect to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoints: Option<Endpoints>,
 
-    /// The membership in force.
+    /// Current membership of the cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub membership: Option<Membership>,
 
-    /// The groups in force, and the state of their loaders.
+    /// Currently applied groups, and the health of their loaders.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub groups: Vec<GroupStatus>,
 
-    /// Available, RingConverged, Progressing, Degraded, ConfigurationApplied, CertificatesReady, LoadersReachable,
-    /// Paused and, with `goPeers`, PromisesHold. Ready summarises them, with Reconciling or Stalled while it is False.
+    /// Conditions of the cluster: Available, RingConverged, Progressing, Degraded, ConfigurationApplied,
+    /// CertificatesReady, LoadersReachable, Paused and, with `goPeers`, PromisesHold. Ready summarizes them; while it
+    /// is False, Reconciling or Stalled is set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }
 
-/// The addresses for applications, each as `host:port`. The hosts resolve within the Kubernetes cluster.
+/// Addresses that clients connect to, as `host:port`. The names resolve inside the Kubernetes cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Endpoints {
-    /// Resolves to all ready nodes, for gRPC and other clients that balance over several addresses.
+    /// Resolves to all ready nodes. For clients with client-side load balancing, such as gRPC.
     #[schemars(length(max = 512))]
     pub client: String,
 
-    /// One address for all nodes, for clients that cannot balance.
+    /// Single load-balanced address, for all other clients.
     #[schemars(length(max = 512))]
     pub balanced: String,
 }
 
-/// A group in force.
+/// Status of an applied group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct GroupStatus {
-    /// The group's name.
+    /// Name of the group.
     #[schemars(length(max = 63))]
     pub name: String,
 
-    /// The group's loader; empty for a group without one.
+    /// Name of the group's loader. Empty for a key-value group.
     #[schemars(length(max = 63))]
     pub loader: String,
 
-    /// The number of nodes that use the group's present settings.
+    /// Number of nodes that have applied the group's current settings.
     pub applied: i32,
 
-    /// How many nodes of `applied` get answers from the group's loader.
+    /// Number of `applied` nodes on which the loader is healthy.
     pub loader_answers: i32,
 
-    /// How many nodes of `applied` cannot load from the group's loader. Nodes that have not called it yet are in
-    /// neither number.
+    /// Number of `applied` nodes on which the loader is failing. Nodes that have not called it yet count as neither
+    /// healthy nor failing.
     pub loader_fails: i32,
 }
 
-/// The membership in force.
+/// Current membership of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Membership {
-    /// Increases when another operator takes over.
+    /// Increases when the operator's leader changes.
     pub epoch: i64,
 
-    /// Increases with every change of members or configuration.
+    /// Increases with every membership or configuration change.
     pub sequence: i64,
 
-    /// The hash of the ring, the same on every node that has converged.
+    /// Hash of the ring. It is identical on all nodes that have converged.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub ring_hash: Option<String>,
 
-    /// Members that own keys.
+    /// Number of members that own keys.
     pub active: i32,
 
-    /// Members that do not own keys yet.
+    /// Number of members that do not own keys yet.
     pub joining: i32,
 
-    /// Members that are leaving.
+    /// Number of members that are leaving.
     pub draining: i32,
 
-    /// Members that have acknowledged this epoch and sequence.
+    /// Number of members that have acknowledged this epoch and sequence.
     pub acknowledged: i32,
 
-    /// The newest epoch and sequence that is settled, as `epoch.sequence`: no node acts by an older one any more.
+    /// Latest settled version, as `epoch.sequence`. A version is settled once no node can still be acting on an older
+    /// one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 41))]
     pub settled: Option<String>,
 
-    /// The number of earlier memberships that still bind; 0 if the newest one is settled.
+    /// Number of previous memberships that are still in effect. 0 once the current membership is settled.
     pub priors: i32,
 }

@@ -4,30 +4,32 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// Encryption and certificates.
+/// TLS configuration of the cluster port and the data port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Tls {
-    /// The cluster port, for connections between nodes, and from the operator to the nodes.
+    /// Mutual TLS for the cluster port, which carries node-to-node and operator-to-node traffic.
     pub peer: PeerTls,
 
-    /// The data port, for applications. Unset: it is not encrypted.
+    /// TLS for the data port, which clients connect to. If unset, the port serves plaintext.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<DataTls>,
 }
 
-/// The data port's certificate. The port then accepts only TLS (HTTP/2 and HTTP/1.1), and needs no client certificates.
+/// Server certificate of the data port. When set, the port accepts only TLS (HTTP/2 and HTTP/1.1). Client certificates
+/// are not required.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct DataTls {
-    /// A Secret in this namespace with `tls.crt` and `tls.key`, for the host names that applications use. A
-    /// `Certificate` of cert-manager creates such a Secret. Nodes read the Secret again when it is renewed; no pod is
-    /// restarted. Setting, removing or changing this name rolls the pods, and each uses TLS once it is replaced.
+    /// Name of a Secret in the same namespace with `tls.crt` and `tls.key`, such as one created by a cert-manager
+    /// `Certificate`. The certificate must cover the host names that clients use. Renewals are reloaded without a
+    /// restart. Setting, removing or changing this field triggers a rolling update, and takes effect on each pod when
+    /// it is replaced.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
 }
 
-/// The cluster port's certificates. They are renewed and replaced without restarting a pod.
+/// Certificates of the cluster port. They are renewed and rotated without restarting pods.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -36,19 +38,19 @@ pub struct DataTls {
         .field_path(".secretName")
 )]
 pub struct PeerTls {
-    /// The issuer of the certificates. `Disabled` leaves the port open to every process that reaches it. The mode
-    /// cannot be changed to or from `Disabled` later.
+    /// How the certificates are issued. `Disabled` leaves the port open to anyone who can reach it. The mode cannot be
+    /// changed to or from `Disabled` after creation.
     #[serde(default)]
     pub mode: PeerTlsMode,
 
-    /// A Secret in this namespace with an authority's `tls.crt` and `tls.key`, for `CaSecret`. A `Certificate` of
-    /// cert-manager with `isCA: true` creates such a Secret.
+    /// Name of a Secret in the same namespace with the CA's `tls.crt` and `tls.key`, such as one created by a
+    /// cert-manager `Certificate` with `isCA: true`. Required for mode `CaSecret`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
 
-    /// Days for which the nodes' certificate is valid. It is renewed after a third of this time, so the nodes can work
-    /// without an operator for the other two thirds.
+    /// Validity of the node certificate, in days. It is renewed after one third of this period, so nodes can run
+    /// without the operator for the remaining two thirds.
     #[serde(default = "default_certificate_days")]
     #[schemars(range(min = 7, max = 365))]
     pub certificate_days: i32,
@@ -69,14 +71,14 @@ fn default_certificate_days() -> i32 {
     90
 }
 
-/// The issuer of the cluster port's certificates.
+/// How the cluster port's certificates are issued.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum PeerTlsMode {
-    /// An authority for this cluster, which the operator creates and keeps in the Secret `<name>-peer-ca`.
+    /// The operator creates a certificate authority (CA) for this cluster and stores it in the Secret `<name>-peer-ca`.
     #[default]
     OperatorManaged,
-    /// The authority in the Secret `secretName`.
+    /// The operator uses the CA in the Secret `secretName`.
     CaSecret,
-    /// There are no certificates. The port is not encrypted and does not authenticate callers.
+    /// No TLS. Traffic is not encrypted and callers are not authenticated.
     Disabled,
 }

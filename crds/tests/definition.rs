@@ -41,7 +41,7 @@ fn every_default_satisfies_its_own_schema() {
     assert!(count > 10, "the walk found {count} defaults");
 }
 
-/// The fault of a value, by those keywords of the schema that this definition uses.
+/// Validates a value against the schema keywords that this CRD uses, and returns the first violation.
 fn fault(value: &Value, schema: &Value) -> Option<String> {
     if let Some(number) = value.as_f64() {
         let low = schema["minimum"].as_f64().filter(|low| number < *low);

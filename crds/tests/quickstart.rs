@@ -1,4 +1,4 @@
-//! The quickstart's files fit together.
+//! Tests that the quickstart manifests are consistent.
 
 use groupcache_crds::CacheCluster;
 use k8s_openapi::api::core::v1::Service;

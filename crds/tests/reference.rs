@@ -27,7 +27,7 @@ fn fields(path: &str, schema: &Value, found: &mut BTreeSet<String>) {
     }
 }
 
-/// The cells of a row. A bar after a backslash is part of its cell.
+/// Splits a row into cells. An escaped pipe is part of its cell.
 fn cells(line: &str) -> Vec<String> {
     let hidden = line.replace("\\|", "\0");
     let inner = hidden.trim_start_matches('|').trim_end_matches('|');
@@ -69,8 +69,7 @@ fn every_field_has_a_row_in_the_section_of_its_object() {
     assert_eq!(found, expected);
 }
 
-/// Catches: a default or limit that is missing on the page, a value of an enumeration without its meaning, a bar that
-/// breaks a table.
+/// Catches: a missing default, limit or enum description, and an unescaped pipe that breaks a table.
 #[test]
 fn a_row_has_the_type_the_default_the_limits_and_the_meaning() {
     let rows = rows(&reference::page(&definition()));

@@ -1,4 +1,4 @@
-//! Access to the data port: tokens in a Secret, and the rights of each.
+//! Authentication and authorization on the data port: bearer tokens from a Secret, and their permissions.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use crate::faults::{Faults, entry, is_plain, quoted};
 use crate::group::Group;
 
-/// Most tokens of one cluster: each is compared with the token of every call.
+/// Maximum number of tokens per cluster. Every request's token is compared with each of them.
 pub const MAX_TOKENS: usize = 32;
-/// Longest name of a token, in bytes: that of a key in a Secret.
+/// Maximum length of a token name in bytes, the same as for a Secret key.
 const MAX_NAME_BYTES: usize = 253;
 
-/// Tokens that applications send as `Authorization: Bearer TOKEN`. Health checks and reflection need no token. Without
-/// `tls.data`, tokens are sent unencrypted.
+/// Bearer token authentication. Clients send `Authorization: Bearer TOKEN`; health checks and gRPC reflection are
+/// exempt. Tokens are sent in plaintext unless `tls.data` is set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -26,21 +26,21 @@ const MAX_NAME_BYTES: usize = 253;
     },
 ]))]
 pub struct Access {
-    /// A Secret in this namespace. Its keys are the names of tokens, and its values are the tokens: 16 to 4096 letters,
-    /// digits and characters of `-._~+/`. Nodes read the Secret again when its content changes; no pod is restarted.
-    /// Setting, removing or changing this name rolls the pods, and each requires tokens once it is replaced.
+    /// Name of a Secret in the same namespace that maps token names to tokens. A token is 16 to 4096 characters:
+    /// letters, digits and `-._~+/`. Changes to the Secret's content are reloaded without a restart. Setting, removing
+    /// or changing this field triggers a rolling update, and takes effect on each pod when it is replaced.
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: String,
 
-    /// The rights of each token. Changes apply to running nodes; no pod is restarted. Keys of the Secret that are not
-    /// listed here give no access.
+    /// Permissions of each token. Secret keys that are not listed here have no access. Changes are applied without a
+    /// restart.
     #[schemars(length(min = 1, max = MAX_TOKENS))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub tokens: Vec<Token>,
 }
 
 impl Access {
-    /// Adds the faults that would keep nodes from applying these rules.
+    /// Validates the access rules.
     pub(crate) fn check(&self, groups: &[Group], faults: &mut Faults) {
         faults.require(self.tokens.len() <= MAX_TOKENS, || {
             format!("access.tokens has {} entries; at most {MAX_TOKENS} are allowed", self.tokens.len())
@@ -68,32 +68,32 @@ impl Access {
     }
 }
 
-/// True for a name that a key of a Secret can have. The key becomes the name of a file, and hidden files are ignored.
+/// Whether `name` is a usable Secret key. The key becomes a file name, and hidden files are ignored.
 fn is_token_name(name: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.starts_with('.') && is_plain(name)
 }
 
-/// The rights of one token.
+/// Permissions of one token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Token {
-    /// The key of the Secret that holds the token. If the Secret has no such key, the entry gives no access.
+    /// Key in the Secret that holds the token. If the key does not exist, this entry has no effect.
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[A-Za-z0-9._-]+$"))]
     pub name: String,
 
-    /// The names of the groups that the token is for. Unset: all groups.
+    /// Groups that the token can access. Defaults to all groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), inner(length(min = 1, max = 63)))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub groups: Option<Vec<String>>,
 
-    /// The calls that the token allows in these groups.
+    /// Operations that the token may perform on these groups.
     #[schemars(length(min = 1, max = 3))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub verbs: Vec<Verb>,
 }
 
-/// A kind of call that a token can allow.
+/// A class of operations that a token can be allowed to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum Verb {
     /// Get and GetMany.

@@ -1,11 +1,11 @@
-//! Checks of loaders' addresses: the target of a gRPC loader, and addresses that HTTP loaders must not have.
+//! Validates loader addresses: gRPC targets, and the addresses that are forbidden for HTTP loaders.
 
 use std::net::IpAddr;
 
 use http::Uri;
 use http::uri::Authority;
 
-/// Host and port of `host:port` or `dns:///host:port`; `None` for any other text.
+/// Extracts `host:port` from `host:port` or `dns:///host:port`. Returns `None` for anything else.
 #[must_use]
 pub fn host_and_port(target: &str) -> Option<&str> {
     let address = target.strip_prefix("dns:///").unwrap_or(target);
@@ -15,7 +15,7 @@ pub fn host_and_port(target: &str) -> Option<&str> {
     (port && !host.is_empty() && host.chars().all(allowed)).then_some(address)
 }
 
-/// True for a host with or without a port, which a request can have as its authority.
+/// Whether `text` is a valid URI authority: a host with an optional port.
 #[must_use]
 pub fn is_authority(text: &str) -> bool {
     let parsed = format!("http://{text}/").parse::<Uri>();
@@ -26,14 +26,14 @@ pub fn is_authority(text: &str) -> bool {
     })
 }
 
-/// The address of Amazon's instance metadata, which is not link-local.
+/// The IPv6 address of the EC2 instance metadata service, which is not link-local.
 const AMAZON_METADATA: IpAddr = IpAddr::V6(std::net::Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254));
 
-/// True for an address that no HTTP loader may have: clouds serve the credentials of the machine at link-local
+/// Whether HTTP loaders are forbidden to use `address`. Cloud providers serve instance credentials at link-local
 /// addresses.
 ///
-/// A user who may write a loader's URL could read these credentials through the cache. Loopback and private addresses
-/// are allowed, because loaders have them.
+/// Anyone who can set a loader's URL could otherwise read those credentials through the cache (SSRF). Loopback and
+/// private addresses are allowed, because that is where loaders run.
 #[must_use]
 pub fn is_forbidden(address: IpAddr) -> bool {
     match address.to_canonical() {
@@ -42,7 +42,7 @@ pub fn is_forbidden(address: IpAddr) -> bool {
     }
 }
 
-/// True for a forbidden address, with or without a port. Names are checked when they are resolved.
+/// Whether `authority` is a forbidden IP address, with an optional port. Host names are checked when they are resolved.
 #[must_use]
 pub fn is_forbidden_host(authority: &str) -> bool {
     let parsed = authority.parse::<Authority>().ok();

@@ -1,70 +1,72 @@
-//! The settings of a change feed: the tables of a database whose changes remove entries from groups.
+//! Change feed settings: the database tables whose changes invalidate cache entries.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::faults::{Faults, entry, quoted};
 
-/// Most entries of [`ChangeFeed::tables`]. Nodes compare each changed row with all that name its table.
+/// Maximum length of [`ChangeFeed::tables`]. Each changed row is matched against all entries for its table.
 pub const MAX_TABLES: usize = 64;
 
-/// Longest name in PostgreSQL, in bytes.
+/// Maximum length of a PostgreSQL identifier, in bytes.
 const MAX_NAME_BYTES: usize = 63;
 
-/// The schema of a table whose name has none.
+/// The schema of unqualified table names.
 const DEFAULT_SCHEMA: &str = "public";
 
-/// Tables of a PostgreSQL database whose committed changes remove entries from groups, whichever program made them.
+/// Change data capture for a PostgreSQL database: committed changes to the listed tables invalidate cache entries,
+/// regardless of which client made them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ChangeFeed {
-    /// The name of the entry of `databases`. Its address must lead to the primary server, and its login must have the
-    /// attribute REPLICATION. A database has at most one change feed.
+    /// Name of an entry in `databases`. Its address must point to the primary, and its role must have the REPLICATION
+    /// attribute. Each database can have at most one change feed.
     #[schemars(length(min = 1, max = 63))]
     pub database: String,
 
-    /// The publication that has these tables, for example made with `create publication groupcache for table users`.
+    /// Name of the publication that includes these tables, for example one created with `create publication groupcache
+    /// for table users`.
     #[schemars(length(min = 1, max = MAX_NAME_BYTES))]
     pub publication: String,
 
-    /// The tables, and the groups that hold values made from their rows. When this list changes, these groups are
-    /// emptied once. A table may be listed several times.
+    /// Maps tables to the groups that cache their rows. A table may be listed more than once. Changing this list
+    /// flushes these groups once.
     #[schemars(length(min = 1, max = MAX_TABLES), extend("x-kubernetes-list-type" = "atomic"))]
     pub tables: Vec<Table>,
 }
 
-/// A table, and the entries that its rows are part of.
+/// Maps the rows of a table to cache keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Table {
-    /// The name of the table, such as `users`, or `sales.users` in another schema than `public`.
+    /// Table name, such as `users`, or a schema-qualified name, such as `sales.users`. The default schema is `public`.
     #[schemars(length(min = 1, max = 127), regex(pattern = r"^([^.]+\.)?[^.]+$"))]
     pub name: String,
 
-    /// The names of the groups.
+    /// Groups to invalidate when the table changes.
     #[schemars(length(min = 1, max = 64), inner(length(min = 1, max = 63)))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub groups: Vec<String>,
 
-    /// How the key of an entry is made from the columns of a row, for example `{id}` or `{tenant}/{id}`. A column has
-    /// the form of `column::text`. When a row is added, changed or deleted, the keys of the old and of the new row are
-    /// removed. Unset: each change of the table empties the groups.
+    /// Template that builds the cache key from a row's columns, for example `{id}` or `{tenant}/{id}`. Columns are
+    /// formatted as by `column::text`. An insert, update or delete invalidates the keys of both the old and the new
+    /// row. If unset, every change to the table flushes the groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 3, max = 512), regex(pattern = r"^([^{}]*\{[^{}]+\})+[^{}]*$"))]
     pub key: Option<String>,
 }
 
-/// A part of a key.
+/// A segment of a key template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyPart {
-    /// This text.
+    /// Literal text.
     Text(String),
     /// The value of the column with this name.
     Column(String),
 }
 
 impl ChangeFeed {
-    /// The names of all its groups, each once.
+    /// The names of the groups that this feed invalidates, deduplicated.
     #[must_use]
     pub fn groups(&self) -> Vec<&str> {
         let mut groups: Vec<&str> =
@@ -74,8 +76,7 @@ impl ChangeFeed {
         groups
     }
 
-    /// Adds the faults that would keep nodes from following this database. `databases` and `groups` are the names in
-    /// the other lists.
+    /// Validates the feed against the names of the configured `databases` and `groups`.
     pub(crate) fn check(&self, databases: &[&str], groups: &[&str], faults: &mut Faults) {
         let path = &entry("changeFeeds", &self.database);
         faults.require(databases.contains(&self.database.as_str()), || {
@@ -111,7 +112,7 @@ impl Table {
         self.name.split_once('.').unwrap_or((DEFAULT_SCHEMA, &self.name))
     }
 
-    /// The parts of the key; `None` if there is no valid one.
+    /// Parses the key template. Returns `None` if it is unset or invalid.
     #[must_use]
     pub fn key_parts(&self) -> Option<Vec<KeyPart>> {
         let (mut parts, mut rest, mut columns) = (Vec::new(), self.key.as_deref()?, 0);

@@ -1,4 +1,4 @@
-//! What nodes present to a loader that wants to know its callers: headers, a bearer token and a certificate.
+//! Credentials that nodes use to authenticate to a loader: headers, a bearer token and a client certificate.
 
 use std::collections::HashSet;
 
@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use crate::faults::{Faults, entry};
 use crate::secret::{self, SecretKind, SecretUse};
 
-/// Most headers of one loader.
+/// Maximum number of headers per loader.
 const MAX_HEADERS: usize = 8;
-/// The longest value of a header: common servers refuse longer ones.
+/// Maximum length of a header value. Common servers reject longer ones.
 pub const MAX_HEADER_BYTES: usize = 8 << 10;
 
-/// Headers that nodes or their connections set themselves, and headers that change the form of the answer. The same is
-/// true for all that begin with one of [`RESERVED_PREFIXES`].
+/// Headers that nodes or the transport set, or that change the format of the response. Headers that start with one of
+/// [`RESERVED_PREFIXES`] are reserved too.
 pub const RESERVED: [&str; 17] = [
     "accept-encoding",
     "cache-control",
@@ -40,8 +40,8 @@ const RESERVED_PREFIXES: [&str; 2] = ["grpc-", "if-"];
 /// Headers whose values are always secret.
 const SECRET: [&str; 3] = ["authorization", "cookie", "proxy-authorization"];
 
-/// What nodes present to a loader, so that it knows its callers. Secrets are read again when their content changes, and
-/// the next load uses it. No pod is restarted.
+/// Credentials that nodes use to authenticate to the loader. Changes to the referenced Secrets are reloaded without a
+/// restart and apply from the next load.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -52,22 +52,23 @@ const SECRET: [&str; 3] = ["authorization", "cookie", "proxy-authorization"];
     },
 ]))]
 pub struct Credentials {
-    /// Headers of every request; for a gRPC loader, metadata of every call.
+    /// Headers added to every request. A gRPC loader receives them as metadata.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_HEADERS))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub headers: Vec<Header>,
 
-    /// A token that every request has as `Authorization: Bearer TOKEN`. Without TLS it is sent unencrypted.
+    /// Token sent with every request as `Authorization: Bearer TOKEN`. It is sent in plaintext unless the loader uses
+    /// TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bearer_token: Option<SecretKey>,
 
-    /// The certificate that nodes present to a loader with TLS (mutual TLS).
+    /// Client certificate that nodes present to the loader (mutual TLS).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_certificate: Option<ClientCertificate>,
 }
 
-/// A header with its value, or with the place of its value in a Secret.
+/// A request header, with either a literal value or a reference to a Secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -88,45 +89,45 @@ pub struct Credentials {
     },
 ]))]
 pub struct Header {
-    /// The name, for example `X-Api-Key`.
+    /// Header name, for example `X-Api-Key`.
     #[schemars(length(min = 1, max = 100), regex(pattern = r"^[A-Za-z0-9._-]+$"))]
     pub name: String,
 
-    /// The value, if it is not secret: visible ASCII characters, and spaces between them.
+    /// Literal value, for headers that are not sensitive. Must be printable ASCII without leading or trailing spaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 1024), regex(pattern = r"^[!-~]([ -~]*[!-~])?$"))]
     pub value: Option<String>,
 
-    /// The place of a secret value.
+    /// Reference to the Secret key that holds the value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value_from: Option<SecretKey>,
 }
 
-/// One value of a Secret.
+/// Reference to a key of a Secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct SecretKey {
-    /// A Secret in this namespace.
+    /// Name of a Secret in the same namespace.
     #[schemars(length(min = 1, max = secret::MAX_NAME_BYTES), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
     pub secret_name: String,
 
-    /// The key of the Secret that holds the value. A line break at the end of the value is ignored.
+    /// Key in the Secret that holds the value. A trailing newline in the value is ignored.
     #[schemars(length(min = 1, max = secret::MAX_KEY_BYTES), regex(pattern = r"^[A-Za-z0-9._-]+$"))]
     pub key: String,
 }
 
-/// The certificate that nodes present to a loader.
+/// Client certificate that nodes present to a loader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ClientCertificate {
-    /// A Secret in this namespace with `tls.crt` and `tls.key`, as a `Certificate` of cert-manager creates it. After a
-    /// renewal, loads use new connections with the new certificate.
+    /// Name of a Secret in the same namespace with `tls.crt` and `tls.key`, such as one created by a cert-manager
+    /// `Certificate`. After a renewal, loads use new connections with the new certificate.
     #[schemars(length(min = 1, max = secret::MAX_NAME_BYTES), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
     pub secret_name: String,
 }
 
 impl Credentials {
-    /// The uses of Secrets. `path` is that of this field.
+    /// The Secret references in these credentials. `path` is the path of this field.
     pub(crate) fn secrets(&self, path: &str) -> Vec<SecretUse<'_>> {
         let headers = self.headers.iter().filter_map(|header| {
             Some((format!("{}.valueFrom", entry("headers", &header.name)), header.value_from.as_ref()?))
@@ -147,7 +148,7 @@ impl Credentials {
         values.chain(certificate).collect()
     }
 
-    /// Adds the faults that would keep nodes from presenting them.
+    /// Validates the credentials.
     pub(crate) fn check(&self, path: &str, faults: &mut Faults) {
         let path = &format!("{path}.credentials");
         faults.require(self.headers.len() <= MAX_HEADERS, || {
@@ -204,7 +205,7 @@ impl SecretKey {
     }
 }
 
-/// Why a text cannot be the value of a header. The reason does not have the text, which may be secret.
+/// Returns why `value` is not a valid header value, if it is not. The message omits the value, which may be secret.
 #[must_use]
 pub fn value_fault(value: &[u8]) -> Option<String> {
     let is_visible = |byte: &u8| byte.is_ascii_graphic() || *byte == b' ';

@@ -1,4 +1,4 @@
-//! The settings of a PostgreSQL database, which loaders of the kind `sql` query.
+//! Connection settings of a PostgreSQL database, for `sql` loaders and change feeds.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,10 +8,10 @@ use crate::faults::{Faults, entry};
 use crate::loader::{LoaderTls, is_loader_name};
 use crate::secret::{self, SecretKind, SecretUse};
 
-/// Most connections of one node. PostgreSQL serves 100 in all by default.
+/// Upper limit of a node's connection pool. PostgreSQL accepts 100 connections in total by default.
 const MAX_CONNECTIONS: i32 = 100;
 
-/// A PostgreSQL database.
+/// Connection settings of a PostgreSQL database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -22,7 +22,7 @@ const MAX_CONNECTIONS: i32 = 100;
     },
 ]))]
 pub struct Database {
-    /// The name that loaders give as `sql.database`: 1 to 63 lower case letters, digits and `-`.
+    /// Name by which `sql.database` refers to this entry: 1 to 63 lowercase letters, digits and `-`.
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub name: String,
 
@@ -30,35 +30,36 @@ pub struct Database {
     #[schemars(length(min = 3, max = 512))]
     pub address: String,
 
-    /// The name of the database at this server. Unset: `name`.
+    /// Name of the database on the server. Defaults to `name`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub database: Option<String>,
 
-    /// A Secret in this namespace with the keys `username` and `password`. Nodes use a changed password for every new
-    /// connection. No pod is restarted, also if this name changes.
+    /// Name of a Secret in the same namespace with the keys `username` and `password`. A rotated password is used for
+    /// all new connections. Neither rotation nor changing this field restarts pods.
     #[schemars(length(min = 1, max = secret::MAX_NAME_BYTES), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
     pub secret_name: String,
 
-    /// How nodes check the server's certificate. If this is set, even to `{}`, connections use TLS. Unset: they are not
-    /// encrypted.
+    /// How nodes verify the server's certificate. Setting this field, even to `{}`, enables TLS. If unset, connections
+    /// are not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<LoaderTls>,
 
-    /// Most connections of each node to this database, for all loaders together. They are opened when they are needed.
+    /// Maximum size of each node's connection pool for this database, shared by all loaders. Connections are opened on
+    /// demand.
     #[serde(default = "default_max_connections")]
     #[schemars(range(min = 1, max = MAX_CONNECTIONS))]
     pub max_connections: i32,
 }
 
 impl Database {
-    /// The name of the database at its server.
+    /// The name of the database on the server.
     #[must_use]
     pub fn name_at_server(&self) -> &str {
         self.database.as_ref().unwrap_or(&self.name)
     }
 
-    /// The name and password.
+    /// The Secret reference for the username and password.
     pub(crate) fn login(&self) -> SecretUse<'_> {
         SecretUse {
             field: format!("{}.secretName", entry("databases", &self.name)),
@@ -68,7 +69,7 @@ impl Database {
         }
     }
 
-    /// Adds the faults that would keep nodes from using this database.
+    /// Validates the database settings.
     pub(crate) fn check(&self, faults: &mut Faults) {
         let path = &entry("databases", &self.name);
         faults.require(is_loader_name(&self.name), || format!("{path}.name must be 1 to 63 of [a-z0-9-]"));

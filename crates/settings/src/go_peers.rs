@@ -9,16 +9,15 @@ use serde::{Deserialize, Serialize};
 use crate::address::{is_authority, is_forbidden_host};
 use crate::faults::{Faults, quoted};
 
-/// Most Go processes of one cluster: each has 50 points on the ring of every node.
+/// Maximum number of Go processes per cluster. Each adds 50 points to every node's hash ring.
 pub const MAX_PROCESSES: usize = 256;
-/// Longest URL of a process, in bytes: a scheme, a DNS name and a port.
+/// Maximum length of a process URL in bytes: a scheme, a DNS name and a port.
 const MAX_URL_BYTES: usize = 270;
-/// Default of [`GoPeers::node_url`]: the URL that Go processes make from the addresses of pods.
+/// Default of [`GoPeers::node_url`]: the URL that Go processes derive from pod addresses.
 pub const DEFAULT_NODE_URL: &str = "http://{host}:8080";
 
-/// Go processes that use the data port as peers. The library determines which protocol the port speaks with them, and
-/// which node owns a key, so that the Go processes ask the owner of each key. Changes apply to running nodes; no pod is
-/// restarted.
+/// Interoperability with Go processes that use the data port as a peer. The library selects the wire protocol and the
+/// key placement, so that nodes and Go processes agree on each key's owner. Changes are applied without a restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -34,22 +33,22 @@ pub const DEFAULT_NODE_URL: &str = "http://{host}:8080";
     },
 ]))]
 pub struct GoPeers {
-    /// The library of the Go processes.
+    /// Library that the Go processes use.
     pub library: Library,
 
-    /// The URLs of the Go processes that own keys beside the nodes, as the processes list them: `http://host:port`
-    /// without a path, also for groupcache-go. The list may also have the URLs of nodes, so that nodes and Go processes
-    /// can use the same list. While Go processes own keys, Removes, Sets and one load per key are not promised; the
-    /// condition `PromisesHold` has the details. Unset: Go processes ask nodes and own no keys.
+    /// URLs of the Go processes that own keys alongside the nodes, exactly as in their own peer lists:
+    /// `http://host:port` without a path, even for groupcache-go. The list may include node URLs, so that both sides
+    /// can share one list. While Go processes own keys, the guarantees for Remove, Set and request coalescing do not
+    /// hold; see the `PromisesHold` condition. If unset, Go processes are clients only and own no keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(min = 1, max = MAX_PROCESSES))]
     #[schemars(inner(length(max = MAX_URL_BYTES), regex(pattern = r"^http://[^/?#@{}\s]+$")))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub processes: Vec<String>,
 
-    /// The URL by which the Go processes list a node. `{host}` is the host of the node's address, which is the pod's IP
-    /// in Kubernetes, and `{name}` the node's name. It must be the same text as in the processes' lists, because the
-    /// owner of a key is computed from it.
+    /// Template for a node's URL in the peer lists of the Go processes. `{host}` expands to the node's host (the pod IP
+    /// on Kubernetes) and `{name}` to its name. The result must match those lists exactly, because key ownership is
+    /// computed from it.
     #[serde(default = "default_node_url")]
     #[schemars(length(max = MAX_URL_BYTES), regex(pattern = r"^https?://[^/?#@\s]+$"))]
     pub node_url: String,
@@ -58,7 +57,7 @@ pub struct GoPeers {
 /// A Go library of the groupcache family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub enum Library {
-    /// golang/groupcache. It knows neither Remove nor expiry.
+    /// golang/groupcache, which supports neither Remove nor expiry.
     Golang,
     /// mailgun/groupcache v2.
     Mailgun,
@@ -69,7 +68,7 @@ pub enum Library {
 }
 
 impl Library {
-    /// True if processes with this library can remove a key on request.
+    /// Whether the library supports removing a key.
     #[must_use]
     pub fn removes(self) -> bool {
         matches!(self, Library::Mailgun | Library::GroupcacheGo)
@@ -88,7 +87,7 @@ impl fmt::Display for Library {
 }
 
 impl GoPeers {
-    /// The promises of `docs/reliability.md` that do not hold with these processes, with the reason; `None` if all
+    /// Describes which guarantees of `docs/reliability.md` do not hold with these processes, and why. `None` if all
     /// hold.
     #[must_use]
     pub fn broken_promises(&self) -> Option<String> {
@@ -108,7 +107,7 @@ impl GoPeers {
         }
     }
 
-    /// Adds the faults that would keep nodes from sharing a ring with these processes.
+    /// Validates the Go peer settings.
     pub(crate) fn check(&self, faults: &mut Faults) {
         faults.require(self.processes.len() <= MAX_PROCESSES, || {
             format!(
@@ -142,7 +141,7 @@ impl GoPeers {
     }
 }
 
-/// True for a host that nodes may call, with or without a port.
+/// Whether nodes may connect to this host, which may include a port.
 fn is_allowed_host(authority: &str) -> bool {
     is_authority(authority) && !is_forbidden_host(authority)
 }

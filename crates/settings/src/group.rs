@@ -1,4 +1,4 @@
-//! The settings of a group: a key space with its own loader, memory and expiry.
+//! Settings of a group: a keyspace with its own loader, memory budget and TTL.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -7,30 +7,30 @@ use crate::faults::{Faults, entry, is_plain};
 use crate::quantity::{self, Quantity};
 use crate::seconds::Seconds;
 
-/// Longest name of a group, in bytes.
+/// Maximum length of a group name, in bytes.
 const MAX_NAME_BYTES: usize = 63;
-/// Longest key that any group may have, in bytes.
+/// Upper limit of any group's key length, in bytes.
 pub const MAX_KEY_BYTES: u32 = 8 << 10;
-/// Largest value that any group may keep, in bytes: twice the default limit of gRPC clients.
+/// Upper limit of any group's value size, in bytes: twice the default message limit of gRPC clients.
 pub const MAX_VALUE_BYTES: u32 = 8 << 20;
-/// Largest share of a group's memory for copies of keys that other nodes own, in percent.
+/// Upper limit of the hot cache, as a percentage of the group's memory.
 const MAX_HOT_CACHE_PERCENT: i32 = 50;
-/// Largest part of a ttl in which a Get refreshes the value, in percent. A larger part would have the effect of a
-/// shorter ttl.
+/// Upper limit of the refresh-ahead window, as a percentage of the TTL. A larger one would act like a shorter TTL.
 const MAX_EARLY_REFRESH_PERCENT: i32 = 50;
-/// Largest limit on the entries of a group: more than fit into a machine.
+/// Upper limit of `maxKeys`: more entries than fit in any host's memory.
 const MAX_KEYS: i64 = 1 << 40;
-/// Longest lag of a source. Purges are recorded for this time, and a new process keeps no values until it has passed.
+/// Upper limit of the source lag. Purges are recorded for this long, and a new process caches nothing until it has
+/// passed.
 const MAX_SOURCE_LAG_SECONDS: u32 = 300;
 
-/// Most nodes that hold an entry of an Owned group without a loader.
+/// Maximum replication factor of an Owned key-value group.
 const MAX_COPIES: i32 = 2;
 
-/// Default of [`Group::hot_cache_percent`]: a ninth of the memory. A copy of a value that another node also has is
-/// worth less than a value that only this node has.
+/// Default of [`Group::hot_cache_percent`]: 1/9 of the memory. A hot copy duplicates another node's entry, so it is
+/// worth less than an entry in the main cache.
 pub const DEFAULT_HOT_CACHE_PERCENT: i32 = 11;
 
-/// A key space with its own loader, memory and expiry.
+/// A named keyspace with its own loader, memory budget and TTL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -96,101 +96,101 @@ pub const DEFAULT_HOT_CACHE_PERCENT: i32 = 11;
     },
 ]))]
 pub struct Group {
-    /// The name that applications use: 1 to 63 letters, digits, `.`, `_` and `-`.
+    /// Name by which clients address the group: 1 to 63 letters, digits, `.`, `_` and `-`.
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[A-Za-z0-9._-]+$"))]
     pub name: String,
 
-    /// Which nodes hold an entry. It cannot be changed later.
+    /// How entries are distributed across the nodes. Immutable.
     #[serde(default)]
     pub mode: Mode,
 
-    /// Memory for this group on each node, main and hot cache together, for example `64Mi`. All groups together must
-    /// fit into `memory.cachePercent` of `resources.limits.memory`.
+    /// Memory budget of the group on each node, covering both the main and the hot cache, for example `64Mi`. The sum
+    /// over all groups must not exceed `memory.cachePercent` of `resources.limits.memory`.
     #[schemars(schema_with = "quantity::bytes_schema")]
     pub max_bytes: Quantity,
 
-    /// Most entries of this group on each node. When this limit or `maxBytes` is reached, expired entries are evicted
-    /// first, then those that are used least. Unset: only `maxBytes` limits them.
+    /// Maximum number of entries on each node. When this limit or `maxBytes` is reached, expired entries are evicted
+    /// first, then the least used ones. If unset, only `maxBytes` applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_KEYS))]
     pub max_keys: Option<i64>,
 
-    /// Share of `maxBytes` for copies of keys that other nodes own; 0 turns the hot cache off. A Replicated group does
-    /// not use it.
+    /// Percentage of `maxBytes` for the hot cache, which holds copies of popular keys that other nodes own. 0 disables
+    /// the hot cache. Ignored for Replicated groups.
     #[serde(default = "default_hot_cache_percent")]
     #[schemars(range(min = 0, max = MAX_HOT_CACHE_PERCENT))]
     pub hot_cache_percent: i32,
 
-    /// Seconds for which a value may be used. The loader can set a shorter time for each value. Unset: values do not
-    /// expire.
+    /// Time to live (TTL) of a value, in seconds. The loader can shorten it per value. If unset, values do not expire.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 31_536_000))]
     pub ttl_seconds: Option<Seconds>,
 
-    /// Seconds for which "no such key" is kept. Unset: it is not kept.
+    /// How long a "not found" result is cached, in seconds. If unset, negative caching is disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 3600))]
     pub negative_ttl_seconds: Option<Seconds>,
 
-    /// Seconds after its expiry in which a value is still returned at once, while its owner refreshes it. Unset:
-    /// Gets of an expired value wait for the loader.
+    /// How long after expiry a stale value is still served while its owner refreshes it in the background, in seconds.
+    /// If unset, a Get of an expired value waits for the loader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 86_400))]
     pub stale_while_revalidate_seconds: Option<Seconds>,
 
-    /// Seconds after its expiry in which a value is still returned if the loader fails. Unset: the Get fails.
+    /// How long after expiry a stale value is still served if the loader fails, in seconds. If unset, the Get fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 86_400))]
     pub stale_if_error_seconds: Option<Seconds>,
 
-    /// The last part of a value's ttl, in percent, in which a Get also refreshes the value in the background. Gets of
-    /// keys in use then never wait for the loader, and the number of loads grows by about this percentage. 0: no value
-    /// is refreshed before it expires.
+    /// Refresh-ahead window, as a percentage of the TTL. A Get in this final part of a value's TTL triggers a
+    /// background refresh, so frequently read keys do not wait for the loader. Loads increase by about the same
+    /// percentage. 0 disables early refresh.
     #[serde(default)]
     #[schemars(range(min = 0, max = MAX_EARLY_REFRESH_PERCENT))]
     pub early_refresh_percent: i32,
 
-    /// Seconds after a Remove, and after a node's start, in which loaded values are returned but not kept. Set it if
-    /// the loader reads from replicas that lag behind. Unset: 0.
+    /// Maximum replication lag of the data source, in seconds. For this long after a Remove or a node's start, loaded
+    /// values are returned but not cached. Set it if the loader reads from read replicas. Defaults to 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_SOURCE_LAG_SECONDS))]
     pub source_lag_seconds: Option<Seconds>,
 
-    /// Whether a load continues after its last caller has stopped waiting.
+    /// What happens to a load when all of its callers have canceled or timed out.
     #[serde(default)]
     pub abandoned_loads: AbandonedLoads,
 
-    /// Longest key, in bytes.
+    /// Maximum key length, in bytes.
     #[serde(default = "default_max_key_bytes")]
     #[schemars(range(min = 1, max = MAX_KEY_BYTES))]
     pub max_key_bytes: i32,
 
-    /// Largest value that is kept. Larger values are returned but not kept. At most `8Mi`.
+    /// Maximum size of a cached value, up to `8Mi`. Larger loaded values are returned but not cached.
     #[serde(default = "default_max_value_bytes")]
     #[schemars(schema_with = "quantity::bytes_schema")]
     pub max_value_bytes: Quantity,
 
-    /// The name of the entry of `loaders` that loads this group's values. It may be left out if there is exactly one
-    /// loader. A Replicated group without it has no loader.
+    /// Name of the entry in `loaders` that loads this group's values. Optional if there is exactly one loader. A
+    /// Replicated group that omits it is a key-value group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub loader_name: Option<String>,
 
-    /// Set for a group without a loader. It cannot be changed later.
+    /// Set to `None` to declare a key-value group, which has no loader. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loader: Option<WithoutLoader>,
 
-    /// How many nodes hold each entry of an Owned group with `loader: None`. With 2 a value survives the loss of one
-    /// node, and takes twice the memory. It cannot be changed later. Unset: 1.
+    /// Replication factor of an Owned key-value group (`loader: None`). With 2, entries survive the loss of one node
+    /// and use twice the memory. Defaults to 1. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_COPIES))]
     pub copies: Option<i32>,
 
-    /// How a node answers while it is cut off from the others, so that Removes cannot reach it.
+    /// How a node behaves when it is partitioned from the quorum and loses its read lease, so that invalidations cannot
+    /// reach it.
     #[serde(default)]
     pub on_quorum_loss: OnQuorumLoss,
 
-    /// Other names that applications can use for the group; any text.
+    /// Alternative names by which clients can address the group. Any characters are allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(min = 1, max = 253)))]
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
@@ -198,8 +198,8 @@ pub struct Group {
 }
 
 impl Group {
-    /// Lowers the limit on values to the group's memory. Earlier releases accepted a higher limit, although such values
-    /// were never kept.
+    /// Clamps the maximum value size to the group's memory budget. Earlier releases accepted a higher limit, although
+    /// such values were never cached.
     pub fn keep_values_within_budget(&mut self) {
         if self.max_bytes.whole().is_some_and(|budget| {
             budget > 0 && self.max_value_bytes.whole().is_some_and(|limit| limit > budget)
@@ -208,13 +208,13 @@ impl Group {
         }
     }
 
-    /// True if applications store the values, and no loader loads them.
+    /// Whether this is a key-value group: applications write the values, and there is no loader.
     #[must_use]
     pub fn is_key_value(&self) -> bool {
         self.loader.is_some() || (self.mode == Mode::Replicated && self.loader_name.is_none())
     }
 
-    /// Adds the faults that would keep nodes from serving this group.
+    /// Validates the group settings.
     pub(crate) fn check(&self, faults: &mut Faults) {
         let path = &entry("groups", &self.name);
         faults.require(is_group_name(&self.name), || {
@@ -274,41 +274,40 @@ pub fn is_group_name(name: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&name.len()) && is_plain(name)
 }
 
-/// Which nodes hold an entry.
+/// How entries are distributed across the nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Mode {
-    /// The key's owner holds it. Other nodes hold copies of keys that are requested often.
+    /// Keys are partitioned across the nodes by consistent hashing. Other nodes may hold hot copies of popular keys.
     #[default]
     Owned,
-    /// Every node holds it, and answers without asking others.
+    /// Every node holds a replica and serves reads locally.
     Replicated,
 }
 
-/// Set for a group without a loader. It cannot be changed later.
+/// Set to `None` to declare a key-value group, which has no loader. Immutable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum WithoutLoader {
-    /// Applications store the values.
+    /// Applications write the values.
     None,
 }
 
-/// How a node answers while it is cut off.
+/// How a node behaves while it has no read lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum OnQuorumLoss {
-    /// It loads for every Get and keeps nothing, so that no Get returns a removed value.
+    /// Bypass the cache and load on every Get, so that an invalidated value is never returned.
     #[default]
     PassThrough,
-    /// It continues to serve its copies. A Get may return a removed value.
+    /// Keep serving from the cache. A Get may return an invalidated value.
     ServeStale,
 }
 
-/// Whether a load continues after its last caller has stopped waiting.
+/// What happens to a load when all of its callers have canceled or timed out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum AbandonedLoads {
-    /// It continues, and its value is kept. Otherwise a key whose load takes longer than callers wait would never be
-    /// cached.
+    /// Finish the load and cache the value, so that a key is cached even if it loads more slowly than callers time out.
     #[default]
     Finish,
-    /// It is cancelled.
+    /// Cancel the load.
     Cancel,
 }
 

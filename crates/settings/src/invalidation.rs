@@ -1,4 +1,4 @@
-//! How long invalidation may take: the staleness bound, and the time for a purge at one node.
+//! Invalidation timing: the staleness bound and the purge timeout.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -10,12 +10,12 @@ use crate::seconds::Seconds;
 pub const DEFAULT_STALENESS_BOUND_SECONDS: u32 = 5;
 /// Default of [`Invalidation::purge_timeout_milliseconds`].
 pub const DEFAULT_PURGE_TIMEOUT_MILLISECONDS: i32 = 1000;
-/// Longest time that a purge may take. No node keeps the window of a purge open for longer.
+/// Upper limit of the purge timeout. No node keeps a purge window open for longer.
 pub const MAX_PURGE_TIMEOUT_MILLISECONDS: i32 = 60_000;
-/// The longest staleness bound that nodes accept. A longer one is probably given in the wrong unit.
+/// The largest staleness bound that nodes accept. A larger value is probably in the wrong unit.
 const MAX_STALENESS_BOUND_SECONDS: u32 = 600;
 
-/// Limits on the duration of a Remove, the same for all groups. Changes apply to running nodes; no pod is restarted.
+/// Invalidation timing, shared by all groups. Changes are applied without a restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -26,15 +26,15 @@ const MAX_STALENESS_BOUND_SECONDS: u32 = 600;
     },
 ]))]
 pub struct Invalidation {
-    /// Seconds after which a node that is cut off from the others serves no copies any more. A Remove that cannot reach
-    /// a node waits for this time, and so does every change of the ring. A shorter bound shortens these waits, but with
-    /// a slow machine or network, nodes more often count as cut off, load every key and keep nothing.
+    /// Duration of a read lease in seconds: the longest time for which a partitioned node keeps serving from its cache.
+    /// An invalidation that cannot reach a node waits this long, as does every membership change. A lower value
+    /// shortens these waits, but on a slow host or network, nodes lose their lease more often and bypass the cache.
     #[serde(default = "default_staleness_bound_seconds")]
     #[schemars(range(min = 1, max = 60))]
     pub staleness_bound_seconds: Seconds,
 
-    /// Milliseconds that a purge may take at one node. A Remove treats a node that has not answered by then as cut off.
-    /// For the same time after a purge, values fetched from other nodes are returned but not kept.
+    /// Timeout for a node to acknowledge a purge, in milliseconds. A node that misses it is treated as unreachable and
+    /// fenced. For the same time after a purge, values fetched from other nodes are returned but not cached.
     #[serde(default = "default_purge_timeout_milliseconds")]
     #[schemars(range(min = 10, max = MAX_PURGE_TIMEOUT_MILLISECONDS))]
     pub purge_timeout_milliseconds: i32,
@@ -51,7 +51,7 @@ impl Default for Invalidation {
 }
 
 impl Invalidation {
-    /// Adds a fault for each value with which a removed value could come back.
+    /// Rejects values that would allow an invalidated entry to reappear.
     pub(crate) fn check(&self, faults: &mut Faults) {
         let (bound, purge) = (self.staleness_bound_seconds, self.purge_timeout_milliseconds);
         faults.require(bound > Seconds::default() && bound <= MAX_STALENESS_BOUND_SECONDS.into(), || {

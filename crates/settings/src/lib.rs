@@ -1,21 +1,23 @@
 //! Settings of groups, loaders, access and invalidation, with their documentation, defaults and limits.
 //!
-//! The `spec` of a `CacheCluster` uses these types, and so does the configuration file of a node without Kubernetes.
-//! Rules between several fields are attributes of their struct, in the language that API servers evaluate (CEL). The
-//! custom resource definition of `CacheCluster` and its reference page are generated from these types.
+//! This crate is internal to the project and has no stable API (see `docs/reference/rust-api.md`).
 //!
-//! * [`group`] and [`loader`]: the two lists that matter most.
-//! * [`database`]: the databases that loaders query; [`change_feed`]: tables whose changes remove entries.
-//! * [`credentials`]: what nodes present to loaders.
-//! * [`invalidation`]: how long a Remove may take; [`access`]: tokens for the data port.
-//! * [`go_peers`]: Go processes that own keys beside the nodes, or ask them as peers.
-//! * [`secret`]: the values of Secrets that databases and loaders need.
-//! * [`redis_port`]: the port for clients of Redis.
-//! * [`resources`]: what a node may use; [`quantity`]: amounts, as Kubernetes writes them; [`seconds`]: times.
-//! * [`url`] and [`address`]: the addresses that a loader may have.
+//! These types make up both the `spec` of a `CacheCluster` and the config file of a standalone node. Cross-field rules
+//! are CEL attributes on the structs. The CRD and its reference page are generated from these types, so users read
+//! their doc comments.
 //!
-//! [`Settings::faults`] lists the faults that would keep nodes from using some settings. Both the operator and the
-//! nodes check them, because the definition in the API server may be of another release.
+//! * [`group`] and [`loader`]: the core settings.
+//! * [`database`]: PostgreSQL connections; [`change_feed`]: tables whose changes invalidate entries.
+//! * [`credentials`]: how nodes authenticate to loaders.
+//! * [`invalidation`]: the staleness bound and purge timeout; [`access`]: tokens for the data port.
+//! * [`go_peers`]: interoperability with Go groupcache libraries.
+//! * [`secret`]: references to Secrets from databases and loaders.
+//! * [`redis_port`]: the Redis-compatible port.
+//! * [`resources`]: requests and limits; [`quantity`]: Kubernetes quantities; [`seconds`]: durations.
+//! * [`url`] and [`address`]: validation of loader addresses.
+//!
+//! [`Settings::faults`] returns all validation errors. Both the operator and the nodes call it, because the installed
+//! CRD may be from a different release.
 
 pub mod access;
 pub mod address;
@@ -49,11 +51,11 @@ use resources::{Memory, Resources};
 use secret::SecretUse;
 use serde::Deserialize;
 
-/// Most groups of one cluster.
+/// Maximum number of groups per cluster.
 pub const MAX_GROUPS: usize = 64;
-/// Most loaders of one cluster.
+/// Maximum number of loaders per cluster.
 pub const MAX_LOADERS: usize = 16;
-/// Most databases of one cluster.
+/// Maximum number of databases per cluster.
 pub const MAX_DATABASES: usize = 8;
 
 /// The part of a `CacheCluster`'s `spec` that determines what its nodes serve. Other fields are ignored.
@@ -62,28 +64,28 @@ pub const MAX_DATABASES: usize = 8;
 pub struct Settings {
     /// Resources of each node.
     pub resources: Option<Resources>,
-    /// The share of the memory limit that groups may use.
+    /// How much of the memory limit is available to the groups.
     pub memory: Memory,
-    /// The key spaces.
+    /// The keyspaces.
     pub groups: Vec<Group>,
     /// The services and queries that load the groups' values.
     pub loaders: Vec<Loader>,
     /// The databases that loaders query.
     pub databases: Vec<Database>,
-    /// The tables whose changes remove entries, by database.
+    /// The change feeds, at most one per database.
     pub change_feeds: Vec<ChangeFeed>,
-    /// How long invalidation may take.
+    /// Invalidation timing.
     pub invalidation: Invalidation,
     /// Access to the data port.
     pub access: Option<Access>,
     /// Go processes that use the data port as peers.
     pub go_peers: Option<GoPeers>,
-    /// The port for clients of Redis.
+    /// The Redis-compatible port.
     pub redis: Option<RedisPort>,
 }
 
 impl Settings {
-    /// The loader that a group names, or else the only loader; `None` for a group without a loader.
+    /// The group's named loader, or else the only loader. `None` for a key-value group.
     #[must_use]
     pub fn loader_of(&self, group: &Group) -> Option<&Loader> {
         if group.is_key_value() {
@@ -96,8 +98,8 @@ impl Settings {
         }
     }
 
-    /// Every fault that would keep nodes from using these settings, each with the path of the field. The certificates
-    /// of loaders and the sum of the groups' memory are not checked here.
+    /// Validates the settings and returns all errors, each with the path of its field. Loader certificates and the
+    /// total memory budget are not checked here.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
         let mut faults = Faults::default();
@@ -142,14 +144,14 @@ impl Settings {
         faults.0
     }
 
-    /// The memory that all groups together may take on each node, in bytes.
+    /// The sum of all groups' memory budgets on each node, in bytes.
     #[must_use]
     pub fn budgets(&self) -> u64 {
         let budgets = self.groups.iter().filter_map(|group| group.max_bytes.whole());
         budgets.fold(0, u64::saturating_add)
     }
 
-    /// Every use of a Secret by databases and loaders.
+    /// All Secret references of databases and loaders.
     #[must_use]
     pub fn secrets(&self) -> Vec<SecretUse<'_>> {
         let logins = self.databases.iter().map(Database::login);

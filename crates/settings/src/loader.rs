@@ -9,14 +9,14 @@ use crate::faults::{Faults, entry};
 use crate::secret::SecretUse;
 use crate::url::UrlTemplate;
 
-/// Longest name of a loader, in bytes.
+/// Maximum length of a loader name, in bytes.
 const MAX_NAME_BYTES: usize = 63;
-/// Most attempts of one load. A loader that fails five times is not expected to recover within the load's timeout.
+/// Maximum attempts per load. A loader that fails five times is unlikely to recover within the load's timeout.
 const MAX_ATTEMPTS: i32 = 5;
-/// The longest time that nodes accept. A longer one is probably given in the wrong unit.
+/// The longest duration that nodes accept. A larger value is probably in the wrong unit.
 const MAX_SECONDS: i32 = 600;
 
-/// A service or a query that loads values. The owner of a missing key calls it.
+/// A service or SQL query that a key's owner calls on a cache miss.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -47,58 +47,58 @@ const MAX_SECONDS: i32 = 600;
     },
 ]))]
 pub struct Loader {
-    /// The name that groups give as `loaderName`: 1 to 63 lower case letters, digits and `-`.
+    /// Name by which a group's `loaderName` refers to this loader: 1 to 63 lowercase letters, digits and `-`.
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub name: String,
 
-    /// A service that implements `groupcache.loader.v1.LoaderService`.
+    /// Loads values from a gRPC service that implements `groupcache.loader.v1.LoaderService`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grpc: Option<GrpcLoader>,
 
-    /// A service that answers an HTTP GET with the value.
+    /// Loads values from a service with HTTP GET requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<HttpLoader>,
 
-    /// A query of a PostgreSQL database. It needs no service.
+    /// Loads values with a PostgreSQL query that the nodes run themselves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sql: Option<SqlLoader>,
 
-    /// How nodes check the loader's certificate. If this is set, even to `{}`, a gRPC loader is called over TLS. Unset:
-    /// a gRPC loader is called without encryption, and the certificate for an https URL must be from a public
-    /// authority. Changes apply to running nodes; no pod is restarted.
+    /// How nodes verify the loader's certificate. Setting this field, even to `{}`, enables TLS for a gRPC loader. If
+    /// unset, gRPC loaders are called in plaintext, and https URLs are verified against public CAs. Changes are applied
+    /// without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<LoaderTls>,
 
-    /// What nodes present to a loader that wants to know its callers: headers, a token or a certificate.
+    /// Credentials that nodes use to authenticate to the loader: headers, a bearer token or a client certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<Credentials>,
 
-    /// Time limit of one load in milliseconds, all attempts together.
+    /// Timeout of a load in milliseconds, including all retries.
     #[serde(default = "default_timeout_milliseconds")]
     #[schemars(range(min = 10, max = 60_000))]
     pub timeout_milliseconds: i32,
 
-    /// Retries of failed loads.
+    /// Retry policy for failed loads.
     #[serde(default)]
     pub retry: Retry,
 
-    /// How many loads may run and wait at the same time, on each node and for each group.
+    /// Limits on concurrent and queued loads, per node and group.
     #[serde(default)]
     pub concurrency: Concurrency,
 
-    /// When nodes stop calling a failing loader for a while. Each node decides for each group by itself.
+    /// Circuit breaker that suspends calls to a failing loader. Its state is tracked per node and group.
     #[serde(default)]
     pub circuit_breaker: CircuitBreaker,
 }
 
 impl Loader {
-    /// The uses of Secrets for what nodes present to it.
+    /// The Secret references in the loader's credentials.
     pub(crate) fn secrets(&self) -> Vec<SecretUse<'_>> {
         let path = format!("{}.credentials", entry("loaders", &self.name));
         self.credentials.as_ref().map(|credentials| credentials.secrets(&path)).unwrap_or_default()
     }
 
-    /// Adds the faults that would keep nodes from calling this loader.
+    /// Validates the loader settings.
     pub(crate) fn check(&self, faults: &mut Faults) {
         let path = &entry("loaders", &self.name);
         faults.require(is_loader_name(&self.name), || {
@@ -192,8 +192,8 @@ pub struct GrpcLoader {
     #[schemars(length(min = 3, max = 512))]
     pub target: String,
 
-    /// The `:authority` of calls, for example `users.example`. Set it if `target` is a proxy that selects the service
-    /// by this name. Unset: `target`.
+    /// Overrides the `:authority` header, for example `users.example`. Set it if `target` is a proxy that routes by
+    /// this name. Defaults to `target`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 259))]
     pub authority: Option<String>,
@@ -220,14 +220,14 @@ pub struct GrpcLoader {
     },
 ]))]
 pub struct HttpLoader {
-    /// For example `http://users.default.svc/users/{key}`. `{key}` is replaced by the key, percent-encoded as one path
-    /// segment, and `{group}`, which is optional, by the group's name. After status 200 the body is the value; 404
-    /// means that there is no such key.
+    /// URL template, for example `http://users.default.svc/users/{key}`. `{key}` expands to the key, percent-encoded as
+    /// a single path segment, and the optional `{group}` to the group name. The body of a 200 response is the value;
+    /// 404 means that the key does not exist.
     #[schemars(length(min = 10, max = 2048))]
     pub url: String,
 }
 
-/// A query that loads the rows of several keys at once.
+/// A SQL query that loads a batch of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -238,18 +238,18 @@ pub struct HttpLoader {
     },
 ]))]
 pub struct SqlLoader {
-    /// The name of the entry of `databases` that is queried.
+    /// Name of the entry in `databases` to query.
     #[schemars(length(min = 1, max = 63))]
     pub database: String,
 
-    /// For example `select id as key, name, email from users where id = any($1)`. `$1` stands for the keys. The column
-    /// `key` says which key a row is for. The value is a JSON object of the other columns. If there is only one, it is
-    /// the value itself. A key without a row, or with a single column that is NULL, does not exist.
+    /// Query text, for example `select id as key, name, email from users where id = any($1)`. `$1` is the array of
+    /// keys, and the `key` column identifies each row's key. The value is a JSON object of the remaining columns or, if
+    /// only one remains, that column itself. A key is not found if it has no row or its single value column is NULL.
     #[schemars(length(min = 10, max = 8192))]
     pub query: String,
 }
 
-/// How nodes check the certificate of a loader or a database.
+/// How nodes verify the certificate of a loader or database.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -265,33 +265,32 @@ pub struct SqlLoader {
     },
 ]))]
 pub struct LoaderTls {
-    /// The authorities that may have signed the certificate: one or more certificates as PEM text, up to 16
-    /// KiB. They are not secret, so no Secret is needed. Unset: the public authorities that are built into the node
-    /// (Mozilla's list).
+    /// PEM-encoded CA certificates to trust, up to 16 KiB. They are public, so they are given inline instead of in a
+    /// Secret. Defaults to the Mozilla root certificates built into the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 16_384))]
     pub ca_bundle: Option<String>,
 
-    /// The name that the certificate must have, a DNS name or an IP address, for example `users.example`. Unset: the
-    /// host of `http.url`, of `grpc.authority` or else `grpc.target`, or of a database's `address`.
+    /// DNS name or IP address that the certificate must be valid for, for example `users.example`. Defaults to the host
+    /// of `http.url`, of `grpc.authority` (or else `grpc.target`), or of the database's `address`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[A-Za-z0-9._:-]+$"))]
     pub server_name: Option<String>,
 }
 
-/// Limits on loads, on each node and for each group.
+/// Limits on concurrent and queued loads, per node and group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Concurrency {
-    /// Most loads that run at the same time.
+    /// Maximum number of concurrent loads.
     #[schemars(range(min = 1, max = 10_000))]
     pub max_in_flight_per_node: i32,
 
-    /// Most loads that wait until another has finished. Further loads fail at once.
+    /// Maximum number of loads waiting in the queue. Further loads fail immediately.
     #[schemars(range(min = 1, max = 100_000))]
     pub max_queued: i32,
 
-    /// Milliseconds after which a waiting load fails.
+    /// Maximum time that a load waits in the queue before it fails, in milliseconds.
     #[schemars(range(min = 1, max = 60_000))]
     pub queue_timeout_milliseconds: i32,
 }
@@ -303,12 +302,12 @@ impl Default for Concurrency {
     }
 }
 
-/// Retries of failed loads.
+/// Retry policy for failed loads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Retry {
-    /// Attempts of one load, including the first. A load is retried only if the loader could not be reached or was
-    /// unavailable, within the load's time limit, and at most one load in five is retried.
+    /// Maximum attempts per load, including the first. A load is retried only if the loader was unreachable or
+    /// unavailable, and only within the load's timeout. A retry budget limits retries to 20% of loads.
     #[schemars(range(min = 1, max = MAX_ATTEMPTS))]
     pub max_attempts: i32,
 }
@@ -319,12 +318,12 @@ impl Default for Retry {
     }
 }
 
-/// When nodes stop calling a failing loader: if at least 20 loads ended within the window, and `failurePercent` of them
-/// failed. After a while a node tries one load, and calls the loader again if it succeeds.
+/// The circuit breaker opens when at least 20 loads have completed within the window and `failurePercent` of them
+/// failed. While it is open, the node periodically sends one probe load, and closes the breaker if that succeeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct CircuitBreaker {
-    /// Percentage of the loads within the window that must fail. "No such key" does not count as a failure.
+    /// Failure rate within the window at which the breaker opens, in percent. "Not found" is not a failure.
     #[schemars(range(min = 1, max = 100))]
     pub failure_percent: i32,
 
@@ -332,8 +331,8 @@ pub struct CircuitBreaker {
     #[schemars(range(min = 1, max = 300))]
     pub window_seconds: i32,
 
-    /// Most seconds between two trial loads. The first trial is made after 250 milliseconds. Each failed trial doubles
-    /// the time, up to this limit.
+    /// Maximum interval between probe loads, in seconds. The interval starts at 250 milliseconds and doubles after each
+    /// failed probe.
     #[schemars(range(min = 1, max = 300))]
     pub open_seconds: i32,
 }

@@ -1,4 +1,4 @@
-//! Amounts of memory and processor time, as Kubernetes writes them: `64Mi`, `1.5Gi`, `250m`, `1000`.
+//! Kubernetes resource quantities, such as `64Mi`, `1.5Gi`, `250m` or `1000`.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// Longest text of an amount. Real amounts are shorter, and the limit keeps the cost of the CEL rules low.
+/// Maximum length of a quantity. Real ones are shorter, and the limit keeps the cost of the CEL rules low.
 const MAX_LENGTH: usize = 24;
 
 /// The multipliers of the suffixes.
@@ -26,13 +26,12 @@ const SUFFIXES: [(&str, f64); 13] = [
     ("m", 1e-3),
 ];
 
-/// An amount as the user wrote it. A number without quotation marks is accepted, too.
+/// A quantity as the user wrote it. Unquoted numbers are accepted too.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Quantity(pub String);
 
 impl Quantity {
-    /// The amount as a whole number, rounded down; `None` if the text is not an amount, or it is negative or above
-    /// 2^53.
+    /// The value as an integer, rounded down. `None` if it is not a valid quantity, is negative or exceeds 2^53.
     #[must_use]
     pub fn whole(&self) -> Option<u64> {
         let (digits, factor) = SUFFIXES
@@ -99,10 +98,10 @@ impl JsonSchema for Quantity {
     }
 }
 
-/// The schema of an amount of bytes that CEL rules can add up: whole, and at most about one pebibyte.
+/// The schema of a byte quantity that CEL rules can sum: an integer of at most about 1 PiB.
 ///
-/// With this limit, the rules on the groups' memory cannot overflow. The API server's `asInteger` fails for amounts
-/// with a fraction or with more digits.
+/// The limit keeps the memory budget rules from overflowing. The API server's `asInteger` fails for quantities with a
+/// fraction or with more digits.
 pub(crate) fn bytes_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "x-kubernetes-int-or-string": true,

@@ -1,4 +1,4 @@
-//! The port for clients of Redis.
+//! Settings of the Redis-compatible port.
 
 use std::collections::HashSet;
 
@@ -12,37 +12,37 @@ use crate::group::Group;
 const MAX_DATABASES: usize = 15;
 const MAX_NUMBER: i32 = 255;
 
-/// The port for clients of Redis.
+/// Settings of the Redis-compatible port.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RedisPort {
-    /// The group of keys without the name of a group. Unset: the only group; if there are several, each key must begin
-    /// with the name of its group, as in `users:ada`. A change applies to running nodes.
+    /// Default group, for keys without a group prefix. If unset and there is only one group, that group is used; with
+    /// several, every key must be prefixed with its group, as in `users:ada`. Changes are applied without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub group: Option<String>,
 
-    /// The databases beside 0 that clients may choose, with `SELECT 1` or an address such as `redis://cache:6379/1`.
-    /// `group` must be set, too: it is database 0. A change applies to running nodes.
+    /// Additional Redis databases that clients can select, with `SELECT 1` or a URL such as `redis://cache:6379/1`.
+    /// Requires `group`, which is database 0. Changes are applied without a restart.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_DATABASES))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["number"]))]
     pub databases: Vec<RedisDatabase>,
 }
 
-/// A database of Redis, and the group that has its keys.
+/// Maps a Redis database number to a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RedisDatabase {
-    /// The number that clients select.
+    /// Database number that clients select.
     #[schemars(range(min = 1, max = MAX_NUMBER))]
     pub number: i32,
 
-    /// The group of all its keys, also of those that begin with the name of another group.
+    /// Group that holds all keys of this database, even those prefixed with the name of another group.
     #[schemars(length(min = 1, max = 63))]
     pub group: String,
 }
 
 impl RedisPort {
-    /// The group of the database with this number, if the settings name one.
+    /// The group that this database number maps to, if any.
     #[must_use]
     pub fn group_of(&self, number: i32) -> Option<&str> {
         if number == 0 {

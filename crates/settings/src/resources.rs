@@ -1,4 +1,4 @@
-//! Requests and limits of a node, and the share of its memory that the groups may take.
+//! Resource requests and limits of a node, and how much of its memory is available to the groups.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::quantity::Quantity;
 
-/// Requests and limits of a node, by resource: `cpu`, `memory`, `ephemeral-storage`, …
+/// Resource requests and limits of each cache node, such as `cpu`, `memory` and `ephemeral-storage`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -18,23 +18,23 @@ use crate::quantity::Quantity;
     },
 ]))]
 pub struct Resources {
-    /// Amounts that are reserved for each node.
+    /// Resources reserved for each node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 8))]
     pub requests: BTreeMap<String, Quantity>,
 
-    /// The most that a node may use.
+    /// Maximum resources that each node may use.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 8))]
     pub limits: BTreeMap<String, Quantity>,
 }
 
-/// The share of the memory limit that groups may use.
+/// How much of the memory limit is available to the groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Memory {
-    /// The percentage of `resources.limits.memory` that `maxBytes` of all groups together may take. The rest is for
-    /// requests in progress, connections and the process itself. Changing it rolls the pods.
+    /// Percentage of `resources.limits.memory` available for the sum of all groups' `maxBytes`. The remainder is
+    /// headroom for in-flight requests, connections and the process itself. Changing it triggers a rolling update.
     #[schemars(range(min = 10, max = 85))]
     pub cache_percent: i32,
 }

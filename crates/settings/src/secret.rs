@@ -1,14 +1,14 @@
-//! The values of Secrets that nodes need for databases and loaders. The settings have the names, never the values.
+//! References to the Secrets that databases and loaders need. Settings contain only names, never secret values.
 
 use crate::faults::{Faults, is_plain};
 
-/// Longest name of a Secret, in bytes, and longest key. Both together become a key of the Secret that the operator
-/// keeps, which has at most 253 characters.
+/// Maximum length of a Secret name, in bytes. Name and key are joined into a key of the operator's own Secret, which is
+/// limited to 253 characters.
 pub const MAX_NAME_BYTES: usize = 189;
 /// See [`MAX_NAME_BYTES`].
 pub const MAX_KEY_BYTES: usize = 63;
 
-/// The values that one field needs from a Secret.
+/// A reference from one field to keys of a Secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecretUse<'a> {
     /// The path of the field, such as `databases[shop].secretName`.
@@ -24,7 +24,7 @@ pub struct SecretUse<'a> {
 /// What the values of a Secret are used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecretKind {
-    /// The name and password at a database.
+    /// A database username and password.
     Login,
     /// A header, or a token in one.
     Header,
@@ -39,13 +39,13 @@ impl SecretUse<'_> {
     }
 }
 
-/// The name of the file with one value of a Secret. Names of Secrets have no `_`, so no two values have the same file.
+/// The name of the file that holds one Secret value. Secret names cannot contain `_`, so file names never collide.
 #[must_use]
 pub fn file_name(secret: &str, key: &str) -> String {
     format!("{secret}_{key}")
 }
 
-/// Adds a fault if no Secret can have this name. Nodes use it in the name of a file.
+/// Validates a Secret name. Nodes use it as part of a file name.
 pub(crate) fn check_name(path: &str, name: &str, faults: &mut Faults) {
     let is_allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'-' | b'.');
     let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
@@ -56,7 +56,7 @@ pub(crate) fn check_name(path: &str, name: &str, faults: &mut Faults) {
     });
 }
 
-/// Adds a fault if a Secret cannot have this key.
+/// Validates a Secret key.
 pub(crate) fn check_key(path: &str, key: &str, faults: &mut Faults) {
     faults.require((1..=MAX_KEY_BYTES).contains(&key.len()) && is_plain(key), || {
         format!("{path} must be the key of a Secret: 1 to {MAX_KEY_BYTES} of [A-Za-z0-9._-]")

@@ -1,4 +1,4 @@
-//! Valid settings have no faults, and every fault of invalid ones is reported.
+//! Tests that valid settings pass validation, and that every error in invalid ones is reported.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn faults(yaml: &str) -> Vec<String> {
     serde_yaml::from_str::<Settings>(yaml).expect("settings").faults()
 }
 
-/// Checks that there are exactly these faults. `expected` has the beginning of each.
+/// Asserts that validation reports exactly these errors, matched by prefix.
 fn assert_faults(yaml: &str, expected: &[&str]) {
     let found = faults(yaml);
     for part in expected {

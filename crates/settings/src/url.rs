@@ -1,6 +1,6 @@
-//! The URL of an HTTP loader: a template in which the key fills a path segment or a query value, and nothing else.
+//! URL templates of HTTP loaders, in which the key can only fill a path segment or a query value.
 //!
-//! Keys are percent-encoded as a whole, so that no key can lead to another host, path or query parameter.
+//! The entire key is percent-encoded, so it cannot change the host, the path or another query parameter.
 
 use http::Uri;
 use http::uri::Authority;
@@ -15,7 +15,7 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 const KEY: &str = "{key}";
 const GROUP: &str = "{group}";
 
-/// A checked URL template.
+/// A validated URL template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UrlTemplate {
     /// `http://host:port`.
@@ -138,8 +138,8 @@ impl UrlTemplate {
         Ok(url)
     }
 
-    /// True if a segment with the key or group has a part `.` or `..`, which leads to another path, encoded or not (RFC
-    /// 3986, 6.2.2). Parts are also separated by encoded slashes, because common servers decode these first.
+    /// Whether a substituted segment contains `.` or `..`, encoded or not, which would allow path traversal (RFC 3986,
+    /// 6.2.2). Encoded slashes count as separators, because common servers decode them first.
     fn leaves_path(&self, url: &Uri) -> bool {
         let path = self.target.split('?').next().unwrap_or_default();
         let segments = path.split('/').zip(url.path().split('/'));

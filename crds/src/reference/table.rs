@@ -1,4 +1,4 @@
-//! Markdown tables, with bars in cells escaped.
+//! Renders Markdown tables, escaping pipes in cells.
 
 use std::fmt::Write;
 

@@ -1,4 +1,4 @@
-//! The cells of the tables: types, limits and defaults of fields, and the meanings of enumerations' values.
+//! Formats table cells: the type, constraints and default of a field, and the descriptions of enum values.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::cluster::CacheClusterSpec;
 
-/// A text on one line, empty if there is none.
+/// A string collapsed to one line; empty if the value is not a string.
 pub(crate) fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -76,10 +76,9 @@ pub(crate) fn default(schema: &Value) -> String {
     }
 }
 
-/// The meaning of each value of an enumeration: `` `Value`: its meaning. ``
+/// Describes each value of an enum: `` `Value`: description. ``
 ///
-/// The definition for the API server has only the values. Their meanings are the comments of the Rust variants, which
-/// are looked up by the values.
+/// The CRD contains only the values, so the descriptions are looked up in the doc comments of the Rust variants.
 pub(crate) fn meanings(schema: &Value) -> String {
     let Some(words) = schema["enum"].as_array() else { return String::new() };
     let Some(meanings) = MEANINGS.get(&words.iter().map(text).collect::<Vec<_>>()) else {
