@@ -1,4 +1,4 @@
-//! Converts memberships between the wire format and the types of the ring, and checks them.
+//! Converts memberships between the wire format and the ring's types, and validates them.
 
 use groupcache_ring::{Member, PreviousMembership, Snapshot, SnapshotError, State, Version};
 use prost::Message;
@@ -45,10 +45,10 @@ pub fn open(signed: &cluster::SignedSnapshot) -> Result<cluster::Snapshot, Conve
     cluster::Snapshot::decode(signed.snapshot.clone()).map_err(|e| ConversionError::Decode(e.to_string()))
 }
 
-/// Reads and checks the membership in a snapshot message.
+/// Reads and validates the membership in a snapshot message.
 ///
 /// # Errors
-/// All faults.
+/// Returns all validation errors.
 pub fn membership(wire: &cluster::Snapshot) -> Result<Snapshot, Vec<ConversionError>> {
     let mut faults = Vec::new();
     let members = members(&wire.members, &mut faults);

@@ -1,12 +1,12 @@
-//! Reads the answers of `groupcache.inspect.v1` for people, in the same way for the commands and for a node's page.
+//! Formats `groupcache.inspect.v1` responses for display, for both the CLI and a node's status page.
 
 use std::fmt::Write;
 use std::time::Duration;
 
 use crate::inspect::LoadTime;
 
-/// The duration that `percent` of the loads did not exceed; `None` without loads. The buckets may be those of several
-/// nodes, in any order.
+/// The load latency at the given percentile; `None` if there are no loads. The buckets may come from several nodes, in
+/// any order.
 #[must_use]
 pub fn percentile(buckets: &[LoadTime], percent: u64) -> Option<Duration> {
     let mut buckets = buckets.to_vec();

@@ -1,12 +1,12 @@
-//! Packs small answers for several keys into columns, because a protobuf message for each would cost more than the
-//! answer.
+//! Packs small results for several keys into columns, because a protobuf message per key would cost more than the
+//! result itself.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::cache::get_response::Outcome;
 use crate::cache::{GetResponse, NotFound, Packed, PackedVersion};
 
-/// Collects answers and packs them.
+/// Collects results and packs them.
 #[derive(Debug, Default)]
 pub struct Packer {
     values: BytesMut,
@@ -14,7 +14,7 @@ pub struct Packer {
 }
 
 impl Packer {
-    /// A packer with room for this many answers.
+    /// Creates a packer with capacity for this many results.
     #[must_use]
     pub fn with_capacity(answers: usize) -> Self {
         let packed = Packed {
@@ -27,8 +27,8 @@ impl Packer {
         Packer { values: BytesMut::new(), packed }
     }
 
-    /// Adds the answer for the next key. `value` replaces the outcome in `response`, which is ignored; `None` means
-    /// that there is no such key.
+    /// Adds the result for the next key. `value` replaces the outcome in `response`, which is ignored; `None` means
+    /// that the key does not exist.
     pub fn add(&mut self, value: Option<&[u8]>, response: &GetResponse) {
         let Packed { lengths, ttls_ms, ages_ms, sources, source_versions, .. } = &mut self.packed;
         if let Some(source_version) = response.source_version {
@@ -41,19 +41,19 @@ impl Packer {
         sources.push(response.source);
     }
 
-    /// The number of answers.
+    /// The number of results.
     #[must_use]
     pub fn len(&self) -> usize {
         self.packed.lengths.len()
     }
 
-    /// True if there is no answer.
+    /// Whether there are no results.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.packed.lengths.is_empty()
     }
 
-    /// Returns the packed answers.
+    /// Returns the packed results.
     #[must_use]
     pub fn pack(self) -> Packed {
         Packed { values: self.values.freeze(), ..self.packed }
@@ -61,7 +61,7 @@ impl Packer {
 }
 
 impl Packed {
-    /// Unpacks the answers. An invalid answer has no outcome. The values share the memory of the message.
+    /// Unpacks the results. An invalid one has no outcome. The values share the message's buffer.
     pub fn unpack(self) -> impl ExactSizeIterator<Item = GetResponse> {
         let Packed { mut values, lengths, ttls_ms, ages_ms, sources, source_versions } = self;
         let mut versions = source_versions.into_iter().peekable();

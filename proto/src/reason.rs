@@ -1,4 +1,4 @@
-//! The reasons of failed calls, by which programs tell failures with the same gRPC code apart.
+//! Machine-readable error reasons, which distinguish failures that have the same gRPC code.
 
 /// The domain of the reasons in an `ErrorInfo`.
 pub const DOMAIN: &str = "groupcache.dev";
@@ -43,27 +43,27 @@ reasons! {
     Unauthenticated = "UNAUTHENTICATED",
     /// There is no such group.
     UnknownGroup = "UNKNOWN_GROUP",
-    /// Some nodes have not acknowledged a change.
+    /// Some nodes did not acknowledge an invalidation or write.
     Partial = "PARTIAL",
     /// The value exceeds the group's limit.
     ValueTooLarge = "VALUE_TOO_LARGE",
-    /// The fill token is not valid any more.
+    /// The fill token is no longer valid.
     TokenLapsed = "TOKEN_LAPSED",
     /// The fill token belongs to another key.
     TokenForeign = "TOKEN_FOREIGN",
     /// A newer version of the source is known.
     Outdated = "OUTDATED",
-    /// The present value does not fit the condition of a change.
+    /// The current value does not satisfy the write's precondition.
     Condition = "CONDITION",
-    /// The value is no number, or the sum would be none of 64 bits.
+    /// The value is not a 64-bit integer, or the sum would overflow.
     NotANumber = "NOT_A_NUMBER",
     /// The owner of the key can never store the value of a Set.
     CannotSet = "CANNOT_SET",
-    /// There is no memory for the request now.
+    /// The memory budget for requests is exhausted.
     NoRoom = "NO_ROOM",
     /// The value has a content encoding.
     Encoded = "ENCODED",
-    /// The values of a response are too large together.
+    /// The total size of the response's values is too large.
     TooLarge = "TOO_LARGE",
     /// The node has no membership yet.
     NotReady = "NOT_READY",
