@@ -1,5 +1,4 @@
-//! A small API server for tests. It stores objects by path, and refuses a write if the object has changed since the
-//! read.
+//! A fake API server for tests. It stores objects by path and enforces optimistic concurrency.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,7 +23,7 @@ struct State {
     objects: BTreeMap<String, Value>,
     writes: u64,
     evicted: Vec<String>,
-    /// The kind for which it does not answer.
+    /// The kind for which it is unresponsive.
     silent_for: &'static str,
     /// The kind whose objects it does not accept.
     refused: &'static str,
@@ -67,17 +66,17 @@ impl ApiServer {
         std::mem::take(&mut self.state.lock().evicted)
     }
 
-    /// From now on it does not answer for this kind; empty: it answers for all.
+    /// Stops responding for this kind. An empty string restores all responses.
     pub(crate) fn silence(&self, kind: &'static str) {
         self.state.lock().silent_for = kind;
     }
 
-    /// Whether there is a kind for which it does not answer.
+    /// Whether it is unresponsive for some kind.
     pub(crate) fn is_silent(&self) -> bool {
         !self.state.lock().silent_for.is_empty()
     }
 
-    /// From now on it accepts no object of this kind.
+    /// Rejects all further objects of this kind.
     pub(crate) fn refuse(&self, kind: &'static str) {
         self.state.lock().refused = kind;
     }

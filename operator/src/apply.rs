@@ -33,17 +33,17 @@ pub struct ApplyResult {
     pub fingerprints: Fingerprints,
     /// The StatefulSet, if it could be applied.
     pub statefulset: Option<StatefulSet>,
-    /// Why other children could not be applied. The user must act; a retry does not help.
+    /// Why other children could not be applied. These need user action; retrying does not help.
     pub problems: Vec<Problem>,
 }
 
 /// Applies the children.
 ///
-/// Fields that others set and the plan does not name are kept; changed fields of the plan are set back. An object with
-/// a child's name that belongs to something else is not changed. A refused object does not stop the others.
+/// Drift in planned fields is reverted, and fields set by others are preserved. An object that has a child's name but
+/// another owner is left alone. A rejected object does not stop the others from being applied.
 ///
 /// # Errors
-/// If the API server does not answer, or another writer was faster.
+/// If the API server does not respond, or on a write conflict.
 pub async fn apply_children(
     client: &Client,
     cluster: &CacheCluster,
@@ -53,7 +53,7 @@ pub async fn apply_children(
     for service in &children.services {
         result.add(apply_service(client, cluster, service).await?);
     }
-    // The policy is applied before the pods, so that it protects the first of them.
+    // Apply the policy before the pods, so that no pod starts unprotected.
     if let Some(policy) = &children.policy {
         result.add(apply_object(client, cluster, policy).await?);
     }
@@ -84,10 +84,10 @@ impl ApplyResult {
     }
 }
 
-/// The present StatefulSet, if it belongs to the cluster.
+/// The current StatefulSet, if it belongs to the cluster.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn present_statefulset(
     client: &Client,
     cluster: &CacheCluster,
@@ -115,13 +115,13 @@ async fn apply_service(
         PatchParams { field_manager: Some(names::FIELD_MANAGER.to_owned()), ..PatchParams::default() };
     match api.patch(&wanted.name_any(), &params, &ports).await {
         Ok(_) => apply_object(client, cluster, wanted).await,
-        // The Service was refused for another reason, which `result` has.
+        // The Service was rejected for another reason, which is in `result`.
         Err(kube::Error::Api(_)) => Ok(result),
         Err(error) => Err(error),
     }
 }
 
-/// Applies one object and returns it as it is now, or the reason for a refusal.
+/// Applies one object and returns its new state, or the reason why it was rejected.
 ///
 /// # Errors
 /// As [`apply_children`].
@@ -134,14 +134,14 @@ pub async fn apply_object<K: Child + Serialize>(
     let (kind, name) = (K::kind(&()), wanted.name_any());
     let mut wanted = wanted.clone();
     let mut params = PatchParams::apply(names::FIELD_MANAGER);
-    // Without force, a field that another program or a user has set since the last read causes a conflict and is not
+    // Without force, a field that someone else has set since the last read causes a conflict instead of being
     // overwritten.
     if let Some(present) = api.get_metadata_opt(&name).await? {
         if let Some(why) = ownership::foreign_reason(&present.metadata, cluster) {
             return Ok(Err(Problem { reason: NAME_TAKEN, text: format!("{kind} {name} {why}") }));
         }
-        // Uid and version make sure that only the object that was read is changed: not another object of the same name,
-        // and not a later version that a new leader wrote while this process was stopped.
+        // The uid and resourceVersion are preconditions. They protect a different object of the same name, and a later
+        // version that a new leader wrote while this process was suspended.
         (wanted.meta_mut().uid, wanted.meta_mut().resource_version) =
             (present.metadata.uid, present.metadata.resource_version);
         params = params.force();
@@ -170,7 +170,7 @@ pub enum StatusWrite {
 /// Writes the status if it differs from the one that was read, and the object has not changed since.
 ///
 /// # Errors
-/// If the API server refuses it or does not answer.
+/// If the API server rejects it or does not respond.
 pub async fn apply_status(
     client: &Client,
     cluster: &CacheCluster,
@@ -179,7 +179,7 @@ pub async fn apply_status(
     if cluster.status.as_ref() == Some(status) {
         return Ok(StatusWrite::Unchanged);
     }
-    // Only the metadata of the answer is parsed, because the spec may have values that this release does not know.
+    // Parse only the metadata of the response, because the spec may have values that this release does not know.
     let api = names::api::<PartialObjectMeta<CacheCluster>>(client, cluster);
     let patch = json!({
         "apiVersion": CacheCluster::api_version(&()),
@@ -187,7 +187,7 @@ pub async fn apply_status(
         "metadata": { "resourceVersion": cluster.metadata.resource_version, "uid": cluster.metadata.uid },
         "status": status,
     });
-    // Force takes fields from other managers; the version of the object is still checked.
+    // Force takes over fields from other managers. The resourceVersion is still checked.
     let params = PatchParams::apply(names::STATUS_MANAGER).force();
     match api.patch_status(&cluster.name_any(), &params, &Patch::Apply(patch)).await {
         Ok(_) => Ok(StatusWrite::Written),

@@ -8,18 +8,17 @@ use clap::builder::NonEmptyStringValueParser;
 use groupcache_crds::cluster::PodUser;
 use groupcache_process::telemetry::TelemetryArgs;
 
-/// Manages CacheClusters: creates their pods and Services, decides on the members of the ring, and configures every
-/// node.
+/// Manages CacheClusters: creates their pods and Services, maintains their membership, and configures every node.
 ///
-/// It finds the API server like kubectl ($KUBECONFIG, ~/.kube/config), or through the pod's service account.
+/// Connects to the API server like kubectl ($KUBECONFIG, ~/.kube/config), or with the pod's service account.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "groupcache-operator", version)]
 pub struct Args {
-    /// Namespaces whose CacheClusters are managed. The default is all namespaces.
+    /// Namespaces to watch for CacheClusters. Defaults to all namespaces.
     #[arg(long, value_name = "NAME,...", env = "GROUPCACHE_NAMESPACE", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     pub namespace: Vec<String>,
 
-    /// Image of the cache nodes, unless a CacheCluster names one.
+    /// Default image of the cache nodes. A CacheCluster can override it.
     #[arg(
         long,
         value_name = "IMAGE",
@@ -29,18 +28,17 @@ pub struct Args {
     )]
     pub node_image: Option<String>,
 
-    /// User of the cache nodes, unless a CacheCluster sets one. Fixed: user and group 65532. Assigned: chosen by the
-    /// cluster, as OpenShift's default policy requires.
+    /// Default user of the cache nodes. Fixed: UID and GID 65532. Assigned: chosen by the platform, as OpenShift's
+    /// default policy requires.
     #[arg(long, value_name = "WORD", default_value = "Fixed", value_parser = pod_user)]
     pub pod_user: PodUser,
 
-    /// Address of the admin port: /healthz, /readyz, /metrics. On a machine without IPv6, `[::]` means every IPv4
-    /// address.
+    /// Address of the admin port: /healthz, /readyz, /metrics. On a host without IPv6, `[::]` means all IPv4 addresses.
     #[arg(long, value_name = "ADDRESS", default_value = "[::]:9090", env = "GROUPCACHE_ADMIN_ADDRESS")]
     pub admin_address: SocketAddr,
 
-    /// Namespace of the operator. The Lease for leader election is there, and its pods may connect to the cluster ports
-    /// of the nodes.
+    /// Namespace of the operator. It holds the leader election Lease, and its pods may connect to the nodes' cluster
+    /// ports.
     #[arg(long, value_name = "NAME", default_value = "default", env = "POD_NAMESPACE")]
     pub lease_namespace: String,
 
@@ -48,15 +46,15 @@ pub struct Args {
     #[arg(long, value_name = "NAME", default_value = "groupcache-operator")]
     pub lease_name: String,
 
-    /// Name of this process in the Lease and in events. The default is the host name, which is the name of the pod.
+    /// Identity of this process in the Lease and in events. Defaults to the host name, which is the pod name.
     #[arg(long, value_name = "NAME", env = "POD_NAME")]
     pub identity: Option<String>,
 
-    /// Number of clusters that are reconciled at once.
+    /// Maximum number of clusters to reconcile concurrently.
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub concurrency: u16,
 
-    /// Check whether an operator with this Lease works, print the result, and exit: with 0 if it does.
+    /// Check that an operator with this Lease is working, print the result and exit (status 0 on success).
     #[arg(long)]
     pub check: bool,
 
@@ -96,7 +94,7 @@ mod tests {
         assert!(user("Anybody").expect_err("no such word").to_string().contains("`Fixed` or `Assigned`"));
     }
 
-    /// Catches: an empty name, as from a mistake in a template, that is taken for all namespaces.
+    /// Catches: an empty name, such as from a template mistake, being treated as all namespaces.
     #[test]
     fn several_namespaces_are_named_in_one_flag_or_several() {
         let parsed = |flags: &[&str]| {

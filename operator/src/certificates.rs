@@ -1,8 +1,8 @@
-//! The certificates of the cluster port: reads them, takes the next step of a rotation, and writes them.
+//! Issues and rotates the certificates of the cluster port.
 //!
-//! An authority issues them, and two Secrets store them: `<name>-peer-ca` has the authority, which only the operator
-//! reads; `<name>-peer-tls` has the certificate of the nodes and the authorities that they trust. [`rotation`] decides
-//! on the next step, [`secrets`] reads and writes the two Secrets.
+//! They are stored in two Secrets. `<name>-peer-ca` holds the certificate authority (CA), which only the operator
+//! reads. `<name>-peer-tls` holds the node certificate and the CA bundle. [`rotation`] decides the next step, and
+//! [`secrets`] reads and writes the Secrets.
 
 pub mod rotation;
 pub mod secrets;
@@ -25,26 +25,25 @@ use crate::certificates::rotation::{Node, Phase, Request, Rotation};
 use crate::certificates::secrets::StoredSecrets;
 use crate::names;
 
-/// The lifetime of the operator's own certificate. It is replaced after half of that.
+/// The lifetime of the operator's client certificate. It is renewed halfway through.
 const OPERATOR_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
-/// A certificate that expires this shortly before its authority is not replaced, because a new one could not be valid
-/// for longer.
+/// A certificate that expires within this margin of its CA is not renewed, because a new one could not last longer.
 const MARGIN: Duration = Duration::from_secs(24 * 3600);
 
 /// The state of a cluster's certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
-    /// The port is open.
+    /// TLS is disabled.
     Disabled,
     /// The certificates are in use.
     Ready {
-        /// The running change, if any.
+        /// The progress of the current rotation, if any.
         phase: Phase,
         /// The expiry of the nodes' certificate.
         leaf_until: SystemTime,
-        /// The expiry of the authority.
+        /// The expiry of the CA.
         authority_until: SystemTime,
-        /// Why the user's authority is not in use.
+        /// Why the user's CA is not in use.
         fault: Option<Fault>,
     },
     /// There are no certificates.
@@ -57,12 +56,12 @@ pub enum Fault {
     /// The user's Secret does not exist.
     #[error("the Secret {0} in spec.tls.peer.secretName does not exist")]
     SecretMissing(String),
-    /// The user's Secret has no authority.
+    /// The user's Secret has no CA.
     #[error("the Secret {name} has no valid certificate authority: {why}")]
     NotAnAuthority {
         /// The name of the Secret.
         name: String,
-        /// The fault.
+        /// What is wrong with it.
         why: String,
     },
     /// A Secret with that name belongs to something else.
@@ -77,7 +76,7 @@ pub enum Fault {
 }
 
 impl State {
-    /// True if no rotation is running and there is no fault.
+    /// Whether there is neither a rotation in progress nor an error.
     #[must_use]
     pub fn is_steady(&self) -> bool {
         matches!(self, State::Disabled | State::Ready { phase: Phase::Steady, fault: None, .. })
@@ -96,7 +95,7 @@ impl From<credentials::CredentialsError> for Fault {
     }
 }
 
-/// The operator's own certificate for a cluster, kept between two reconciles.
+/// The operator's client certificate for a cluster, cached between reconciles.
 #[derive(Clone, Debug)]
 pub struct OperatorCredentials {
     reloader: Reloader,
@@ -108,7 +107,7 @@ pub struct OperatorCredentials {
 /// known, only missing certificates are issued.
 ///
 /// # Errors
-/// If the API server does not answer, or another writer was faster.
+/// If the API server does not respond, or on a write conflict.
 pub async fn update(
     client: &Client,
     cluster: &CacheCluster,
@@ -154,13 +153,13 @@ fn next(
     let now = SystemTime::now();
     let (user_authority, fault) = match user_authority {
         Ok(authority) => (authority, None),
-        // The authority in use stays. Without one, no certificate can be issued.
+        // The CA in use stays. Without one, no certificate can be issued.
         Err(fault) if stored.rotation.is_none() => return Err(fault),
         Err(fault) => (None, Some(fault)),
     };
     let request = Request {
         cluster_uid: &cluster.uid().unwrap_or_default(),
-        // If the user's Secret is faulty, the operator does not make an authority of its own.
+        // If the user's Secret is invalid, the operator does not fall back to generating its own CA.
         keep: fault.is_some(),
         user_authority,
         lifetime: node_lifetime(cluster),
@@ -184,7 +183,7 @@ fn node_lifetime(cluster: &CacheCluster) -> Duration {
     Duration::from_secs(days * 24 * 3600)
 }
 
-/// The lifetimes of a cluster's certificates; none outlives its authority.
+/// The lifetimes of a cluster's certificates; none outlives its CA.
 #[must_use]
 pub fn lifetimes(
     cluster: &CacheCluster,
@@ -196,7 +195,7 @@ pub fn lifetimes(
     vec![("node", node_lifetime(cluster).min(authority)), ("authority", authority)]
 }
 
-/// The operator's own certificate: the present one, unless it is too old or the authorities have changed.
+/// The operator's own certificate: the current one, unless it is too old or the CAs have changed.
 fn operator_credentials(
     cluster: &CacheCluster,
     rotation: &Rotation,
@@ -206,7 +205,7 @@ fn operator_credentials(
     let trust = rotation.trust()?;
     if let Some(before) = before {
         let current = before.reloader.current();
-        // If the authority expires soon, so does every certificate. They are not issued again at every reconcile.
+        // If the CA expires soon, so does every certificate. Do not reissue them on every reconcile.
         let left = rotation.signer.not_after().duration_since(SystemTime::now()).unwrap_or_default();
         let is_old = current.remaining() <= (OPERATOR_LIFETIME / 2).min(left.saturating_sub(MARGIN));
         if before.issuer == issuer && current.trust == trust && !is_old {
@@ -222,7 +221,7 @@ fn operator_credentials(
     )?;
     let signer = rotation.signer.clone();
     Ok(match before {
-        // The tasks that push hold this keeper, and use the new certificate for their next connection.
+        // The push tasks hold this reloader, and use the new certificate for their next connection.
         Some(before) => {
             before.reloader.replace(credentials);
             OperatorCredentials { reloader: before.reloader.clone(), issuer, signer }
@@ -232,7 +231,7 @@ fn operator_credentials(
 }
 
 impl OperatorCredentials {
-    /// The authority that signs memberships.
+    /// The CA that signs memberships.
     #[must_use]
     pub fn signer(&self) -> &Authority {
         &self.signer
@@ -245,7 +244,7 @@ impl OperatorCredentials {
     }
 }
 
-/// The present nodes, each with the certificate and the authorities that it reported.
+/// The current nodes, each with the certificate and the CAs that it reported.
 #[must_use]
 pub fn nodes(endpoints: &[Endpoint], reports: &HashMap<String, Report>) -> Vec<Node> {
     let node = |endpoint: &Endpoint| Node {

@@ -14,7 +14,7 @@ use crate::args::Args;
 use crate::lease;
 use crate::observe::definition;
 
-/// The time for a leader to renew the Lease: longer than the Lease of a dead leader lasts.
+/// How long to wait for a leader to renew the Lease. Longer than a dead leader's Lease lasts.
 const PATIENCE: Duration = Duration::from_secs(45);
 /// The time between two reads of the Lease.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -54,8 +54,7 @@ async fn check_list(clusters: &Api<CacheCluster>, place: &str) -> anyhow::Result
     Ok(print_line(&format!("CacheClusters can be listed {place}"))?)
 }
 
-/// Waits until the holder renews the Lease. The times in the Lease are not used: they come from another machine's
-/// clock.
+/// Waits until the holder renews the Lease. Its timestamps are ignored, because they come from another host's clock.
 async fn wait_for_leader(leases: &Api<Lease>, name: &str) -> anyhow::Result<String> {
     let started = Instant::now();
     let mut last = None;

@@ -1,4 +1,4 @@
-//! The data and clients of a reconcile, the state of each cluster between two reconciles, and the errors.
+//! Shared context of all reconciles, per-cluster reconcile state, and the reconcile error type.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -34,12 +34,12 @@ use crate::report::metrics::Metrics;
 /// A CacheCluster, or the error if it cannot be parsed.
 pub type ParsedCluster = DeserializeGuard<CacheCluster>;
 
-/// The number of failures in a row before the status reports them: one or two are normal while an API server restarts.
+/// Consecutive failures before the status reports them. One or two are normal while an API server restarts.
 const REPORTED_AFTER: u32 = 3;
-/// The pause before another attempt after a conflict.
+/// The retry delay after a conflict.
 const AFTER_CONFLICT: Duration = Duration::from_millis(200);
 
-/// The data and clients of every reconcile.
+/// Clients, caches and state shared by all reconciles.
 pub struct Context {
     /// The client for the API server.
     pub client: Client,
@@ -51,25 +51,25 @@ pub struct Context {
     pub recorder: Recorder,
     /// The metrics.
     pub metrics: Metrics,
-    /// Checks whether this process still leads.
+    /// Checks whether this process is still the leader.
     pub claim: Claim,
-    /// Cancelled when this process may no longer write.
+    /// Canceled when this process may no longer write.
     pub deposed: CancellationToken,
     /// The clusters, from the watches.
     pub clusters: Store<ParsedCluster>,
-    /// The time since when this process leads.
+    /// When this process became the leader.
     pub started: Instant,
     /// The children, from the watches.
     pub children: Children,
-    /// The state of each cluster between two reconciles.
+    /// The reconcile state of each cluster.
     pub memory: Mutex<HashMap<Key, Memory>>,
-    /// The number of failures in a row.
+    /// The number of consecutive failures of each cluster.
     pub failures: Mutex<HashMap<Key, u32>>,
     /// The newest known version of each object, which the watch may not show yet.
     pub known_versions: KnownVersions,
 }
 
-/// The state of one cluster between two reconciles.
+/// In-memory state of one cluster that is carried from one reconcile to the next.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
     cluster_uid: String,
@@ -91,15 +91,15 @@ pub struct Memory {
     pub certificates: Option<certificates::State>,
     /// The Secrets that were missing or invalid at the last check.
     pub pending: Vec<String>,
-    /// The faults of the Secrets that databases and loaders need, as of the last check.
+    /// Errors in the Secrets of databases and loaders, as of the last check.
     pub secret_faults: Vec<String>,
-    /// The present defaults, if it keeps them while another cluster is the first with new ones.
+    /// The defaults that the cluster is pinned to while a canary tests new ones.
     pub kept: Option<Kept>,
-    /// The running scale-down, while surplus pods hand over.
+    /// The scale-down in progress, while excess pods hand off their keys.
     pub scale_down: ScaleDown,
-    /// The time since when pods are missing.
+    /// When pods were first found to be missing.
     pub missing_since: Option<Instant>,
-    /// The time since when reconciles wait for something without an event, and the generation of the object.
+    /// The object's generation, and when reconciles began polling for something that triggers no event.
     waiting: Option<(Option<i64>, Instant)>,
 }
 
@@ -111,8 +111,8 @@ impl Memory {
         self.certificates.insert(state).clone()
     }
 
-    /// Notes whether a reconcile waits for something without an event; returns for how long. The time starts again with
-    /// a new spec.
+    /// Records whether the reconcile is waiting for something that triggers no event, and returns for how long. A new
+    /// spec resets the timer.
     pub fn update_waiting(
         &mut self,
         is_waiting: bool,
@@ -129,7 +129,7 @@ impl Memory {
 /// Why a reconcile failed.
 #[derive(Debug, Error)]
 pub enum Error {
-    /// The API server refused a request or did not answer.
+    /// The API server rejected a request or did not respond.
     #[error("the API server: {0}")]
     Api(#[from] kube::Error),
     /// Another operator has taken over, or the membership is invalid.
@@ -143,12 +143,12 @@ pub enum Error {
     /// This process may no longer write.
     #[error("this operator no longer leads")]
     Deposed,
-    /// The error was delayed until the ring was updated, and the status reports it.
+    /// The error was deferred until the ring was updated, and is already in the status.
     #[error("{cause}")]
     Reported {
         /// The error.
         cause: Box<Error>,
-        /// The time within which the ring needs the next reconcile, whatever has failed.
+        /// How soon the ring needs the next reconcile, regardless of the failure.
         within: Option<Duration>,
     },
     /// The reconcile took too long.
@@ -169,7 +169,7 @@ impl Error {
         }
     }
 
-    /// True if another writer was faster, which is not a fault.
+    /// Whether this is a write conflict, which is expected and simply retried.
     #[must_use]
     pub fn is_conflict(&self) -> bool {
         matches!(self.cause(), Error::Api(kube::Error::Api(status)) if status.is_conflict() || status.is_already_exists())
@@ -177,7 +177,7 @@ impl Error {
 }
 
 impl Context {
-    /// The state of this cluster.
+    /// Returns the reconcile state of this cluster.
     #[must_use]
     pub fn recall(&self, key: &Key, cluster: &CacheCluster) -> Memory {
         let uid = cluster.uid().unwrap_or_default();
@@ -185,8 +185,8 @@ impl Context {
         match memory {
             Some(memory) if memory.cluster_uid == uid => memory,
             Some(_) => {
-                // A new cluster with the name of a deleted one starts without state: a snapshot for nodes of the old
-                // one may even have the version of its own first snapshot.
+                // A new cluster that reuses a deleted one's name starts afresh: a snapshot for the old cluster's nodes
+                // may even have the same version as its first snapshot.
                 self.forget(key);
                 Memory { cluster_uid: uid, ..Memory::default() }
             }
@@ -194,7 +194,7 @@ impl Context {
         }
     }
 
-    /// Stores the state.
+    /// Saves the reconcile state for the next reconcile.
     pub fn remember(&self, key: &Key, memory: Memory) {
         self.memory.lock().insert(key.clone(), memory);
     }
@@ -208,7 +208,7 @@ impl Context {
         self.known_versions.forget(key);
     }
 
-    /// Counts a failure; returns the number of failures in a row.
+    /// Records a failure and returns the number of consecutive failures.
     pub fn count_failure(&self, key: Key) -> u32 {
         let mut failures = self.failures.lock();
         let count = failures.entry(key).or_insert(0);
@@ -216,19 +216,19 @@ impl Context {
         *count
     }
 
-    /// The error for the status, if it lasts. The status does not report the first two failures in a row, conflicts,
-    /// and errors that it has already.
+    /// Returns the error as a status problem if it is persistent. Ignores the first two consecutive failures,
+    /// conflicts, and errors that the status already reports.
     #[must_use]
     pub fn lasting_problem(&self, key: &Key, error: &Error) -> Option<Problem> {
         let is_ignored = error.is_conflict()
             || matches!(error, Error::Deposed | Error::Overwritten | Error::Reported { .. });
-        // The present failure is counted later, when it is returned.
+        // The current failure is counted later, when it is returned.
         let before = self.failures.lock().get(key).copied().unwrap_or(0);
         (!is_ignored && before + 1 >= REPORTED_AFTER)
             .then(|| Problem { reason: RECONCILE_FAILED, text: pods::truncate(&error.to_string()) })
     }
 
-    /// The pause after an error.
+    /// The backoff after an error.
     #[must_use]
     pub fn pause_after(&self, error: &Error, failures: u32) -> Duration {
         if error.is_conflict() {

@@ -1,7 +1,7 @@
-//! Decisions: the objects of a cluster, the next pod of a rollout, the first cluster with a new image, and the
-//! configuration that must wait. Pure.
+//! Pure decision logic: a cluster's desired objects, the next pod of a rollout, the canary for new defaults, and
+//! deferred configuration.
 //!
-//! `groupcache-control` decides on the members of the ring, for every control plane.
+//! Membership decisions are in `groupcache-control`, which all control planes share.
 
 pub mod first;
 pub mod kept;

@@ -1,4 +1,4 @@
-//! Runs one reconcile with a time limit, and keeps its errors and panics away from other clusters.
+//! Runs one reconcile with a timeout, and isolates its errors and panics from other clusters.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -23,15 +23,14 @@ use crate::report::conditions::reason::RECONCILE_FAILED;
 use crate::report::metrics::ReconcileResult;
 use crate::report::{events, status};
 
-/// The time limit of a reconcile. An API server that accepts a request and never answers would block a cluster for
-/// good, because a cluster has only one reconcile at a time. Every write has a precondition, so an aborted reconcile
-/// leaves nothing half done.
+/// The timeout of a reconcile. Reconciles of one cluster are serialized, so a hung API request would block it forever.
+/// Every write has a precondition, so aborting is safe.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Reconciles one cluster with a time limit.
+/// Reconciles one cluster with a timeout.
 ///
 /// # Errors
-/// See [`Error`]; [`pause_after`] returns the pause before the next attempt.
+/// See [`Error`]; [`pause_after`] returns the delay before the next attempt.
 pub async fn reconcile_guarded(object: Arc<ParsedCluster>, context: Arc<Context>) -> Result<Action, Error> {
     let started = Instant::now();
     let cluster = match &object.0 {
@@ -44,7 +43,7 @@ pub async fn reconcile_guarded(object: Arc<ParsedCluster>, context: Arc<Context>
     };
     let mut latest = None;
     let attempt = async {
-        // Only the leader may read the present object and continue: a successor may have changed it.
+        // Only the leader may read the current object and continue: a successor may have changed it.
         if context.known_versions.is_old(cluster) && context.claim.is_valid().await {
             latest = observe::latest(&context.client, cluster).await?;
             if latest.is_none() {
@@ -63,7 +62,7 @@ pub async fn reconcile_guarded(object: Arc<ParsedCluster>, context: Arc<Context>
     result
 }
 
-/// The pause before the next attempt after a failure.
+/// The backoff before retrying a failed reconcile.
 #[expect(clippy::needless_pass_by_value, reason = "the controller hands both over")]
 pub fn pause_after(object: Arc<ParsedCluster>, error: &Error, context: Arc<Context>) -> Action {
     let key: Key = ObjectRef::new(&object.name_any()).within(&object.namespace().unwrap_or_default());
@@ -77,7 +76,7 @@ pub fn pause_after(object: Arc<ParsedCluster>, error: &Error, context: Arc<Conte
     Action::requeue(pause)
 }
 
-/// Runs a reconcile with the time limit, and converts a panic into an error.
+/// Runs a reconcile with the timeout, and converts a panic into an error.
 async fn with_limits(reconcile: impl Future<Output = Result<Action, Error>>) -> Result<Action, Error> {
     // All clusters are reconciled in one task, and a panic over one object must not end it. They share only tables
     // whose locks are held for single statements.
@@ -133,7 +132,7 @@ async fn report_invalid(invalid: &InvalidObject, context: &Context) -> Result<Ac
     let problem = Problem { reason: RECONCILE_FAILED, text: pods::truncate(&text) };
     let status = status::without_ledger(&cluster, &[problem], Timestamp::now());
     match write_status(&cluster, context, &status).await {
-        // Some API servers refuse every write of an object whose spec is invalid. Then the event alone says why.
+        // Some API servers reject every write of an object whose spec is invalid. Then the event alone says why.
         Err(Error::Api(kube::Error::Api(refused))) if refused.code == 422 => {
             events::publish_changes(&context.recorder, &cluster, &status.conditions).await;
         }

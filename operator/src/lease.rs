@@ -1,9 +1,9 @@
-//! Leader election with a Lease: only the process that holds it may write.
+//! Leader election with a Lease: only its holder may write.
 //!
-//! The algorithm is that of client-go. A Lease has run out if this process has seen no change of it for its duration,
-//! measured by its own clock: times of other machines are never compared. Every write has the resourceVersion that was
-//! read, so that one of two concurrent candidates fails. A holder that could not renew in time stops before another may
-//! start. The ledger's epoch covers the remaining case: a process that was frozen and does not know it yet.
+//! The algorithm is client-go's. A Lease has expired once this process has seen no change to it for its duration, by
+//! the local clock; timestamps from other hosts are never compared. Every write carries the resourceVersion that was
+//! read, so only one of two concurrent candidates wins. A holder that cannot renew in time stops before another may
+//! start. The ledger's epoch covers the remaining case: a process that was suspended and has not noticed yet.
 
 use std::time::Duration;
 
@@ -17,12 +17,12 @@ use tokio::time::Instant;
 
 /// How long an unchanged Lease is valid.
 const DURATION: Duration = Duration::from_secs(15);
-/// When a holder that could not renew stops. It is shorter than [`DURATION`], so that it has stopped before another may
-/// start.
+/// How long a holder that cannot renew continues. It is shorter than [`DURATION`], so the holder stops before another
+/// may start.
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
-/// The pause between two attempts.
+/// The delay between two attempts.
 const RETRY: Duration = Duration::from_secs(2);
-/// The time limit of one request, so that a request that hangs does not use up the deadline.
+/// The timeout of one request, so that a request that hangs does not use up the deadline.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// One process's view of the Lease.
@@ -46,7 +46,7 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// True if the Lease names this process now. Without an answer the result is false.
+    /// Whether the Lease currently names this process. False if the API server does not respond.
     pub async fn is_valid(&self) -> bool {
         let answer = tokio::time::timeout(REQUEST_TIMEOUT, self.api.get_opt(&self.name)).await;
         matches!(answer, Ok(Ok(Some(lease))) if holder(&lease) == self.identity)
@@ -114,7 +114,7 @@ impl Elector {
     }
 
     /// Renews the Lease until that fails for too long, or another process holds it. When this returns, the caller must
-    /// stop acting at once.
+    /// stop acting immediately.
     pub async fn hold(&mut self) {
         let mut renewed = Instant::now();
         loop {
@@ -139,7 +139,7 @@ impl Elector {
         }
     }
 
-    /// Releases the Lease, if this process holds it, so that the next holder need not wait until it runs out.
+    /// Releases the Lease, if this process holds it, so that the next holder need not wait until it expires.
     pub async fn release(&mut self) {
         self.last_change = None;
         match self.with_timeout(self.clear_holder()).await {
@@ -191,7 +191,7 @@ impl Elector {
         Ok(Attempt::Acquired)
     }
 
-    /// Stores the Lease and the present time, if it has changed.
+    /// Stores the Lease and the current time, if it has changed.
     fn note_change(&mut self, lease: Lease) {
         let before = self.last_change.as_ref().and_then(|(before, _)| before.resource_version());
         if self.last_change.is_none() || before != lease.resource_version() {
@@ -203,7 +203,7 @@ impl Elector {
         self.last_change.as_ref().is_none_or(|(lease, since)| since.elapsed() >= lease_duration(lease))
     }
 
-    /// The Lease with this process as its holder. `before` is the present Lease.
+    /// The Lease with this process as its holder. `before` is the current Lease.
     fn record(&self, before: Option<&Lease>, transitions: i32) -> Lease {
         let now = MicroTime(Timestamp::now());
         let own = before.filter(|lease| holder(lease) == self.identity).and_then(|lease| lease.spec.as_ref());

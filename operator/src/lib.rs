@@ -1,26 +1,27 @@
-//! The control plane on Kubernetes: creates a cluster's pods, updates its ring, and configures every node.
-//! `groupcache-control` decides on membership and configuration.
+//! The Kubernetes control plane: creates a cluster's pods, updates its ring, and configures every node.
 //!
-//! Start at [`reconcile`], which has the order of all steps. Each step is a folder:
+//! This crate is internal to the project and has no stable API (see `docs/reference/rust-api.md`).
 //!
-//! * [`observe`]: reads the present state from the API server and the watches.
-//! * [`decide`]: computes the wanted state.
-//! * [`apply`]: creates, changes and removes objects.
+//! Membership and configuration decisions are in `groupcache-control`. Start at [`reconcile`], which runs the steps in
+//! order. Each step is a module:
+//!
+//! * [`observe`]: reads the current state from the API server and the watches.
+//! * [`decide`]: computes the desired state.
+//! * [`apply`]: creates, updates and deletes objects.
 //! * [`push`]: sends the membership to the nodes.
-//! * [`report`]: writes status, events and metrics.
+//! * [`report`]: writes the status, events and metrics.
 //!
-//! Around them:
+//! Supporting modules:
 //!
-//! * [`ledger`] stores the membership and configuration in force. [`ownership`] tells the operator's objects from
-//!   others.
-//! * [`certificates`] issues those of the cluster port, and replaces their authority without a restart.
-//! * [`context`] has the data and clients of a reconcile, and the state between two of them. [`guarded`] keeps the
-//!   failures of one cluster away from the others.
-//! * [`lease`] elects the process that may write. [`operator`] connects all parts. [`wakes`] queues the clusters to
-//!   reconcile. [`check`] tests an installation. [`names`] and [`args`] have names and flags.
+//! * [`ledger`] stores the current membership and configuration. [`ownership`] decides which objects a cluster owns.
+//! * [`certificates`] issues the cluster port's certificates, and rotates their CA without a restart.
+//! * [`context`] holds the shared clients and the reconcile state. [`guarded`] isolates the failures of each cluster.
+//! * [`lease`] implements leader election, and [`operator`] wires everything together.
+//! * [`wakes`] queues reconciles for changes that nodes report. [`check`] tests an installation.
+//! * [`names`] defines object names and labels, and [`args`] the flags.
 //!
-//! The operator is never on the path of a Get: nodes that it does not reach go on with their last membership. It holds
-//! no cache, and it changes no field of a spec.
+//! The operator is not on the data path: nodes that it cannot reach continue with their last membership. It caches no
+//! values and never modifies a spec.
 
 #[cfg(test)]
 mod api_server;

@@ -1,4 +1,4 @@
-//! The operator's process: flags, logs, run, exit code.
+//! The operator's entry point.
 
 use std::process::ExitCode;
 

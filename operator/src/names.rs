@@ -1,4 +1,4 @@
-//! Names, labels and ports of a cluster's objects, and the way to them.
+//! Names, labels and ports of a cluster's objects, and API handles for them.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -30,9 +30,9 @@ pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 pub const MANAGED_BY: &str = "groupcache-operator";
 /// Annotation: any new value restarts the pods one by one.
 pub const RESTARTED_AT: &str = "groupcache.dev/restartedAt";
-/// Annotation: any new value replaces the authority of the cluster port's certificates.
+/// Annotation: any new value replaces the CA of the cluster port's certificates.
 pub const ROTATE_CA: &str = "groupcache.dev/rotateCertificateAuthority";
-/// Annotation of pods: the uid of the CacheCluster they were made for. A node never changes its cluster.
+/// Pod annotation: the uid of the CacheCluster that the pod was created for. A node never changes its cluster.
 pub const CLUSTER_UID: &str = "groupcache.dev/cluster-uid";
 /// Key of the serialized signed snapshot in the ledger; nodes mount it as a file of this name.
 pub const SNAPSHOT_KEY: &str = "snapshot";
@@ -41,14 +41,14 @@ pub const SNAPSHOT_KEY: &str = "snapshot";
 pub const CONTAINER: &str = "cache";
 /// Port for applications.
 pub const DATA_PORT: i32 = 8080;
-/// Port for clients of Redis, where there is one.
+/// The Redis-compatible port, if enabled.
 pub const REDIS_PORT: i32 = 6379;
 /// Port for peers and the operator.
 pub const CLUSTER_PORT: i32 = 8081;
 /// Port for probes and metrics.
 pub const ADMIN_PORT: i32 = 9090;
 
-/// A kind of objects in namespaces, as all children of a cluster are.
+/// A namespaced resource kind, as all children of a cluster are.
 pub trait Child:
     Resource<Scope = NamespaceResourceScope, DynamicType = ()>
     + Clone
@@ -88,7 +88,7 @@ pub fn members(cluster: &CacheCluster) -> String {
     format!("{}-members", cluster.name_any())
 }
 
-/// The Service with one address, for clients that cannot balance.
+/// The Service with a single address, for clients without load balancing.
 #[must_use]
 pub fn balanced(cluster: &CacheCluster) -> String {
     format!("{}-lb", cluster.name_any())
@@ -100,13 +100,13 @@ pub fn ledger(cluster: &CacheCluster) -> String {
     format!("{}-ledger", cluster.name_any())
 }
 
-/// The Secret with the authority of the cluster port's certificates. No pod mounts it.
+/// The Secret with the CA of the cluster port's certificates. No pod mounts it.
 #[must_use]
 pub fn authority(cluster: &CacheCluster) -> String {
     format!("{}-peer-ca", cluster.name_any())
 }
 
-/// The Secret with the nodes' certificate and the authorities that they trust.
+/// The Secret with the nodes' certificate and the CAs that they trust.
 #[must_use]
 pub fn certificates(cluster: &CacheCluster) -> String {
     format!("{}-peer-tls", cluster.name_any())

@@ -1,6 +1,6 @@
-//! Reads the present state of a cluster for a reconcile.
+//! Reads the current state of a cluster for a reconcile.
 //!
-//! The reads are live and not from a cache: a decision that removes members from the ring must not use an old state.
+//! These reads bypass the watch caches, because a decision to remove members must not be based on stale state.
 
 pub mod definition;
 pub mod endpoints;
@@ -29,7 +29,7 @@ use crate::observe::pods::PodFacts;
 use crate::ownership::is_pod_name;
 use crate::{names, ownership};
 
-/// The present state of one cluster.
+/// The current state of one cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterState {
     /// The stored ledger.
@@ -40,14 +40,14 @@ pub struct ClusterState {
     pub pods: Vec<PodFacts>,
     /// The uids of all pods that may still run: those with the cluster's labels, and those of its endpoints.
     pub alive: HashSet<String>,
-    /// The names of pods that a deleted cluster of this name has left. New ones with these names cannot be created yet.
+    /// The names of pods left over from a deleted cluster of the same name. They block the creation of new pods.
     pub leftover: Vec<String>,
 }
 
 /// Reads the state. `statefulset_uid` distinguishes the cluster's pods from others with the same labels.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn observe(
     client: &Client,
     cluster: &CacheCluster,
@@ -78,19 +78,19 @@ pub async fn observe(
     Ok(ClusterState { ledger, endpoints, pods, alive, leftover })
 }
 
-/// The present object from the API server; `None` if it was deleted.
+/// The current object from the API server; `None` if it was deleted.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn latest(client: &Client, watched: &CacheCluster) -> kube::Result<Option<CacheCluster>> {
     let api = names::api::<CacheCluster>(client, watched);
     Ok(api.list(&by_name(&watched.metadata)).await?.items.pop())
 }
 
-/// The present object with an empty spec, for objects whose spec this release cannot read. `None` if it was deleted.
+/// The current object with an empty spec, for objects whose spec this release cannot read. `None` if it was deleted.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn without_spec(client: &Client, watched: &ObjectMeta) -> kube::Result<Option<CacheCluster>> {
     let namespace = watched.namespace.as_deref().unwrap_or_default();
     let kind = ApiResource::erase::<CacheCluster>(&());
@@ -106,9 +106,9 @@ fn by_name(object: &ObjectMeta) -> ListParams {
     ListParams::default().fields(&format!("metadata.name={}", object.name.as_deref().unwrap_or_default()))
 }
 
-/// The nodes that may still act by a membership of this cluster. In doubt a node is included.
+/// The nodes that may still be acting on a membership of this cluster. When in doubt, a node is included.
 ///
-/// Pods of a deleted cluster with the same name are left out, because they refuse all memberships of this one.
+/// Pods of a deleted cluster with the same name are excluded, because they reject all memberships of this one.
 fn alive(pods: &[Pod], endpoints: &[Endpoint], cluster_uid: &str) -> HashSet<String> {
     let running = pods.iter().filter(|pod| !has_ended(pod)).filter_map(|pod| pod.metadata.uid.clone());
     let with_address = endpoints.iter().map(|endpoint| endpoint.pod_uid.clone());
@@ -119,7 +119,7 @@ fn alive(pods: &[Pod], endpoints: &[Endpoint], cluster_uid: &str) -> HashSet<Str
     alive
 }
 
-/// True for a pod that has ended for good. It has no address and no keys, and the StatefulSet creates another.
+/// Whether the pod is in a terminal phase. It has no address and no keys, and the StatefulSet will replace it.
 fn has_ended(pod: &Pod) -> bool {
     let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
     matches!(phase, Some("Succeeded" | "Failed"))

@@ -1,4 +1,4 @@
-//! The life of the operator: waits for the CRD, takes the Lease, watches, reconciles, and stops in the reverse order.
+//! The operator's lifecycle: wait for the CRD, acquire the Lease, watch and reconcile, then shut down in reverse order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,8 +45,8 @@ use crate::wakes::WakeQueue;
 
 /// Changes within this time cause one reconcile.
 pub const DEBOUNCE: Duration = Duration::from_millis(200);
-/// The duration of the watches of CacheClusters and of objects that change the ring. A dead connection hides changes
-/// for this long at most.
+/// The timeout of the watches on CacheClusters and on objects that affect the ring. It bounds how long a dead
+/// connection can hide changes.
 const WATCH_SECONDS: u32 = 60;
 /// The time for running reconciles to finish when the operator stops.
 const GRACE: Duration = Duration::from_secs(10);
@@ -84,8 +84,8 @@ pub async fn run(args: Args, log: LogFilter) -> anyhow::Result<()> {
     result
 }
 
-/// A client without retries: an eviction that a disruption budget forbids is answered with 429, and the client's own
-/// retries would block the cluster for minutes. The reconcile retries everything, with its own pauses.
+/// Builds a client without retries. An eviction that a disruption budget forbids returns 429, and client retries would
+/// block the cluster for minutes. The reconciler has its own backoff.
 async fn client() -> anyhow::Result<Client> {
     let mut config = kube::Config::infer().await?;
     config.default_retry = false;
@@ -111,7 +111,7 @@ async fn run_elected(
     tokio::select! {
         () = elector.acquire() => {}
         () = shutdown.draining() => {
-            // It may have taken the Lease in this moment.
+            // It may have just acquired the Lease.
             elector.release().await;
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Decides whether an object with the name or the labels of a child belongs to this cluster. Others are not changed.
+//! Decides whether an object with a child's name or labels belongs to this cluster. The operator modifies no others.
 
 use groupcache_crds::CacheCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};

@@ -1,8 +1,8 @@
-//! Sends the ledger's content to every node: one task per pod, always with the newest version.
+//! Pushes the latest snapshot to every node, with one task per pod.
 //!
-//! The answers of the nodes are stored in the cluster's [`Reports`], and a changed answer wakes the reconciler. After a
-//! node has acknowledged, it gets another request, which it answers only after a change or half a minute. So a node at
-//! rest costs one message every half minute, and a restart is noticed at once because the connection ends.
+//! Responses are stored in the cluster's [`Reports`], and a changed response triggers a reconcile. Once a node has
+//! acknowledged the snapshot, the task long-polls it for up to 30 seconds. An idle node therefore costs about one
+//! message per poll, and a restart is noticed immediately because the connection closes.
 
 pub mod ask;
 mod connect;
@@ -70,19 +70,19 @@ struct Cluster {
 }
 
 impl Push {
-    /// Without any snapshot yet. A cluster whose nodes report changes is added to `wakes`.
+    /// Starts without any snapshots. A cluster whose nodes report changes is added to `wakes`.
     #[must_use]
     pub fn new(wakes: WakeQueue, metrics: Metrics) -> Self {
         Push { clusters: Mutex::default(), wakes, metrics }
     }
 
-    /// The answers of this cluster's nodes.
+    /// The responses of this cluster's nodes.
     #[must_use]
     pub fn reports(&self, key: &Key) -> Reports {
         self.clusters.lock().get(key).map(|cluster| cluster.reports.clone()).unwrap_or_default()
     }
 
-    /// From now on sends this content to these pods, and to no others.
+    /// Pushes this snapshot to exactly these pods from now on.
     pub fn publish(&self, key: &Key, snapshot: VersionedSnapshot, targets: Vec<Target>) {
         let mut clusters = self.clusters.lock();
         let cluster = clusters.entry(key.clone()).or_insert_with(|| Cluster {

@@ -40,20 +40,20 @@ use crate::report::status::Facts;
 use crate::report::{events, status};
 use crate::{apply, certificates};
 
-/// The interval of reconciles without a change, because watches do not guarantee every event.
+/// The resync interval, because watches can miss events.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(300);
-/// The interval for clusters that use Secrets of the user, which the operator does not watch.
+/// The interval for clusters that use Secrets from the user, which the operator does not watch.
 const SECRETS_INTERVAL: Duration = Duration::from_secs(30);
-/// The pause before the next reconcile if the status could not be written because its object has changed.
+/// The requeue delay after a conflict on the status.
 const CONFLICT_PAUSE: Duration = Duration::from_secs(1);
-/// The limits of the pause before a refused object is tried again, or a missing Secret is checked again. Between them,
-/// the pause is as long as the fault has lasted.
+/// The bounds of the delay before retrying a rejected object or a missing Secret. Within them, the delay equals how
+/// long the problem has lasted.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(60));
 
 /// Reconciles one cluster.
 ///
 /// # Errors
-/// See [`Error`]; the caller tries again.
+/// See [`Error`]; the caller retries.
 pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Action, Error> {
     if let Some(result) = nothing_to_do(cluster, context) {
         return result;
@@ -153,7 +153,7 @@ async fn without_ledger(
     Ok(Action::requeue(RETRY_PAUSES.0))
 }
 
-/// Why there are fewer pods than wanted.
+/// Why there are fewer pods than desired.
 async fn missing_pods(
     cluster: &CacheCluster,
     context: &Context,
@@ -185,7 +185,7 @@ fn next_reconcile(
     // API server accepts an object.
     let retry = waited.map(|waited| {
         let pause = waited.clamp(RETRY_PAUSES.0, RETRY_PAUSES.1);
-        // Random pauses, so that clusters that wait for the same thing do not ask at the same time.
+        // Add jitter, so that clusters waiting for the same thing do not poll at the same time.
         pause.mul_f64(rand::random_range(0.8..=1.0))
     });
     let conflict = (written == Some(StatusWrite::Conflict)).then_some(CONFLICT_PAUSE);
@@ -193,7 +193,7 @@ fn next_reconcile(
     Action::requeue(soonest.unwrap_or(longest).min(longest))
 }
 
-/// The state since the last reconcile. It always has certificates, because pods cannot start without them.
+/// Loads the reconcile state, and ensures that certificates exist, because pods cannot start without them.
 async fn load_memory(cluster: &CacheCluster, context: &Context, key: &Key) -> Result<Memory, Error> {
     let mut memory = context.recall(key, cluster);
     if memory.credentials.is_none() {
@@ -207,7 +207,7 @@ async fn load_memory(cluster: &CacheCluster, context: &Context, key: &Key) -> Re
 /// Writes a changed status, and the events for the changes.
 ///
 /// # Errors
-/// If the API server refuses it or does not answer.
+/// If the API server rejects it or does not respond.
 pub async fn write_status(
     cluster: &CacheCluster,
     context: &Context,
@@ -269,7 +269,7 @@ async fn update_ring(
         reports,
         alive: &observed.alive,
         replicas,
-        // No pod ends during a pause, and without replicas no node can take over.
+        // No pod terminates while paused, and with zero replicas there is no node to hand off to.
         staying: if cluster.spec.is_paused() || replicas == 0 { usize::MAX } else { replicas },
         // The operator changes the ring without a majority of its members, so it need not hurry.
         third_owner_early: false,
@@ -302,7 +302,7 @@ async fn update_ring(
     Ok(RingState { ledger, roster, settlement })
 }
 
-/// Adds the authority's signature, if there is an authority.
+/// Adds the CA's signature, if there is a CA.
 fn sign(next: Ledger, credentials: Option<&OperatorCredentials>) -> Result<Ledger, LedgerError> {
     let Some(credentials) = credentials else { return Ok(next) };
     seal::sign(next, credentials.signer()).map_err(|fault| LedgerError::SigningFailed(fault.to_string()))
@@ -335,8 +335,8 @@ fn warn_if_blocked(cluster: &CacheCluster, ledger: &Ledger, roster: &Roster) {
     }
 }
 
-/// Handles a ledger with a higher epoch than that of this process. If this process no longer holds the Lease, a
-/// successor wrote the ledger, and this process stops. Otherwise it was a user, and the operator goes on.
+/// Handles a ledger whose epoch is higher than this process's. If this process has lost the Lease, a successor wrote
+/// it, and this process stops. Otherwise a user did, and the operator continues.
 async fn stop_if_deposed(
     cluster: &CacheCluster,
     context: &Context,
@@ -356,7 +356,7 @@ fn versioned_snapshot(ledger: &Ledger) -> VersionedSnapshot {
     VersionedSnapshot { version: ledger.version(), signed: ledger.to_wire() }
 }
 
-/// The nodes that get the ledger: all with an address, also leaving ones, which hand over to the members in it.
+/// The nodes that get the ledger: all with an address, also leaving ones, which hand off to the members in it.
 ///
 /// If the cluster port needs certificates and there are none yet, nothing is sent.
 fn targets(

@@ -1,4 +1,4 @@
-//! Reports to users: the status with its conditions, events, metrics.
+//! Reports to users through the status, events and metrics.
 
 pub mod conditions;
 pub mod events;

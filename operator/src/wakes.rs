@@ -1,7 +1,7 @@
 //! The queue of clusters to reconcile because a node has reported a change.
 //!
-//! The controller reconciles a cluster after it has not changed for a moment. Nodes that report changes continuously
-//! would delay that for ever. So this queue returns a cluster again only after a gap that is longer than that moment.
+//! The controller debounces triggers, so nodes that report changes continuously would starve the reconcile. This queue
+//! therefore yields each cluster at most once per interval, which is longer than the debounce time.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::names::Key;
 
-/// The least time before a cluster is returned again. It is longer than the controller's [`crate::operator::DEBOUNCE`].
+/// The minimum interval between two triggers for a cluster. It is longer than [`crate::operator::DEBOUNCE`].
 pub const MIN_GAP: Duration = Duration::from_millis(300);
 
 /// The waiting clusters. Cheap to clone; clones share the queue.
@@ -69,7 +69,7 @@ impl WakeQueue {
 }
 
 impl State {
-    /// A waiting cluster whose gap is over; or the time when the first gap ends, if any cluster waits.
+    /// Takes a cluster that is due. Otherwise returns when the next one will be, if any is queued.
     fn take(&mut self, now: Instant) -> Result<Key, Option<Instant>> {
         self.blocked_until.retain(|_, until| *until > now);
         let ready = self.waiting.iter().find(|key| !self.blocked_until.contains_key(*key)).cloned();

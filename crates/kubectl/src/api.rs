@@ -1,4 +1,4 @@
-//! The connection to the API server, its errors in plain words, and the rights of the caller.
+//! API server access: the client, readable error messages and permission checks.
 
 use anyhow::{Context, anyhow};
 use k8s_openapi::api::authorization::v1::{
@@ -10,7 +10,7 @@ use kube::{Api, Client, Config};
 
 use crate::args::KubernetesArgs;
 
-/// A client as kubectl would have it. Its default namespace is the one to look in.
+/// Builds a client the way kubectl does. Its default namespace is the one to search.
 pub(crate) async fn connect(args: &KubernetesArgs) -> anyhow::Result<Client> {
     let options = KubeConfigOptions { context: args.context.clone(), ..KubeConfigOptions::default() };
     let config = async {
@@ -20,14 +20,14 @@ pub(crate) async fn connect(args: &KubernetesArgs) -> anyhow::Result<Client> {
             None => Config::infer().await?,
         })
     };
-    // The errors of kube repeat their causes in their own messages.
+    // kube errors already include their causes in their messages.
     let mut config =
         config.await.map_err(|error| anyhow!("the kubeconfig cannot be used: {}", error.root_cause()))?;
     config.default_namespace = args.namespace.clone().unwrap_or(config.default_namespace);
     Client::try_from(config).map_err(plain).context("the kubeconfig cannot be used")
 }
 
-/// The API server's own message, or the cause why there is none.
+/// Reduces an error to the API server's message, or to the root cause if there was no response.
 pub(crate) fn plain(error: kube::Error) -> anyhow::Error {
     match error {
         kube::Error::Api(status) => anyhow!("{}", status.message.trim()),

@@ -8,8 +8,8 @@ use groupcache_client::cli::args::{Command, SharedArgs};
 use groupcache_client::cli::inspect::args::InspectCommand;
 use groupcache_settings::access::Verb;
 
-/// Looks inside a CacheCluster, and reads and changes its keys. It connects through port-forwards of its own, with the
-/// token and the certificate from the cluster's Secrets.
+/// Inspects a CacheCluster, and reads and writes its keys. Connects by port forwarding, using the token and certificate
+/// from the cluster's Secrets.
 #[derive(Debug, Parser)]
 #[command(
     name = "kubectl-groupcache",
@@ -28,7 +28,7 @@ pub(crate) struct Args {
     pub(crate) shared: SharedArgs,
     #[command(subcommand)]
     pub(crate) command: Command,
-    /// True if `--address` names the nodes, so that Kubernetes is not asked.
+    /// True if `--address` lists the nodes, which bypasses Kubernetes.
     #[arg(skip)]
     pub(crate) has_address: bool,
     /// True for `check --pre`.
@@ -42,16 +42,16 @@ pub(crate) struct Args {
 /// The arguments that choose a CacheCluster.
 #[derive(Debug, clap::Args)]
 pub(crate) struct KubernetesArgs {
-    /// Name of the CacheCluster. The default is the only one in the namespace.
+    /// Name of the CacheCluster. Defaults to the only one in the namespace.
     #[arg(long, short, value_name = "NAME", global = true, value_parser = object_name)]
     pub(crate) cache: Option<String>,
-    /// Its namespace. The default is that of the context.
+    /// Namespace of the CacheCluster. Defaults to the context's namespace.
     #[arg(long, short, global = true, value_parser = object_name)]
     pub(crate) namespace: Option<String>,
-    /// Context of the kubeconfig. The default is the current one.
+    /// The kubeconfig context to use. Defaults to the current context.
     #[arg(long, global = true)]
     pub(crate) context: Option<String>,
-    /// The kubeconfig. The default is that of kubectl.
+    /// Path of the kubeconfig file. Defaults to the one that kubectl uses.
     #[arg(long, value_name = "FILE", global = true)]
     pub(crate) kubeconfig: Option<PathBuf>,
 }
@@ -69,7 +69,7 @@ impl Args {
             .mut_arg("address", |arg| arg.help(address).hide_default_value(true))
             .get_matches();
         let mut args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-        // A name on the command line counts more than an address in the environment.
+        // A name on the command line takes precedence over an address in the environment.
         args.has_address = match matches.value_source("address") {
             Some(ValueSource::EnvVariable) => {
                 args.kubernetes.cache.is_none() && args.kubernetes.namespace.is_none()
@@ -107,7 +107,7 @@ impl Args {
     }
 }
 
-/// A name becomes part of a path of the API.
+/// Validates an object name, because it becomes part of an API path.
 fn object_name(text: &str) -> Result<String, &'static str> {
     let is_valid =
         !text.is_empty() && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));

@@ -1,4 +1,4 @@
-//! The checks of Kubernetes: before the operator is installed, afterwards, and of one CacheCluster.
+//! Kubernetes checks: before installation, after installation, and for one CacheCluster.
 
 use groupcache_client::cli::check_list::Check;
 use groupcache_client::cli::check_list::Verdict::{Failed, Warning};
@@ -95,7 +95,7 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
     ])
 }
 
-/// `waiting`: the pods that do not run, each with its state.
+/// Checks one cluster. `waiting` lists the pods that are not running, with their states.
 pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check; 3] {
     let status = cluster.status.clone().unwrap_or_default();
     let is_behind = status.observed_generation < cluster.metadata.generation;

@@ -8,7 +8,7 @@ use kube::{Api, Client, ResourceExt};
 
 use crate::api::{is_missing, plain};
 
-/// The cluster with this name, or the only one of the namespace; `None` if it has none.
+/// Finds the cluster with this name, or the only one in the namespace. `None` if the namespace has none.
 pub(crate) async fn find(client: &Client, name: Option<&str>) -> anyhow::Result<Option<CacheCluster>> {
     let api: Api<CacheCluster> = Api::default_namespaced(client.clone());
     let namespace = client.default_namespace();
@@ -32,13 +32,13 @@ pub(crate) async fn find(client: &Client, name: Option<&str>) -> anyhow::Result<
     Ok(clusters.pop())
 }
 
-/// The names of the pods whose node runs; and each other pod with its state.
+/// Returns the names of the running pods, and the other pods with their states.
 pub(crate) async fn pods(
     client: &Client,
     cluster: &CacheCluster,
 ) -> anyhow::Result<(Vec<String>, Vec<String>)> {
     let (mut running, mut waiting) = (Vec::new(), Vec::new());
-    // Without a selector, the operator has not made any pods.
+    // Without a selector, the operator has not created any pods yet.
     let Some(selector) = cluster.status.as_ref().and_then(|status| status.selector.as_ref()) else {
         return Ok((running, waiting));
     };

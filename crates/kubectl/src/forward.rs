@@ -1,4 +1,4 @@
-//! Port-forwards: a port on loopback for each pod, whose connections the API server carries to the data port.
+//! Port forwarding: one loopback port per pod, tunneled through the API server to the data port.
 
 use std::collections::BTreeMap;
 use std::io::{Write, stderr};
@@ -47,13 +47,13 @@ impl Forwards {
 
     pub(crate) fn report_failures(&self) {
         if let Some(failure) = self.failure.get() {
-            // Without a reader there is only the exit code.
+            // If stderr is closed, the exit code still reports the failure.
             let _ = writeln!(stderr(), "kubectl groupcache: {failure}");
         }
     }
 }
 
-/// Gives each connection a port-forward of its own, so that a pod is reached again after it was replaced.
+/// Opens a new port-forward for each connection, so that a replaced pod is reachable again.
 async fn serve(listener: TcpListener, pods: Api<Pod>, pod: String, failure: Arc<OnceLock<String>>) {
     while let Ok((mut local, _)) = listener.accept().await {
         let (pods, pod, failure) = (pods.clone(), pod.clone(), Arc::clone(&failure));

@@ -1,7 +1,9 @@
-//! `kubectl groupcache`: finds a CacheCluster, connects to its nodes, and runs a command of `groupcachectl` there.
+//! `kubectl groupcache`: finds a CacheCluster, connects to its nodes, and runs a `groupcachectl` command against them.
+//!
+//! This crate is internal to the project and has no stable API (see `docs/reference/rust-api.md`).
 //!
 //! * `args`: the command line. `api`: the connection to the API server.
-//! * `cluster`: finds the CacheCluster and its pods. `secrets`: its token and certificate. `forward`: port-forwards.
+//! * `cluster`: finds the CacheCluster and its pods. `secrets`: its token and certificate. `forward`: port forwarding.
 //! * `checks`: what `status` and `check` report about Kubernetes.
 
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -25,7 +27,7 @@ use tokio::time::timeout;
 use crate::args::Args;
 use crate::forward::Forwards;
 
-/// The default time limit for all requests to the API server before a command starts.
+/// The default timeout for all API requests that precede a command.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[tokio::main]
@@ -45,7 +47,7 @@ async fn connect_and_run(args: &mut Args) -> anyhow::Result<Outcome> {
     let connected =
         connected.with_context(|| format!("the API server did not answer within {time_limit:?}")).flatten();
     match connected {
-        // These commands report a fault as one of their findings.
+        // These commands report a connection failure as a failed check.
         Err(error) if args.shows_checks() => {
             let remedy =
                 "check --context, --namespace and --cache; with --address the API server is not needed";
@@ -66,7 +68,7 @@ async fn connect_and_run(args: &mut Args) -> anyhow::Result<Outcome> {
     result
 }
 
-/// Opens a port-forward to each node, and adds to the arguments what is found on the way.
+/// Opens a port-forward to each node, and adds the discovered addresses and credentials to the arguments.
 async fn connect(args: &mut Args, forwards: &mut Forwards) -> anyhow::Result<()> {
     let client = api::connect(&args.kubernetes).await?;
     if args.is_before_installation {

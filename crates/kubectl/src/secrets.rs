@@ -1,4 +1,4 @@
-//! Takes a token and the nodes' certificate from the Secrets of a cluster, unless the command line has them.
+//! Reads a token and the nodes' certificate from the cluster's Secrets, unless they are given on the command line.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::args::Args;
 pub(crate) async fn add(client: &Client, cluster: &CacheCluster, args: &mut Args) -> anyhow::Result<()> {
     if let Some(access) = cluster.spec.access.as_ref().filter(|_| args.shared.token_file.is_none()) {
         let (name, verbs) = (&access.secret_name, args.verbs());
-        // The rules have the name of a group, and the command may have an alias.
+        // Access rules use group names, but the command may use an alias.
         let aliased = |alias| cluster.spec.groups.iter().find(|group| group.aliases.contains(alias));
         let group = args.group.as_ref().map(|name| aliased(name).map_or(name, |group| &group.name));
         let token = async {
@@ -38,7 +38,7 @@ pub(crate) async fn add(client: &Client, cluster: &CacheCluster, args: &mut Args
         args.shared.server_name.get_or_insert_with(service);
         return Ok(());
     }
-    // Many such Secrets do not have the authority, and the names in the certificate are unknown.
+    // Pin the certificate: such Secrets often lack the CA, and the certificate's names are unknown.
     let pinned = async {
         let files = read(client, &tls.secret_name).await?;
         anyhow::Ok(Tls::pinned(&files.get("tls.crt").context("it has no tls.crt")?.0)?)
@@ -54,8 +54,8 @@ async fn read(client: &Client, name: &str) -> anyhow::Result<BTreeMap<String, By
     Ok(secret.data.unwrap_or_default())
 }
 
-/// The token that allows most of what a command needs, and least besides. If none allows all, the node's refusal says
-/// what is missing.
+/// Picks the least privileged token that covers the most of what the command needs. If none covers everything, the
+/// node's error says what is missing.
 fn choose<'a>(
     rules: impl Iterator<Item = &'a Rule>,
     verbs: &[Verb],

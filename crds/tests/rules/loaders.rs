@@ -106,7 +106,7 @@ fn a_query_needs_its_database_and_the_parameter_for_keys() {
     ]);
 }
 
-/// Catches: a header that the definition accepts and the operator refuses later.
+/// Catches: a header that the definition accepts and the operator rejects later.
 #[test]
 fn credentials_do_not_replace_what_nodes_send_themselves() {
     let with = |more: Value| {

@@ -1,4 +1,4 @@
-//! Evaluates the definition's rules as an API server does: valid objects are accepted, others refused with a message.
+//! Evaluates the definition's rules as an API server does: valid objects are accepted, others rejected with a message.
 
 mod loaders;
 mod validation;

@@ -49,7 +49,7 @@ pub(crate) fn assert_accepted(table: &[&[(&str, Value)]]) {
     }
 }
 
-/// Checks that an object is refused after each of these sets of changes, with this message.
+/// Checks that an object is rejected after each of these sets of changes, with this message.
 pub(crate) fn assert_refused(table: &[(&[(&str, Value)], &str)]) {
     for (changes, expected) in table {
         let found = errors(changes);

@@ -1,4 +1,4 @@
-//! Detects changes of the children since they were applied, so that an unchanged cluster causes no write.
+//! Detects drift in the children since they were last applied, so that an unchanged cluster causes no writes.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -44,10 +44,10 @@ impl AppliedPlan {
         AppliedPlan { plan: hash(plan), children }
     }
 
-    /// The StatefulSet from the watch, if all children are still as applied and the plan has not changed.
+    /// Returns the cached StatefulSet if neither the children nor the plan have changed.
     ///
-    /// A change that the watches have not shown yet counts as a difference, and the children are applied once more,
-    /// which is harmless. The PodMonitor is not among them: its kind may not exist, and a watch of it would fail.
+    /// A write that the watches have not delivered yet counts as drift, and causes a harmless extra apply. The
+    /// PodMonitor is not covered, because its kind may not exist and so cannot be watched.
     #[must_use]
     pub fn unchanged(&self, plan: &plan::Children, present: &Children) -> Option<StatefulSet> {
         let statefulset = plan.statefulset.as_ref().ok()?;

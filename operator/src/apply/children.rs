@@ -1,5 +1,5 @@
-//! Applies the children of a cluster: checks and copies the user's Secrets, chooses the defaults, removes orphans, and
-//! applies changed objects.
+//! Reconciles the children of a cluster: validates and copies the user's Secrets, chooses the defaults, removes
+//! orphans, and applies changed objects.
 
 use groupcache_control::scale_down::ScaleDown;
 use groupcache_crds::CacheCluster;
@@ -19,7 +19,7 @@ use crate::observe::pods::Problem;
 
 /// The state of the children after an update.
 pub struct ChildrenState {
-    /// The present StatefulSet.
+    /// The current StatefulSet.
     pub statefulset: StatefulSet,
     /// Why other children could not be applied.
     pub problems: Vec<Problem>,
@@ -27,11 +27,11 @@ pub struct ChildrenState {
     pub pending: Vec<String>,
 }
 
-/// Copies Secrets for the nodes, and applies changed children, except during a pause. If a step fails, the error goes
-/// to `errors`, and the present StatefulSet stays.
+/// Copies Secrets for the nodes and, unless the cluster is paused, applies changed children. If a step fails, the error
+/// is recorded in `errors` and the current StatefulSet is kept.
 ///
 /// # Errors
-/// If the StatefulSet cannot be read: without it nothing is known of the pods.
+/// If the StatefulSet cannot be read, because nothing is known about the pods without it.
 pub async fn update(
     cluster: &CacheCluster,
     context: &Context,
@@ -44,15 +44,15 @@ pub async fn update(
     Ok(state)
 }
 
-/// Copies and checks the user's Secrets. `None`: the children stay as they are.
+/// Copies and validates the user's Secrets. `None` means that the children must be left unchanged.
 async fn check_secrets(
     cluster: &CacheCluster,
     context: &Context,
     memory: &mut Memory,
     errors: &mut FirstError,
 ) -> Option<SecretCheck> {
-    // Before the pods, which mount the copies and do not start without them. Also during a pause, as certificates are:
-    // else loads would fail after a password has changed.
+    // This comes first, because pods cannot start without the copies. Like certificate renewal, it also runs while
+    // paused; otherwise loads would fail after a password rotation.
     memory.secret_faults = errors.keep_error(node_secrets::update(&context.client, cluster).await)?;
     if cluster.spec.is_paused() {
         return None;
@@ -72,7 +72,7 @@ async fn apply_changes(
     let Some(SecretCheck { mounts, pending }) = checked else {
         let statefulset = apply::present_statefulset(client, cluster).await?.unwrap_or_default();
         if is_paused {
-            // During a pause a leaving node returns to the ring, and hands over again afterwards.
+            // While paused, a leaving node returns to the ring, and hands off again afterwards.
             memory.scale_down = ScaleDown::default();
         }
         let pending = if is_paused { Vec::new() } else { memory.pending.clone() };
@@ -109,8 +109,8 @@ async fn apply_changes(
     Ok(ChildrenState { statefulset, problems, pending })
 }
 
-/// The present StatefulSet. If the watch has not shown it yet, the API server is asked: otherwise pods would end before
-/// they have handed over.
+/// The current StatefulSet. Falls back to the API server if the watch has not delivered it yet; otherwise pods could
+/// terminate before their handoff.
 async fn present_statefulset(cluster: &CacheCluster, context: &Context) -> kube::Result<Option<StatefulSet>> {
     let key = ObjectRef::new(&names::base(cluster)).within(&cluster.namespace().unwrap_or_default());
     if let Some(set) = context.children.statefulsets.get(&key) {

@@ -1,4 +1,5 @@
-//! Gives a cluster the operator's defaults when it is its turn. Until then it keeps its present image and its pods.
+//! Rolls out the operator's defaults to a cluster, canary first. Until then, the cluster is pinned to its current image
+//! and pods.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,10 +19,9 @@ use crate::report::conditions::DEGRADED;
 
 /// Annotation of StatefulSets: the id of the defaults in the pod template.
 const DEFAULTS: &str = "groupcache.dev/defaults";
-/// Annotation of a StatefulSet that is the first with its defaults: the time since when, until it serves with them.
+/// StatefulSet annotation: when the cluster became the canary for its defaults. Removed once it serves with them.
 const FIRST_SINCE: &str = "groupcache.dev/first-since";
-/// The time in which the watches list the objects of all namespaces. Before that, a cluster that is the first already
-/// may be unknown.
+/// How long the watches need to list all namespaces. Until then, an existing canary may be unknown.
 const LISTED_AFTER: Duration = Duration::from_secs(10);
 
 /// The defaults of one cluster.
@@ -31,7 +31,7 @@ pub struct Choice {
     pub defaults: Defaults,
     /// The annotations of its StatefulSet.
     pub annotations: BTreeMap<String, String>,
-    /// The present ones, if it keeps them.
+    /// The current defaults, if the cluster is pinned to them.
     pub kept: Option<Kept>,
 }
 
@@ -41,7 +41,7 @@ pub fn choose(cluster: &CacheCluster, context: &Context, present: Option<&Statef
     let defaults = &context.defaults;
     let id = defaults.id();
     let Some(present) = present.filter(|_| cluster.spec.image.is_none()) else {
-        // It has no pods that could fail, or an image of its own.
+        // It has no pods that could fail, or it specifies its own image.
         return follow(cluster, defaults, &id);
     };
     if annotation(present, DEFAULTS) == Some(id.as_str()) {
@@ -97,7 +97,7 @@ fn take(
 }
 
 fn follow(cluster: &CacheCluster, defaults: &Defaults, id: &str) -> Choice {
-    // A cluster with an image of its own shows nothing about the default image.
+    // A cluster with its own image proves nothing about the default image.
     let uses_them = cluster.spec.image.is_none();
     let annotations = uses_them.then(|| (DEFAULTS.to_owned(), id.to_owned())).into_iter().collect();
     Choice { defaults: defaults.clone(), annotations, kept: None }
@@ -149,7 +149,7 @@ fn is_ready(present: &StatefulSet) -> bool {
     replicas(present) > 0 && ready == Some(replicas(present))
 }
 
-/// Whether all pods have the present template.
+/// Whether all pods have the current template.
 fn is_updated(present: &StatefulSet) -> bool {
     present.status.as_ref().is_some_and(|status| {
         status.observed_generation == present.metadata.generation
@@ -209,7 +209,7 @@ mod tests {
         assert_eq!((candidate.defaults, candidate.first_since), (Some(new.id()), Some(now)));
     }
 
-    /// Catches: a new release of the operator that replaces the pods of all clusters at once.
+    /// Catches: an operator upgrade that replaces the pods of all clusters at the same time.
     #[test]
     fn pods_wait_too_if_the_release_changes_their_template() {
         let cluster = cluster(json!({}));

@@ -12,10 +12,10 @@ use crate::names;
 use crate::observe::pods::{self, PodFacts};
 use crate::report::events;
 
-/// Evicts the next pod of a rollout, if there is one. Returns the reason if it cannot be evicted now.
+/// Evicts the next pod of a rollout, if there is one. Returns the reason if the eviction is blocked.
 ///
 /// # Errors
-/// If the API server does not answer, or does not confirm that this process leads.
+/// If the API server does not respond, or does not confirm that this process is the leader.
 pub async fn next(
     cluster: &CacheCluster,
     context: &Context,
@@ -25,15 +25,15 @@ pub async fn next(
     if let Some(until) = rollout.waits.filter(|_| pod.ready) {
         return Ok(Some(until.to_owned()));
     }
-    // A process that was stopped for a while must not evict a pod during the rollout of its successor. This is an
-    // error, so that the cluster is reconciled again soon: no event tells when the Lease can be read.
+    // A process that was suspended must not evict a pod during its successor's rollout. Return an error so that the
+    // cluster is requeued: no event signals that the Lease is readable again.
     if !context.claim.is_valid().await {
         let why = "no pod is evicted, because the Lease cannot be read or another operator holds it";
         return Err(kube::Error::Service(why.into()));
     }
     let pods = names::api::<Pod>(&context.client, cluster);
     let mut params = EvictParams::default();
-    // The uid makes sure that no other pod of that name is evicted.
+    // The uid precondition protects a newer pod of the same name.
     params.delete_options.get_or_insert_default().preconditions =
         Some(Preconditions { uid: Some(pod.uid.clone()), resource_version: None });
     match pods.evict(&pod.name, &params).await {

@@ -1,16 +1,16 @@
-//! Delays errors until the ring is updated, because a webhook that refuses a Service must not block changes of the
-//! ring.
+//! Defers errors until the ring has been updated, so that a webhook that rejects a Service cannot block membership
+//! changes.
 
 use std::time::Duration;
 
 use crate::context::Error;
 
-/// The first delayed error of a reconcile.
+/// The first deferred error of a reconcile.
 #[derive(Debug, Default)]
 pub struct FirstError(Option<Error>);
 
 impl FirstError {
-    /// Returns the result, or keeps the error and returns `None`.
+    /// Returns the value, or records the error and returns `None`.
     pub fn keep_error<T, E: Into<Error>>(&mut self, result: Result<T, E>) -> Option<T> {
         result.map_err(|error| self.0 = self.0.take().or(Some(error.into()))).ok()
     }
@@ -21,8 +21,7 @@ impl FirstError {
         self.0.as_ref()
     }
 
-    /// Returns the error, marked as reported in the status. `within`: the time in which the ring needs the next
-    /// reconcile.
+    /// Returns the error, marked as reported in the status. `within` is how soon the ring needs the next reconcile.
     ///
     /// # Errors
     /// If a step has failed.

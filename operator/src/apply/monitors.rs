@@ -16,7 +16,7 @@ pub enum MonitorState {
     Unknown,
     /// The cluster has none.
     Absent,
-    /// It was as planned. These are the fingerprints of the plan and of the object.
+    /// It matched the plan. Holds the fingerprints of the plan and of the object.
     Applied(u64, u64),
 }
 
@@ -24,7 +24,7 @@ pub enum MonitorState {
 /// one request in the life of the process.
 ///
 /// # Errors
-/// If the API server does not answer, or another writer was faster.
+/// If the API server does not respond, or on a write conflict.
 pub async fn update(
     client: &Client,
     cluster: &CacheCluster,

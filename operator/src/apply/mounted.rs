@@ -1,6 +1,6 @@
-//! Checks the Secrets of the data port before a pod template names them, so that no pod waits for a missing Secret.
+//! Validates the data port's Secrets before the pod template references them, so that no pod hangs on a missing Secret.
 //!
-//! If a Secret is missing or invalid, the template keeps the previous one, and running pods are not replaced. The check
+//! If a Secret is missing or invalid, the template keeps the previous one and running pods are not replaced. The check
 //! is repeated every few seconds.
 
 use groupcache_crds::CacheCluster;
@@ -20,14 +20,14 @@ use crate::{apply, names};
 pub struct SecretCheck {
     /// The Secrets that the pods mount now.
     pub mounts: Mounts,
-    /// The faults of the other Secrets, as text.
+    /// Error messages for the other Secrets.
     pub pending: Vec<String>,
 }
 
 /// Checks the Secrets that the spec names.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn check(client: &Client, cluster: &CacheCluster) -> kube::Result<SecretCheck> {
     let wanted = Mounts::in_spec(cluster);
     if wanted == Mounts::default() {
@@ -44,12 +44,12 @@ pub async fn check(client: &Client, cluster: &CacheCluster) -> kube::Result<Secr
     Ok(choose_mounts(wanted, faults, present.as_ref()))
 }
 
-/// The faults of the user's Secrets, as text.
+/// Error messages for the user's Secrets.
 #[derive(Debug, Default)]
 struct SecretFaults {
     certificate: Option<String>,
     tokens: Option<String>,
-    /// Some tokens in the Secret are missing or invalid. Nodes refuse these and accept the others.
+    /// Some tokens in the Secret are missing or invalid. Nodes reject these and accept the others.
     invalid_tokens: Option<String>,
 }
 
@@ -79,8 +79,8 @@ impl SecretFaults {
     }
 }
 
-/// The wanted Secrets, or the present ones in place of those with a fault. The pods of a new cluster wait for the
-/// wanted Secrets, because they would accept every client without them.
+/// Chooses the desired Secrets, falling back to the current ones for any that are invalid. The pods of a new cluster
+/// wait for the desired Secrets, because without them they would accept any client.
 fn choose_mounts(wanted: Mounts, faults: SecretFaults, present: Option<&StatefulSet>) -> SecretCheck {
     let mut mounts = wanted;
     if let Some(present) = present.map(Mounts::in_statefulset) {
@@ -104,7 +104,7 @@ fn certificate_fault(secret: Option<&Secret>) -> Option<String> {
     }
 }
 
-/// The names of the tokens that nodes would refuse, each with the reason. The nodes report them only in their logs.
+/// The names of the tokens that nodes would reject, each with the reason. The nodes report them only in their logs.
 fn invalid_tokens(access: &Access, secret: &Secret) -> Option<String> {
     let fault = |name: &str| token::of(file(secret, name)).err().map(|why| format!("{name} ({why})"));
     let faults: Vec<String> = access.tokens.iter().filter_map(|token| fault(&token.name)).collect();

@@ -1,7 +1,7 @@
 //! Copies the values that databases and loaders need from the user's Secrets into one Secret, which every pod mounts.
 //!
-//! So neither a new database nor another password replaces a pod. The alternative, a mount for each Secret of the user,
-//! changes the pod template with each of them.
+//! Adding a database or rotating a password therefore restarts no pod. Mounting each of the user's Secrets would change
+//! the pod template every time one is added.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +17,10 @@ use crate::certificates::secrets::put;
 use crate::report::conditions::CONFIGURATION_APPLIED;
 use crate::{names, ownership};
 
-/// Updates the Secret of a cluster. Returns the faults of the user's Secrets, as text.
+/// Updates the cluster's Secret, and returns error messages for the user's Secrets.
 ///
 /// # Errors
-/// If the API server does not answer, or another writer was faster.
+/// If the API server does not respond, or on a write conflict.
 pub async fn update(client: &Client, cluster: &CacheCluster) -> kube::Result<Vec<String>> {
     let (api, name) = (names::api::<Secret>(client, cluster), names::node_secrets(cluster));
     let present = api.get_opt(&name).await?;
@@ -40,8 +40,8 @@ pub async fn update(client: &Client, cluster: &CacheCluster) -> kube::Result<Vec
     Ok(faults)
 }
 
-/// Adds present values that are still needed: those of Secrets that are now missing or invalid, and, until all nodes
-/// have the spec's configuration, those that only the former one needs.
+/// Retains current values that are still needed: those whose Secret is now missing or invalid and, until all nodes have
+/// the spec's configuration, those that only the previous configuration uses.
 fn with_kept(mut values: Values, present: Values, settings: &Settings, is_applied: bool) -> Values {
     let needed: BTreeSet<String> = settings.secrets().iter().flat_map(SecretUse::files).collect();
     // The needed ones come first, in case not all of them fit.
@@ -118,8 +118,8 @@ mod tests {
         of.iter().flat_map(both).collect()
     }
 
-    /// Catches: a password that is lost with its Secret, or before the nodes have stopped using it; a value that no
-    /// field names; a write without a change.
+    /// Catches: a password that is lost with its Secret, or while nodes still use it; an unreferenced value; a no-op
+    /// write.
     #[tokio::test]
     async fn nodes_get_the_named_values_and_keep_them_as_long_as_they_need_them() {
         let server = ApiServer::default();

@@ -13,7 +13,7 @@ use crate::{names, ownership};
 /// Deletes this cluster's disruption budgets and network policies that are not planned, also those of older operators.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn remove(
     client: &Client,
     cluster: &CacheCluster,
@@ -43,7 +43,7 @@ async fn delete_except<K: Child>(
 /// reconcile decides. A missing object counts as deleted.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn delete<K: Child>(client: &Client, object: &K) -> kube::Result<()> {
     let api = names::api::<K>(client, object);
     let preconditions = Preconditions { uid: object.uid(), resource_version: object.resource_version() };

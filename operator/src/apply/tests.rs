@@ -1,4 +1,4 @@
-//! Children and the status of a cluster at a small API server.
+//! Tests applying children and the status against a fake API server.
 
 use serde_json::json;
 

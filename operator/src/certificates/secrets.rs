@@ -20,20 +20,20 @@ const NEXT_KEY: &str = "next.key";
 const OLD_CHAIN: &str = "old.crt";
 /// The value of the annotation when a rotation was last requested.
 const ROTATED: &str = "rotated";
-/// The sources of the present and of the next authority.
+/// The sources of the current and of the next CA.
 const ORIGIN: &str = "origin";
 const NEXT_ORIGIN: &str = "next.origin";
 const FROM_USER: &str = "user";
 const FROM_OPERATOR: &str = "operator";
-/// The fingerprint of the authority that issued the nodes' certificate.
+/// The fingerprint of the CA that issued the nodes' certificate.
 const ISSUER: &str = "issuer";
 
 /// The content of the Secrets.
 #[derive(Clone, Debug, Default)]
 pub struct StoredSecrets {
-    /// `None`: there is no authority yet, or it cannot be read.
+    /// `None`: there is no CA yet, or it cannot be read.
     pub rotation: Option<Rotation>,
-    /// The authorities that the nodes trust although the Secret with the authority is lost.
+    /// The CAs that the nodes trust although the Secret with the CA is lost.
     pub orphan: Option<String>,
     /// Why the Secrets must not be written: one of the names belongs to something else.
     pub foreign: Option<String>,
@@ -44,7 +44,7 @@ pub struct StoredSecrets {
 /// Reads both Secrets.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn read(client: &Client, cluster: &CacheCluster) -> kube::Result<StoredSecrets> {
     let api = names::api::<Secret>(client, cluster);
     let (ca, tls) = (names::authority(cluster), names::certificates(cluster));
@@ -64,10 +64,10 @@ pub async fn read(client: &Client, cluster: &CacheCluster) -> kube::Result<Store
     Ok(StoredSecrets { rotation, orphan, foreign: None, authority, nodes })
 }
 
-/// The user's authority.
+/// The user's CA.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn user_authority(
     client: &Client,
     cluster: &CacheCluster,
@@ -81,10 +81,10 @@ pub async fn user_authority(
     Ok(authority.map_err(|fault| Fault::NotAnAuthority { name: name.to_owned(), why: fault.to_string() }))
 }
 
-/// Writes changed Secrets. The authority comes first, because certificates are useless without it.
+/// Writes changed Secrets. The CA comes first, because certificates are useless without it.
 ///
 /// # Errors
-/// A conflict if another writer was faster.
+/// On a write conflict.
 pub async fn write(
     client: &Client,
     cluster: &CacheCluster,
@@ -96,10 +96,10 @@ pub async fn write(
     put(&api, stored.nodes.as_ref(), nodes_secret(cluster, rotation)).await
 }
 
-/// Writes a Secret if it has changed, with the additions of others.
+/// Writes a Secret if it has changed, preserving what others have added.
 ///
 /// # Errors
-/// A conflict if another writer was faster.
+/// On a write conflict.
 pub async fn put(api: &Api<Secret>, present: Option<&Secret>, wanted: Secret) -> kube::Result<()> {
     let params = PostParams { field_manager: Some(names::FIELD_MANAGER.to_owned()), ..PostParams::default() };
     let (name, namespace) = (wanted.name_any(), wanted.namespace());
@@ -114,7 +114,7 @@ pub async fn put(api: &Api<Secret>, present: Option<&Secret>, wanted: Secret) ->
     Ok(())
 }
 
-/// The object that replaces the present one, with the additions of others; `None` if nothing has changed.
+/// Builds the replacement object, preserving what others have added. `None` if nothing has changed.
 fn merge(present: &Secret, wanted: Secret) -> Option<Secret> {
     let metadata = ownership::merged(&present.metadata, wanted.metadata);
     let is_same = present.data == wanted.data
@@ -166,8 +166,7 @@ fn origin_text(origin: Origin) -> &'static str {
     }
 }
 
-/// The source of an authority. Earlier releases did not store it: their authorities count as the operator's, and are
-/// kept.
+/// The source of a CA. Earlier releases did not store it: their CAs count as the operator's, and are kept.
 fn origin(secret: &Secret, key: &str) -> Origin {
     let is_from_user = text(secret, key).is_some_and(|origin| origin == FROM_USER);
     if is_from_user { Origin::User } else { Origin::Operator }
@@ -184,12 +183,12 @@ fn rotation(authority: &Secret, nodes: Option<&Secret>) -> Result<Rotation, Stri
         let key = text(authority, key).ok_or(format!("{key} is missing"))?;
         Authority::from_pem(&chain, &key).map_err(|fault| fault.to_string())
     };
-    // If the next authority is invalid, another one is generated: no node uses its certificates yet.
+    // If the next CA is invalid, another one is generated: no node uses its certificates yet.
     let next = text(authority, NEXT_CHAIN).is_some().then(|| parse(NEXT_CHAIN, NEXT_KEY)).transpose();
     let mut rotated = text(authority, ROTATED).unwrap_or_default();
     let next = next.unwrap_or_else(|why| {
         tracing::warn!(secret = %authority.name_any(), %why, "the next authority is invalid and is not used");
-        // A request of the user for a new authority counts again.
+        // The user's rotation request becomes pending again.
         rotated.clear();
         None
     });
@@ -265,7 +264,7 @@ mod tests {
         }
     }
 
-    /// Catches: one invalid entry that makes the whole Secret unreadable; a request that is taken for done.
+    /// Catches: one invalid entry that makes the entire Secret unreadable; a request wrongly considered done.
     #[test]
     fn an_invalid_next_authority_is_dropped_and_requested_again() {
         let running = running_rotation();

@@ -1,28 +1,28 @@
-//! Decides which cluster gets a change of the operator's defaults first, such as a new image of the nodes. The others
-//! follow when that one serves: an image that does not run costs one node of one cluster. Pure.
+//! Selects the canary cluster for a change of the operator's defaults, such as a new node image.
 //!
-//! The state is in annotations of the StatefulSets, so that the next operator goes on where this one stops.
+//! The other clusters follow once the canary serves, so a broken image costs one node of one cluster. This module is
+//! pure: its state is in StatefulSet annotations, so a new leader resumes where the previous one stopped.
 
 use jiff::{SignedDuration, Timestamp};
 
 use crate::observe::pods::{CONTAINER_FAILED, CRASHING, IMAGE_PULL_FAILED, NOT_READY, OUT_OF_MEMORY};
 
-/// Faults of pods that the defaults may cause. The first cluster keeps the others waiting as long as it has one of
+/// Degraded reasons that the defaults may cause. The canary blocks the other clusters for as long as it has one of
 /// them.
 const CAUSED_BY_DEFAULTS: [&str; 5] =
     [IMAGE_PULL_FAILED, CRASHING, CONTAINER_FAILED, NOT_READY, OUT_OF_MEMORY];
-/// How long the first cluster keeps the others waiting without such a fault: it may be large, or its disruption budgets
-/// may forbid every eviction. Then another cluster begins, too.
+/// How long a canary without such a failure blocks the others. It may be large, or its disruption budgets may forbid
+/// all evictions. After this, another canary starts too.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
 
-/// What a cluster does with the operator's defaults.
+/// What a cluster does with the operator's new defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// It uses them.
+    /// It applies them.
     Follow,
-    /// It uses them before the others.
+    /// It applies them as the canary.
     First,
-    /// It keeps its present ones until this has happened.
+    /// It stays pinned to its current defaults until the described event.
     Wait(String),
 }
 
@@ -33,13 +33,13 @@ pub struct Candidate {
     pub name: String,
     /// The id of the defaults in its pod template.
     pub defaults: Option<String>,
-    /// The time since when it is the first with these defaults. `None` if it is not, or if it serves with them.
+    /// When it became the canary for these defaults. `None` if it is not a canary, or already serves with them.
     pub first_since: Option<Timestamp>,
     /// The number of its pods.
     pub replicas: i32,
     /// Whether all of them are ready.
     pub ready: bool,
-    /// Whether all of them have the present template.
+    /// Whether all of them have the current template.
     pub updated: bool,
     /// The reason of its condition Degraded, if that is True.
     pub fault: Option<String>,
@@ -52,7 +52,7 @@ impl Candidate {
     }
 }
 
-/// What the cluster `name`, which does not have these defaults yet, does with them.
+/// Decides what the cluster `name`, which does not have these defaults yet, does with them.
 #[must_use]
 pub fn turn(name: &str, defaults: &str, clusters: &[Candidate], now: Timestamp) -> Turn {
     let (with, without): (Vec<&Candidate>, Vec<&Candidate>) =
@@ -64,8 +64,8 @@ pub fn turn(name: &str, defaults: &str, clusters: &[Candidate], now: Timestamp) 
     if let Some(first) = with.into_iter().find(|cluster| cluster.blocks(now)) {
         return wait(first);
     }
-    // A cluster that was the first with defaults that do not run has nothing to lose. Otherwise it is a cluster without
-    // faults, because a fault that it had before would keep the others waiting. One with a single node would lose all.
+    // Prefer a cluster that was the canary for broken defaults: it has nothing to lose. Otherwise pick a healthy one,
+    // because an existing failure would block the others. Avoid single-node clusters, which would lose everything.
     let able = without.into_iter().filter(|cluster| cluster.ready || cluster.first_since.is_some());
     let order = |cluster: &&Candidate| {
         (cluster.first_since.is_none(), cluster.replicas == 1, cluster.replicas, cluster.name.clone())
@@ -73,7 +73,7 @@ pub fn turn(name: &str, defaults: &str, clusters: &[Candidate], now: Timestamp) 
     match able.min_by_key(order) {
         Some(first) if first.name != name => wait(first),
         Some(_) => Turn::First,
-        // All clusters have faults already, which new defaults may correct.
+        // All clusters are already failing, and the new defaults may fix them.
         None => Turn::Follow,
     }
 }
@@ -100,7 +100,7 @@ mod tests {
         }
     }
 
-    /// A cluster that got the new defaults first, so many minutes ago.
+    /// A cluster that became the canary this many minutes ago.
     fn first(name: &str, minutes: i64, fault: Option<&str>) -> Candidate {
         Candidate {
             defaults: Some(NEW.into()),
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(turns(&[cluster("b"), broken]), ["b: z serves with them", "z: First"]);
     }
 
-    /// Catches: clusters that wait for ever for one with a fault of its own.
+    /// Catches: clusters that wait forever for one with an unrelated failure.
     #[test]
     fn a_cluster_with_a_fault_of_its_own_does_not_block_the_others() {
         let broken = Candidate { ready: false, fault: Some(CRASHING.into()), ..cluster("a") };

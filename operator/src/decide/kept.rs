@@ -1,18 +1,18 @@
-//! The present defaults that a cluster keeps while new ones are tried in another cluster.
+//! Pinned defaults: those that a cluster stays on while a canary tests new ones.
 
-/// Present defaults that a cluster keeps for now.
+/// The defaults that a cluster is pinned to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kept {
     /// The image.
     pub image: String,
-    /// What the new ones wait for, as text.
+    /// A message that says what the new defaults are waiting for.
     pub until: String,
-    /// Whether pods must not be replaced either, because the release of the operator has changed their template.
+    /// Whether pods must not be replaced either, because the new operator release has changed their template.
     pub keeps_pods: bool,
 }
 
 impl Kept {
-    /// What pods that are ready wait for, if they must not be replaced.
+    /// Why ready pods must not be replaced yet, if that is the case.
     #[must_use]
     pub fn pods_wait(&self) -> Option<&str> {
         self.keeps_pods.then_some(self.until.as_str())

@@ -1,4 +1,4 @@
-//! The objects of a cluster, computed from its spec and the user's Secrets, with one file per kind.
+//! Computes a cluster's desired objects from its spec and the user's Secrets, with one module per kind.
 
 pub mod disruption;
 pub mod monitor;
@@ -35,7 +35,7 @@ pub struct Defaults {
 }
 
 impl Defaults {
-    /// Identifies these defaults: a hash of the pod template that this release makes of them, and the image.
+    /// Identifies these defaults: a hash of the pod template that this release generates from them, plus the image.
     #[must_use]
     pub fn id(&self) -> String {
         let without_image = Defaults { node_image: String::new(), ..self.clone() };
@@ -53,7 +53,7 @@ impl Defaults {
 pub struct Children {
     /// One for applications, one for the operator, and one with a single address.
     pub services: Vec<Service>,
-    /// The StatefulSet, or the reason why the present one is kept.
+    /// The StatefulSet, or the reason why the current one is kept.
     pub statefulset: Result<StatefulSet, String>,
     /// The disruption budget.
     pub budget: Option<PodDisruptionBudget>,
@@ -75,7 +75,7 @@ pub fn user(cluster: &CacheCluster, defaults: &Defaults) -> PodUser {
     cluster.spec.pod_user.unwrap_or(defaults.pod_user)
 }
 
-/// The children of this cluster. Its pods mount these Secrets of the user.
+/// The children of this cluster. Its pods mount these Secrets from the user.
 #[must_use]
 pub fn children(cluster: &CacheCluster, defaults: &Defaults, mounts: &Mounts) -> Children {
     Children {

@@ -1,4 +1,4 @@
-//! Chooses the next pod to replace after a change of the pod template: one at a time, from a ring at rest. Pure.
+//! Chooses the next pod of a rolling update: one at a time, and only while the ring is stable. Pure.
 
 use std::collections::{HashMap, HashSet};
 
@@ -18,13 +18,13 @@ pub struct Rollout<'a> {
     pub pods: &'a [PodFacts],
     /// The revision of the newest template; `None` if the StatefulSet controller has not processed it yet.
     pub update_revision: Option<&'a str>,
-    /// The wanted number of pods.
+    /// The desired number of pods.
     pub replicas: usize,
-    /// Whether all nodes agree on the ring, and none joins, leaves or takes over entries.
+    /// Whether all nodes agree on the ring, and none is joining, leaving or in a handoff.
     pub at_rest: bool,
-    /// The uids of nodes that refuse the present membership.
+    /// The uids of nodes that reject the current membership.
     pub refusing: HashSet<&'a str>,
-    /// What pods that are ready wait for: another cluster is the first with new defaults of the operator.
+    /// Why ready pods must not be replaced yet: a canary is testing new operator defaults.
     pub waits: Option<&'a str>,
 }
 
@@ -68,7 +68,7 @@ impl<'a> Rollout<'a> {
     /// The pod to evict now, if any.
     ///
     /// A pod that cannot start is replaced first, without waiting for the ring: it has no entries, and must not block
-    /// the rollout. A pod that refuses the membership, such as one of a deleted cluster, does not wait for the ring
+    /// the rollout. A pod that rejects the membership, such as one of a deleted cluster, does not wait for the ring
     /// either. Otherwise the pod with the highest ordinal is replaced, as StatefulSets do.
     #[must_use]
     pub fn next(&self) -> Option<&PodFacts> {
@@ -89,7 +89,7 @@ impl<'a> Rollout<'a> {
         if !everyone_ready {
             return None;
         }
-        // The ring never comes to rest while a pod refuses the membership.
+        // The ring never stabilizes while a pod rejects the membership.
         let refuses = |pod: &&PodFacts| pod.stray || self.refusing.contains(pod.uid.as_str());
         if let Some(refusing) = self.outdated().filter(refuses).max_by_key(ordinal) {
             return Some(refusing);
@@ -123,7 +123,7 @@ mod tests {
         }
     }
 
-    /// A rollout in a ring that is not at rest.
+    /// A rollout in a ring that is not stable.
     fn rollout(pods: &[PodFacts]) -> Rollout<'_> {
         let refusing = HashSet::new();
         Rollout {
@@ -220,7 +220,7 @@ mod tests {
         check(&[stray("c-0"), pod("c-1").updated()], Some("c-0"));
     }
 
-    /// Catches: a wait for a ring that cannot come to rest while these pods exist.
+    /// Catches: waiting for a ring that cannot stabilize while these pods exist.
     #[test]
     fn pods_that_refuse_the_membership_are_replaced_one_at_a_time_without_a_ring_at_rest() {
         let check = |pods: &[PodFacts], refusing: &[&'static str], expected: Option<&str>| {

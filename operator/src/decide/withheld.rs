@@ -1,12 +1,11 @@
-//! Decides whether a new configuration is sent to the nodes, or withheld because of a pause, too little memory or
-//! missing Secrets. Pure.
+//! Decides whether to push a new configuration, or defer it because of a pause, insufficient memory or missing Secrets.
+//! Pure.
 //!
-//! A node refuses a snapshot whose budgets exceed its share of memory, and with it every change of the ring. The memory
-//! of a node is set in its pod template. So larger budgets wait until every pod has the new template, and smaller
-//! budgets are sent before the pods are replaced.
+//! A node rejects a snapshot whose budgets exceed its cache memory, and with it every membership change. That memory is
+//! set in the pod template, so larger budgets are deferred until every pod has the new template, while smaller budgets
+//! are pushed before the pods are replaced.
 //!
-//! A Secret reaches the pods after a minute or two. Until all nodes have the values that a configuration needs, its
-//! loads would fail.
+//! A Secret takes a minute or two to reach the pods. Loads would fail if the configuration arrived before it.
 
 use std::collections::HashMap;
 
@@ -27,7 +26,7 @@ pub struct SpecConfiguration {
     withheld: Option<Withheld>,
 }
 
-/// Why a configuration is withheld.
+/// Why a configuration is deferred.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Withheld {
     /// The cluster is paused.
@@ -56,20 +55,20 @@ impl SpecConfiguration {
 
     /// The configuration for the ledger, if it must change.
     ///
-    /// The first configuration is never withheld, because nodes without groups refuse every Get.
+    /// The first configuration is never deferred, because nodes without groups reject every Get.
     #[must_use]
     pub fn for_ledger(&self, ledger: Option<&Ledger>) -> Option<&Configuration> {
         self.configuration.as_ref().ok().filter(|_| ledger.is_none() || self.withheld.is_none())
     }
 
-    /// Why this configuration is withheld, if another one is in force.
+    /// Why this configuration is deferred, if another one is in effect.
     #[must_use]
     pub fn withheld(&self, ledger: &Ledger) -> Option<&Withheld> {
         let differs = self.configuration.as_ref().is_ok_and(|wanted| !ledger.is_configured_as(wanted));
         self.withheld.as_ref().filter(|_| differs)
     }
 
-    /// The faults of the configuration.
+    /// The configuration's validation errors.
     #[must_use]
     pub fn faults(&self) -> &[String] {
         self.configuration.as_ref().err().map(Vec::as_slice).unwrap_or_default()
@@ -90,7 +89,7 @@ fn without_secrets(
     let needed: Vec<String> = settings.secrets().iter().flat_map(SecretUse::files).collect();
     let lacks = |pod: &&PodFacts| match reports.get(&pod.uid).filter(|report| report.applied.is_some()) {
         Some(report) => !needed.iter().all(|file| report.secrets.contains(file)),
-        // A pod that does not run yet mounts the present values when it starts.
+        // A pod that does not run yet mounts the current values when it starts.
         None => pod.ready,
     };
     let pods = pods.iter().filter(|pod| !needed.is_empty() && !pod.terminating).filter(lacks);

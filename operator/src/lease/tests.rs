@@ -1,4 +1,4 @@
-//! Candidates for one Lease at a small API server. The clock is paused.
+//! Tests leader election against a fake API server, with a paused clock.
 
 use serde_json::{Value, json};
 
@@ -67,7 +67,7 @@ async fn a_released_lease_is_free_at_once() {
     assert_eq!(started.elapsed(), Duration::ZERO);
 }
 
-/// Catches: a release over the Lease as it was before the last renewal, which the API server refuses.
+/// Catches: a release over the Lease as it was before the last renewal, which the API server rejects.
 #[tokio::test(start_paused = true)]
 async fn a_lease_is_released_although_its_last_renewal_was_interrupted() {
     let server = ApiServer::default();
@@ -87,7 +87,7 @@ async fn times_of_another_machine_are_not_used() {
     let server = ApiServer::default();
     let mut first = candidate(&server, "first");
     first.acquire().await;
-    // The holder's clock is an hour behind: by the times in the Lease it would have run out long ago.
+    // The holder's clock is an hour behind: by the times in the Lease it would have expired long ago.
     let mut lease = server.get(LEASE).expect("a lease");
     lease["spec"]["renewTime"] = json!("2020-01-01T00:00:00.000000Z");
     server.put(LEASE, lease);
@@ -127,7 +127,7 @@ async fn a_candidate_that_cannot_read_the_lease_for_long_is_not_ready() {
     let mut second =
         candidate(&server, "second").with_condition(readiness.condition("lease", "not read yet"));
     assert!(!readiness.is_ready());
-    // The second candidate gets the Lease after that of the first has run out. The condition is met before.
+    // The second candidate gets the Lease after that of the first has expired. The condition is met before.
     let waiting = tokio::spawn(async move {
         second.acquire().await;
         second

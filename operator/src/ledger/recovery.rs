@@ -1,4 +1,4 @@
-//! Recovers memberships that the ledger has lost from the nodes.
+//! Recovers memberships from the nodes when the ledger has lost them.
 
 use groupcache_control::ledger::{Ledger, ObservedVersions, recovery};
 use groupcache_tls::credentials::Credentials;
@@ -7,7 +7,7 @@ use crate::ledger::seal;
 use crate::push::Target;
 use crate::push::ask;
 
-/// The newest membership in force at the nodes, if it is newer than the ledger and these credentials trust its
+/// The newest membership in effect at the nodes, if it is newer than the ledger and these credentials trust its
 /// signature.
 ///
 /// Each operator process asks the nodes once, and again whenever a newer version than that of the ledger is known. It

@@ -1,4 +1,4 @@
-//! Signs memberships with the authority of the cluster's certificates, and checks the signatures.
+//! Signs memberships with the CA of the cluster's certificates, and checks the signatures.
 
 use groupcache_control::ledger::{Ledger, Seal};
 use groupcache_proto::cluster::SignedSnapshot;
@@ -15,8 +15,7 @@ pub fn sign(ledger: Ledger, authority: &Authority) -> Result<Ledger, authority::
     Ok(Ledger { seal: Some(Seal { signer: authority.fingerprint(), signature }), ..ledger })
 }
 
-/// Checks that a snapshot was signed by an authority that these credentials trust. Without credentials no signature is
-/// needed.
+/// Checks that a snapshot was signed by a CA that these credentials trust. Without credentials no signature is needed.
 ///
 /// The signature covers the bytes as stored: another release may encode the same content differently.
 ///

@@ -1,4 +1,4 @@
-//! Reads the ledger's ConfigMap, and writes it only over the state that was read.
+//! Reads the ledger's ConfigMap, and writes it with compare-and-swap.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub struct StoredLedger {
 /// Reads the ledger.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn read(client: &Client, cluster: &CacheCluster) -> kube::Result<StoredLedger> {
     let Some(map) = names::api::<ConfigMap>(client, cluster).get_opt(&names::ledger(cluster)).await? else {
         return Ok(StoredLedger::default());
@@ -136,7 +136,7 @@ fn parse(map: &ConfigMap) -> Result<(Ledger, SignedSnapshot), String> {
         let text = text(key).ok_or(format!("{key} is missing"))?;
         parse_version(text).ok_or(format!("{key} is {text:?}, not epoch.sequence"))
     };
-    // Ledgers of early operators, which did not wait for grants, do not have this entry.
+    // Ledgers from early releases, which did not wait for leases to expire, lack this entry.
     let longest = text(LONGEST_BOUND_KEY).map(|text| {
         let bound = text.parse().map(Duration::from_millis);
         bound.map_err(|_| format!("{LONGEST_BOUND_KEY} is {text:?}, not a number"))

@@ -10,15 +10,15 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
 use kube::{Api, Client, CustomResourceExt};
 use thiserror::Error;
 
-/// The pause between two checks.
+/// The delay between two checks.
 const PAUSE: Duration = Duration::from_secs(2);
-/// The number of missing fields that a message names.
+/// The maximum number of missing fields to list in a message.
 const MAX_NAMED: usize = 5;
 
 /// Why the CRD cannot be used.
 #[derive(Debug, Error)]
 pub enum Fault {
-    /// The API server does not answer.
+    /// The API server does not respond.
     #[error("cannot read the CustomResourceDefinition {name}: {0}", name = CacheCluster::crd_name())]
     Unread(#[from] kube::Error),
     /// The CRD does not exist.
@@ -98,7 +98,7 @@ fn has_field(mut schema: &JSONSchemaProps, path: &str) -> bool {
     true
 }
 
-/// A sentence with the missing fields; `None` if there are none.
+/// A message that lists the missing fields; `None` if there are none.
 #[must_use]
 pub fn missing_fields_text(missing: &[String]) -> Option<String> {
     let more = missing.len().saturating_sub(MAX_NAMED);

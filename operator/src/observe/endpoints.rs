@@ -1,4 +1,4 @@
-//! The endpoints of a cluster's members Service: several slices merged into one list. Pure.
+//! Merges the EndpointSlices of a cluster's members Service into one list. Pure.
 
 use std::collections::BTreeMap;
 

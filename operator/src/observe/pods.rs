@@ -11,13 +11,13 @@ use crate::names;
 /// How long an out-of-memory kill is reported after the container runs again.
 const MEMORY_KILL_REPORTED: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 /// After this time without readiness a pod counts as broken, even if Kubernetes gives no cause: a volume may fail to
-/// mount, or a container of the user may fail.
+/// mount, or a container from the user may fail.
 const PATIENCE: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 /// The label with the revision of the template from which a pod was created.
 const REVISION_LABEL: &str = "controller-revision-hash";
-/// The scheduler's words for machines without the label of a spread constraint.
+/// The scheduler's message for Kubernetes nodes that lack the label of a spread constraint.
 const LABEL_MISSING: &str = "missing required label";
-/// The most characters that are used of a text from a pod's status, from the API server or from a node.
+/// Maximum length of text taken from a pod's status, the API server or a node, in characters.
 const MAX_TEXT: usize = 300;
 
 /// The state of a pod, as far as decisions need it.
@@ -35,10 +35,10 @@ pub struct PodFacts {
     pub stuck: bool,
     /// Whether it is terminating.
     pub terminating: bool,
-    /// Whether it belongs to a deleted CacheCluster of the same name. Such a pod refuses the memberships of this one.
+    /// Whether it belongs to a deleted CacheCluster of the same name. Such a pod rejects the memberships of this one.
     pub stray: bool,
-    /// The most bytes for the groups' budgets in this pod. `None` if its flags do not have the limit, or if the pod
-    /// should have ended already, because its machine may be lost.
+    /// The memory available for the groups' budgets in this pod, in bytes. `None` if its flags do not give the limit,
+    /// or if the pod is overdue to terminate, because its host may be lost.
     pub room: Option<u64>,
     /// Why it does not run.
     pub problem: Option<Problem>,
@@ -59,7 +59,7 @@ pub const IMAGE_PULL_FAILED: &str = "ImagePullFailed";
 pub const OUT_OF_MEMORY: &str = "OutOfMemory";
 /// The process exits repeatedly.
 pub const CRASHING: &str = "Crashing";
-/// No machine has room for the pod.
+/// The pod cannot be scheduled.
 pub const UNSCHEDULABLE: &str = "Unschedulable";
 /// The container cannot be created.
 pub const CONTAINER_FAILED: &str = "ContainerFailed";
@@ -67,7 +67,7 @@ pub const CONTAINER_FAILED: &str = "ContainerFailed";
 pub const NOT_READY: &str = "NotReady";
 /// An object with a name that the cluster needs belongs to something else.
 pub const NAME_TAKEN: &str = "NameTaken";
-/// The API server refuses one of the cluster's objects.
+/// The API server rejects one of the cluster's objects.
 pub const OBJECT_REFUSED: &str = "ObjectRefused";
 
 /// The state of a pod, for the cluster with this uid.
@@ -86,7 +86,7 @@ pub fn facts(pod: &Pod, cluster_uid: &str, now: Timestamp) -> PodFacts {
     }
 }
 
-/// True if the pod belongs to a deleted CacheCluster of the same name. It acts only by the memberships of that one.
+/// Whether the pod belongs to a deleted CacheCluster of the same name, and so follows only that cluster's memberships.
 #[must_use]
 pub fn is_stray(pod: &Pod, cluster_uid: &str) -> bool {
     pod.annotations().get(names::CLUSTER_UID).is_some_and(|uid| uid != cluster_uid)
@@ -98,7 +98,7 @@ fn is_stuck(pod: &Pod, now: Timestamp) -> bool {
     let since = match ready {
         Some(ready) if ready.status == "True" => None,
         Some(ready) => ready.last_transition_time.as_ref(),
-        // No machine runs the pod yet.
+        // The pod has not been scheduled yet.
         None => pod.metadata.creation_timestamp.as_ref(),
     };
     since.is_some_and(|since| now.duration_since(since.0) >= PATIENCE)
@@ -138,8 +138,7 @@ fn problem(pod: &Pod, now: Timestamp) -> Option<Problem> {
     containers.flatten().find_map(|status| container_problem(status, now))
 }
 
-/// The beginning of a message: the labels that machines need because of the pod's spread constraints. The scheduler
-/// does not name them.
+/// A message prefix with the node labels that the pod's spread constraints require, which the scheduler does not name.
 fn required_labels(pod: &Pod) -> String {
     let constraints = pod.spec.iter().flat_map(|spec| spec.topology_spread_constraints.iter().flatten());
     let required = constraints.filter(|one| one.when_unsatisfiable == "DoNotSchedule");
@@ -186,7 +185,7 @@ fn container_problem(status: &ContainerStatus, now: Timestamp) -> Option<Problem
     Some(Problem { reason, text: truncate(&text) })
 }
 
-/// The first characters of a text from another program.
+/// Truncates text that comes from another component.
 #[must_use]
 pub fn truncate(text: &str) -> String {
     text.chars().take(MAX_TEXT).collect()
@@ -257,7 +256,7 @@ mod tests {
         assert!(text.starts_with(label), "{text}");
     }
 
-    /// Catches: a rollback that waits for ever for a pod without a known fault.
+    /// Catches: a rollback that waits forever for a pod without a known cause.
     #[test]
     fn a_pod_that_is_not_ready_for_a_minute_is_stuck() {
         let stuck = |status: &str, since: &str| {

@@ -1,5 +1,5 @@
-//! Finds out why pods cannot be created, such as a quota, a policy or a missing priority class. Only events have the
-//! cause.
+//! Finds out why pods cannot be created, for example a quota, a policy or a missing priority class. Only events record
+//! the cause.
 
 use std::time::Duration;
 
@@ -20,14 +20,14 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const CREATE_FAILED: &str = "FailedCreate";
 /// The reason of the event for a created pod.
 const CREATED: &str = "SuccessfulCreate";
-/// The most events that are read.
+/// The maximum number of events to read.
 const MAX_EVENTS: u32 = 200;
 
 /// The cause of missing pods, if the StatefulSet has reported a failure since it last created one. `since` is the time
 /// of the first reconcile with missing pods.
 ///
 /// # Errors
-/// If the API server does not answer.
+/// If the API server does not respond.
 pub async fn find_cause(
     client: &Client,
     cluster: &CacheCluster,

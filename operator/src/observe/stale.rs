@@ -1,8 +1,7 @@
-//! Detects that a watch shows an old version of a CacheCluster.
+//! Detects when a watch delivers a stale version of a CacheCluster.
 //!
-//! After this process has written a status, it knows that there is a newer version. A watch with a dead connection goes
-//! on showing the old object, and a status that is computed from it could not be written, because it would overwrite a
-//! newer one.
+//! After writing a status, this process knows that a newer version exists. A watch with a dead connection keeps showing
+//! the old object, and a status computed from it would fail with a conflict.
 
 use std::collections::HashMap;
 
@@ -27,7 +26,7 @@ struct KnownVersion {
 }
 
 impl KnownVersions {
-    /// Notes the version from the watch; returns true if a newer one is known.
+    /// Records the version from the watch; returns true if a newer one is known.
     pub fn is_old(&self, cluster: &CacheCluster) -> bool {
         let mut by_key = self.by_key.lock();
         let last = by_key.entry(ObjectRef::from_obj(cluster)).or_default();
@@ -37,7 +36,7 @@ impl KnownVersions {
         last.has_changed
     }
 
-    /// Notes that the cluster has changed since the watch last showed it.
+    /// Records that the cluster has changed since the watch last showed it.
     pub fn mark_changed(&self, key: &Key) {
         if let Some(last) = self.by_key.lock().get_mut(key) {
             last.has_changed = true;

@@ -1,7 +1,6 @@
-//! Combines the watches of several namespaces into one.
+//! Merges the watches of several namespaces into one.
 //!
-//! Each watch has its own pauses after failures: a namespace that was deleted or cannot be read does not delay the
-//! others.
+//! Each watch has its own backoff, so a deleted or unreadable namespace does not delay the others.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Debug;
@@ -45,7 +44,7 @@ where
 
 /// Merges the events of several watches for one store.
 ///
-/// The first list makes the store ready, without a wait for the others, because one of them may never answer. A list
+/// The first list makes the store ready, without a wait for the others, because one of them may never respond. A list
 /// replaces the whole content of a store, so later lists are converted into changes of their namespace.
 fn merge<K>(
     watches: Vec<(Option<String>, Events<K>)>,
@@ -148,7 +147,7 @@ mod tests {
         }
     }
 
-    /// Catches: a store that a second list empties; one that waits for a namespace that never answers; deleted objects
+    /// Catches: a store that a second list empties; one that waits for a namespace that never responds; deleted objects
     /// that stay in it.
     #[tokio::test]
     async fn a_store_has_the_objects_of_all_namespaces_after_repeated_lists() {

@@ -1,4 +1,4 @@
-//! Asks nodes for their present membership.
+//! Asks nodes for their current membership.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use groupcache_proto::cluster::{Caller, FetchSnapshotRequest, SignedSnapshot};
 
 use crate::push::{Target, connect};
 
-/// The time limit for all nodes together, so that an unreachable one does not block the operator.
+/// The timeout for all nodes together, so that an unreachable one does not block the operator.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The snapshot of each of these nodes that answers in time and has one.

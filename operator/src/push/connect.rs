@@ -12,9 +12,8 @@ use crate::push::Target;
 
 /// How long a connection may take to open.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The interval of keepalive pings on a silent connection, and the time limit for their answers. They are rare, because
-/// they are most of what an idle node costs. No decision depends on them: new content is sent at once and must be
-/// answered soon.
+/// The interval and timeout of keepalive pings on an idle connection. Pings are infrequent because they are most of an
+/// idle node's cost. No decision depends on them: new snapshots are sent immediately and have their own timeout.
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(3));
 
 /// Opens the connection when it is first used, and again after it was lost. `None` if the address is invalid.

@@ -18,9 +18,9 @@ use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 
-/// The time limit of a wait. It is reached only if a wake is lost.
+/// The timeout of a wait. It is reached only if a wakeup is lost.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
-/// The state of a node that is taking over entries.
+/// The state of a node that is receiving a handoff.
 pub(super) const BUSY: u64 = 2;
 
 /// A node that adopts newer snapshots.

@@ -1,4 +1,4 @@
-//! The task of one pod: sends the newest snapshot, stores the answer, and waits for changes of the node.
+//! The push task of one pod: sends the latest snapshot, records the response, and long-polls for changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,25 +22,24 @@ use crate::push::{Target, VersionedSnapshot};
 use crate::report::metrics::{Metrics, PushResult};
 use crate::wakes::WakeQueue;
 
-/// The time limit for the answer of a node.
+/// The timeout for a node's response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a node that has acknowledged may delay the next answer while nothing changes. Each wait is between half of
-/// this and all of it.
+/// The maximum duration of a long poll. Each one is jittered to between 50% and 100% of this.
 const LONG_POLL: Duration = Duration::from_secs(30);
-/// The pause before the next request to a node that does not delay its answers, because it drains, has a newer
-/// membership or is of an earlier release. Each pause is between half of this and all of it.
+/// The poll interval for nodes that do not hold long polls, because they are draining, have a newer membership or run
+/// an earlier release. Jittered to between 50% and 100%.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause after a change of a node, so that frequent changes do not cause as many requests.
+/// The minimum delay after a node reports a change, which rate-limits requests.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
-/// The pause after the first failure, between half of this and all of it. It doubles up to [`POLL_INTERVAL`].
+/// The initial backoff, jittered to between 50% and 100%. It doubles up to [`POLL_INTERVAL`].
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// The largest answer: a version, faults as text, the names of Secrets, and the state of every group's loader.
+/// The maximum response size: a version, error messages, Secret names, and the state of every group's loader.
 const MAX_ANSWER_BYTES: usize = 128 * 1024;
-/// The most faults that are kept of a refusal.
+/// The maximum number of errors to retain from a rejection.
 const MAX_FAULTS: usize = 8;
-/// The most change feeds in a report, and the most findings about each.
+/// The maximum number of change feeds in a report, and of findings per feed.
 const MAX_FEEDS: usize = 8;
-/// The most loaders in a report: one for each possible group.
+/// The maximum number of loaders in a report: one per possible group.
 const MAX_LOADERS: usize = 64;
 
 pub(super) struct Task {
@@ -70,7 +69,7 @@ impl Task {
                 let outcome = self.send(&mut client, &snapshot, long_poll);
                 let outcome = match long_poll {
                     None => outcome.await,
-                    // A delayed answer can be dropped: the node had acknowledged before.
+                    // It is safe to cancel a long poll: the node has already acknowledged.
                     Some(_) => tokio::select! {
                         outcome = outcome => outcome,
                         changed = wait_for_newer(&self.newest) => if changed { continue } else { return },
@@ -150,7 +149,7 @@ struct LongPoll {
     wait: Duration,
 }
 
-/// The pause before the next request to the node, after an answer with this state.
+/// The delay before the next request to the node, after an answer with this state.
 fn next_pause(long_poll: Option<LongPoll>, state: u64, elapsed: Duration) -> Duration {
     match long_poll {
         // A node of an earlier release reports no state: it is asked periodically.
@@ -175,7 +174,7 @@ enum Outcome {
     Acknowledged { state: u64 },
     /// The node has a newer one.
     Older,
-    /// The node could not be reached, or refused the snapshot.
+    /// The node could not be reached, or rejected the snapshot.
     Failed,
 }
 
@@ -211,7 +210,7 @@ fn update_report(report: &mut Report, snapshot: &VersionedSnapshot, answer: Resu
     };
 }
 
-/// The reports on the loaders. A loader that goes on failing keeps its first error.
+/// The reports on the loaders. A loader that keeps failing keeps its first error.
 fn loader_reports(
     answer: &ApplyResponse,
     before: &BTreeMap<(String, String), Reach>,

@@ -1,4 +1,4 @@
-//! Sequences of reconciles with a small API server, for behaviour that depends on their order.
+//! Tests sequences of reconciles against a fake API server, for order-dependent behavior.
 
 mod world;
 
@@ -33,7 +33,7 @@ fn is_done(world: &World) -> bool {
         && expected.iter().all(|condition| world.has_condition(condition))
 }
 
-/// Catches: larger budgets for nodes with the old memory limit, which refuse them, and with them every change of the
+/// Catches: larger budgets for nodes with the old memory limit, which reject them, and with them every change of the
 /// ring.
 #[tokio::test(start_paused = true)]
 async fn no_node_refuses_budgets_that_change_with_its_memory() {
@@ -55,8 +55,8 @@ async fn no_node_refuses_budgets_that_change_with_its_memory() {
     }
 }
 
-/// Catches: nodes that lose their groups with the ledger; a ring that never comes to rest because all nodes refuse the
-/// new ledger.
+/// Catches: nodes that lose their groups with the ledger; a ring that never stabilizes because all nodes reject the new
+/// ledger.
 #[tokio::test(start_paused = true)]
 async fn nodes_keep_their_groups_if_the_ledger_is_lost_while_budgets_wait() {
     let mut world = World::new(&spec("256Mi", 70, "64Mi")).await;
@@ -135,7 +135,7 @@ async fn a_rollout_goes_on_soon_after_the_lease_could_not_be_read_once() {
     world.until("rolled out", is_done).await;
 }
 
-/// Catches: a StatefulSet that is scaled down with the spec, so that nodes end before they have handed over.
+/// Catches: a StatefulSet that is scaled down with the spec, so that nodes end before they have handed off.
 #[tokio::test(start_paused = true)]
 async fn the_statefulset_is_scaled_down_after_the_ring() {
     let mut world = World::new(&spec("256Mi", 70, "64Mi")).await;
@@ -160,7 +160,7 @@ async fn the_statefulset_is_scaled_down_after_the_ring() {
     assert_eq!(pods(&world), 3);
 }
 
-/// Catches: surplus pods that stay until a step succeeds that has nothing to do with them.
+/// Catches: excess pods that stay until a step succeeds that has nothing to do with them.
 #[tokio::test(start_paused = true)]
 async fn the_statefulset_is_scaled_down_although_another_step_fails() {
     let mut world = World::new(&spec("256Mi", 70, "64Mi")).await;
@@ -213,8 +213,8 @@ async fn a_restored_backup_of_the_cluster_makes_no_node_forget_a_membership_that
     assert_eq!(owners(&written), owners(&lost), "all five own their keys");
 }
 
-/// Catches: an operator that gives a new image to all clusters, because it has not listed them yet and does not know
-/// that one of them is the first.
+/// Catches: an operator that rolls a new image out to all clusters, because it has not listed them yet and does not
+/// know about the canary.
 #[tokio::test(start_paused = true)]
 async fn no_cluster_gets_a_new_image_before_the_operator_knows_all_clusters() {
     let mut world = World::new(&spec("256Mi", 70, "64Mi")).await;

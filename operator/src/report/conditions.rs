@@ -1,35 +1,35 @@
-//! The conditions of a cluster and their reasons. Users read them, and scripts wait for them.
+//! The condition types and reasons. They are part of the API: users read them and scripts wait for them.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
 /// At least one node of the ring serves.
 pub const AVAILABLE: &str = "Available";
-/// Every node agrees on the members of the ring, and none acts by an earlier membership.
+/// Every node agrees on the members of the ring, and none acts on a previous membership.
 pub const RING_CONVERGED: &str = "RingConverged";
-/// A change towards the spec is running.
+/// The cluster is converging on the spec.
 pub const PROGRESSING: &str = "Progressing";
-/// There is a fault, and the user must act.
+/// There is a failure that needs user action.
 pub const DEGRADED: &str = "Degraded";
-/// The cluster port's certificates are in use, or it is open as the spec says.
+/// The cluster port's certificates are in use, or the spec disables TLS.
 pub const CERTIFICATES_READY: &str = "CertificatesReady";
-/// The loaders answer.
+/// The loaders are healthy.
 pub const LOADERS_REACHABLE: &str = "LoadersReachable";
-/// What changes in databases is removed from the groups. Clusters without change feeds do not have this condition.
+/// The change feeds are caught up. Absent on clusters without change feeds.
 pub const CHANGES_FOLLOWED: &str = "ChangesFollowed";
 /// The cluster is paused.
 pub const PAUSED: &str = "Paused";
 /// Every node uses the groups, loaders and rules of the spec, and can mount the Secrets that it names.
 pub const CONFIGURATION_APPLIED: &str = "ConfigurationApplied";
 
-/// All promises about Removes, Sets and loads hold. Clusters without Go processes do not have this condition.
+/// All guarantees for Removes, Sets and loads hold. Absent on clusters without Go peers.
 pub const PROMISES_HOLD: &str = "PromisesHold";
 
 /// The cluster matches its spec. A summary of the others, like the next two.
 pub const READY: &str = "Ready";
-/// The cluster does not match its spec yet. Missing if it is not so.
+/// The cluster does not match its spec yet. Present only while true.
 pub const RECONCILING: &str = "Reconciling";
-/// The cluster will not match its spec without an action of the user. Missing if it is not so.
+/// The cluster cannot match its spec without user action. Present only while true.
 pub const STALLED: &str = "Stalled";
 
 /// The reasons, except those of pods, which are in [`crate::observe::pods`].
@@ -42,13 +42,13 @@ pub mod reason {
     pub const NEVER_CONFIGURED: &str = "NeverConfigured";
     /// Available, RingConverged: `replicas` is 0.
     pub const SCALED_TO_ZERO: &str = "ScaledToZero";
-    /// RingConverged: all nodes have the version in force.
+    /// RingConverged: all nodes have the version in effect.
     pub const CONVERGED: &str = "Converged";
-    /// RingConverged: some node has not acknowledged the version in force.
+    /// RingConverged: some node has not acknowledged the version in effect.
     pub const NOT_ACKNOWLEDGED: &str = "NotAcknowledged";
     /// RingConverged: nodes with the same version have different rings.
     pub const RINGS_DIFFER: &str = "RingsDiffer";
-    /// RingConverged: all nodes know the ring, and an earlier one still binds.
+    /// RingConverged: all nodes know the ring, but a previous membership is still in effect.
     pub const SETTLING: &str = "Settling";
     /// RingConverged: new members do not own keys yet.
     pub const MEMBERS_JOINING: &str = "MembersJoining";
@@ -70,13 +70,13 @@ pub mod reason {
     pub const STALLED: &str = "Stalled";
     /// Progressing, Ready: the cluster matches its spec.
     pub const COMPLETE: &str = "Complete";
-    /// LoadersReachable: every loader that was called answers.
+    /// LoadersReachable: every loader that has been called is healthy.
     pub const ANSWERING: &str = "Answering";
-    /// ChangesFollowed: all changes are removed.
+    /// ChangesFollowed: all change feeds are caught up.
     pub const FOLLOWING: &str = "Following";
-    /// ChangesFollowed: all changes are removed, but a setting of a database needs attention.
+    /// ChangesFollowed: all change feeds are caught up, but a database setting needs attention.
     pub const SETUP_INCOMPLETE: &str = "SetupIncomplete";
-    /// ChangesFollowed: changes of some database are late or missed.
+    /// ChangesFollowed: a change feed is lagging or missing changes.
     pub const CHANGES_MISSED: &str = "ChangesMissed";
     /// LoadersReachable: some loader fails at some node.
     pub const FAILING: &str = "Failing";
@@ -96,19 +96,19 @@ pub mod reason {
     pub const MEMORY_PENDING: &str = "MemoryPending";
     /// ConfigurationApplied: a node does not use the configuration yet.
     pub const PENDING: &str = "Pending";
-    /// ConfigurationApplied: a node refuses the configuration.
+    /// ConfigurationApplied: a node rejects the configuration.
     pub const REFUSED: &str = "Refused";
-    /// ConfigurationApplied: the spec is invalid; the previous configuration stays in force.
+    /// ConfigurationApplied: the spec is invalid; the previous configuration stays in effect.
     pub const INVALID: &str = "Invalid";
     /// CertificatesReady: the certificates are in use.
     pub const ISSUED: &str = "Issued";
-    /// CertificatesReady: an authority replaces another, which is not a fault.
+    /// CertificatesReady: a CA rotation is in progress, which is normal.
     pub const ROTATING: &str = "Rotating";
-    /// CertificatesReady: the port is open, as the spec says.
+    /// CertificatesReady: the spec disables TLS.
     pub const DISABLED: &str = "Disabled";
     /// CertificatesReady: the Secret that the spec names does not exist.
     pub const SECRET_MISSING: &str = "SecretMissing";
-    /// CertificatesReady: the Secret that the spec names has no authority.
+    /// CertificatesReady: the Secret that the spec names has no CA.
     pub const NOT_AN_AUTHORITY: &str = "NotAnAuthority";
     /// CertificatesReady: no certificate could be issued.
     pub const NOT_ISSUED: &str = "NotIssued";
@@ -116,11 +116,11 @@ pub mod reason {
     pub const GO_PEERS: &str = "GoPeers";
     /// Degraded: the operator repeatedly fails to reconcile this cluster, or cannot read the object.
     pub const RECONCILE_FAILED: &str = "ReconcileFailed";
-    /// Degraded: there is no fault.
+    /// Degraded: nothing is wrong.
     pub const AS_EXPECTED: &str = "AsExpected";
 }
 
-/// The most characters of a condition's message: enough for several nodes with a cause each.
+/// Maximum length of a condition's message, in characters: enough for several nodes with a cause each.
 const MAX_MESSAGE: usize = 1024;
 
 /// The status of a condition.

@@ -1,4 +1,4 @@
-//! Writes events for important changes of the conditions, not for every reconcile.
+//! Emits events for significant condition transitions, rather than for every reconcile.
 
 use groupcache_crds::CacheCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;

@@ -17,28 +17,28 @@ use crate::names::Key;
 pub enum ReconcileResult {
     /// All steps succeeded.
     Done,
-    /// Another writer changed the object meanwhile; it is tried again.
+    /// Another writer changed the object meanwhile; it is retried.
     Conflict,
-    /// The API server refused a request; it is tried again.
+    /// The API server rejected a request; it is retried.
     Refused,
-    /// The API server did not answer, or had an internal error; it is tried again.
+    /// The API server did not respond, or had an internal error; it is retried.
     Unanswered,
-    /// It exceeded its time limit; it is tried again.
+    /// It exceeded its timeout; it is retried.
     TimedOut,
-    /// It failed in another way; it is tried again.
+    /// It failed in another way; it is retried.
     Failed,
 }
 
 /// The result of a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PushResult {
-    /// The node has the snapshot in force.
+    /// The node has the snapshot in effect.
     Acknowledged,
     /// The node has a newer one.
     Older,
-    /// The node found faults in the snapshot.
+    /// The node found errors in the snapshot.
     Refused,
-    /// The node did not answer.
+    /// The node did not respond.
     Unreachable,
 }
 
@@ -136,7 +136,7 @@ impl Metrics {
         self.evictions.with([]).inc();
     }
 
-    /// Sets the membership in force of a cluster.
+    /// Sets the membership in effect of a cluster.
     pub fn set_membership(&self, key: &Key, snapshot: &Snapshot, unconverged: usize, guarded: usize) {
         let (labels, version) = (labels(key), snapshot.version());
         let number = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);

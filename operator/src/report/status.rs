@@ -29,7 +29,7 @@ pub struct Facts<'a> {
     pub cluster: &'a CacheCluster,
     /// The image of its nodes.
     pub image: &'a str,
-    /// What the operator's new image waits for.
+    /// What the operator's new default image is waiting for.
     pub waits: Option<&'a str>,
     /// The StatefulSet from the API server.
     pub statefulset: &'a StatefulSet,
@@ -55,11 +55,11 @@ pub struct Facts<'a> {
     pub problems: &'a [Problem],
     /// The state of the certificates.
     pub certificates: &'a certificates::State,
-    /// Why other groups, loaders or limits are in force than those of the spec.
+    /// Why the spec's configuration is deferred, if it is.
     pub withheld: Option<&'a Withheld>,
     /// The user's Secrets that are missing or invalid, as text.
     pub pending: &'a [String],
-    /// The faults of the spec's groups and loaders.
+    /// Validation errors in the spec's groups and loaders.
     pub faults: &'a [String],
     /// The time of the reconcile.
     pub now: Timestamp,
@@ -120,7 +120,7 @@ pub fn without_ledger(cluster: &CacheCluster, problems: &[Problem], now: Timesta
     }
     findings.extend(readiness::readiness(&findings, &status.conditions, now));
     let before = status.conditions.clone();
-    // These two are missing while they are not so.
+    // These two conditions are present only while true.
     status.conditions.retain(|old| ![RECONCILING, STALLED].contains(&old.type_.as_str()));
     for finding in findings {
         let new = finding.condition(&before, generation, now);
@@ -254,7 +254,7 @@ impl Facts<'_> {
         }
     }
 
-    /// The nodes that have not acknowledged the version in force.
+    /// The nodes that have not acknowledged the version in effect.
     #[must_use]
     pub fn unconverged(&self) -> usize {
         self.live().filter(|endpoint| self.behind_reason(endpoint).is_some()).count()
@@ -290,7 +290,7 @@ impl Facts<'_> {
         member.state == State::Active && endpoint.is_some_and(|endpoint| endpoint.serving)
     }
 
-    /// Why a node does not have the version in force; `None` if it has.
+    /// Why a node does not have the version in effect; `None` if it has.
     fn behind_reason(&self, endpoint: &Endpoint) -> Option<String> {
         let (name, version) = (&endpoint.name, self.ledger.version());
         let Some(report) = self.reports.get(&endpoint.pod_uid) else {
@@ -313,14 +313,14 @@ impl Facts<'_> {
         }
     }
 
-    /// The end of a sentence: what the ring waits for. It has no remaining time, because the status would then be
-    /// written continuously.
+    /// A message suffix that says what the ring is waiting for. It omits the remaining time, which would cause constant
+    /// status writes.
     fn settling(&self) -> String {
         let waits = self.settlement.waits.as_ref().map(|wait| format!(": {wait}")).unwrap_or_default();
         format!("{waits}{}", self.blocked_change())
     }
 
-    /// The end of a sentence: that the members cannot change now, if that is so.
+    /// A message suffix that says that membership changes are blocked, if they are.
     fn blocked_change(&self) -> String {
         if !self.ledger.has_max_previous() {
             return String::new();

@@ -1,4 +1,4 @@
-//! An API server with prepared answers, whose port-forwards lead to a real node.
+//! A mock API server with canned responses, whose port-forwards lead to a real node.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
-/// The answer for each path. One with a `code` is a failure; other paths do not exist.
+/// The response for each path. One with a `code` is an error; other paths return 404.
 pub(crate) type Answers = HashMap<String, Value>;
 
 pub(crate) fn failure(code: u16, message: &str) -> Value {

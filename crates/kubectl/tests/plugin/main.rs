@@ -27,7 +27,7 @@ const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 const READER: &str = "reader-0123456789abcdef";
 const WRITER: &str = "writer-0123456789abcdef";
 
-/// A node, and what an API server would say of it.
+/// A node, and the API server's responses that describe it.
 struct Installation {
     node: Node,
     folder: TempDir,
@@ -107,7 +107,7 @@ impl Installation {
         Installation { node, folder, answers: answers.map(|(path, answer)| (path.to_owned(), answer)).into() }
     }
 
-    /// Runs the plugin while the API server has these other answers. Checks its exit code and a part of its output.
+    /// Runs the plugin with these responses overridden, and checks its exit code and part of its output.
     async fn expect(&self, changes: &[(&str, Value)], arguments: &str, code: i32, wanted: &str) {
         let mut answers = self.answers.clone();
         answers.extend(changes.iter().map(|(path, answer)| ((*path).to_owned(), answer.clone())));

@@ -1,10 +1,10 @@
-//! Rotations of authorities: their order, the wait for every node, and changes of the spec during a rotation.
+//! Tests CA rotation: the order of steps, waiting for every node, and spec changes during a rotation.
 
 use super::*;
 
 const LEAF_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 
-/// A request for no change, with an authority of the operator.
+/// A request for no change, with a CA of the operator.
 fn request(now: SystemTime) -> Request<'static> {
     let (cluster_uid, lifetime) = ("uid-1", LEAF_LIFETIME);
     Request { cluster_uid, user_authority: None, keep: false, rotate: "", lifetime, now }
@@ -36,7 +36,7 @@ impl World {
         (self.rotation, self.phase) = (rotation, phase);
     }
 
-    /// This node reads the present files.
+    /// This node reads the current files.
     fn update_node(&mut self, node: usize) {
         let leaf = fingerprint([&self.rotation.leaf_certificate().expect("a leaf")]);
         self.nodes[node].fingerprints = Some((leaf, self.rotation.trust().expect("a bundle")));
@@ -146,7 +146,7 @@ fn a_change_of_the_spec_during_a_rotation_is_followed() {
     assert_eq!((world.signer(), world.trusted()), (two.fingerprint(), 1));
 }
 
-/// Catches: a check of the authority's age alone. An account with the user's key could go on pushing memberships.
+/// Catches: a check of the CA's age alone. An account with the user's key could continue pushing memberships.
 #[test]
 fn a_new_authority_replaces_the_users_when_the_mode_changes() {
     let mut world = World::new(1);

@@ -1,4 +1,4 @@
-//! The PodDisruptionBudget: how many nodes may be evicted at once.
+//! The PodDisruptionBudget, which limits concurrent evictions.
 
 use groupcache_crds::CacheCluster;
 use groupcache_crds::management::Keep;

@@ -1,4 +1,4 @@
-//! The PodMonitor, which makes the Prometheus operator read the nodes' metrics.
+//! The PodMonitor, which has the Prometheus operator scrape the nodes.
 
 use groupcache_crds::CacheCluster;
 use groupcache_crds::management::Keep;
@@ -35,7 +35,7 @@ pub struct Endpoint {
     pub port: String,
     /// The path.
     pub path: String,
-    /// The interval of reads.
+    /// The scrape interval.
     pub interval: String,
     /// Labels that are added to every series. Monitors of earlier releases have none.
     #[serde(default)]

@@ -1,4 +1,4 @@
-//! The NetworkPolicy: the pods that may connect to the nodes, if the network enforces it.
+//! The NetworkPolicy, which restricts ingress to the nodes.
 
 use groupcache_crds::CacheCluster;
 use groupcache_crds::management::Keep;
@@ -43,7 +43,7 @@ pub fn policy(cluster: &CacheCluster, operator_namespace: &str) -> Option<Networ
         .then(|| NetworkPolicy { metadata: names::child(cluster, names::base(cluster)), spec: Some(spec) })
 }
 
-/// Ports are given by number, because not every network resolves their names in a policy.
+/// Ports are given by number, because not every network plugin supports named ports.
 fn port(number: i32) -> NetworkPolicyPort {
     NetworkPolicyPort {
         port: Some(IntOrString::Int(number)),

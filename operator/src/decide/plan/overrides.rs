@@ -1,4 +1,4 @@
-//! `spec.podOverrides`: reads the user's fields of the pods and merges them into the planned ones.
+//! Parses `spec.podOverrides` and merges it into the planned pod spec.
 
 use groupcache_crds::CacheCluster;
 use k8s_openapi::DeepMerge;
@@ -18,10 +18,10 @@ const FORBIDDEN_IN_CONTAINER: [(&str, &str); 5] = [
 /// The same for fields of the pod.
 const FORBIDDEN_IN_POD: [(&str, &str); 1] = [("terminationGracePeriodSeconds", "set spec.drainSeconds")];
 
-/// Reads the fields that the spec sets on the pods.
+/// Parses the pod overrides.
 ///
 /// # Errors
-/// The faults as text. Unknown fields are faults, because they would silently have no effect.
+/// Returns the validation errors. Unknown fields are errors, because they would otherwise be silently ignored.
 pub fn read(cluster: &CacheCluster) -> Result<PodSpec, String> {
     let Some(fields) = &cluster.spec.pod_overrides else { return Ok(PodSpec::default()) };
     let overrides = Value::Object(fields.clone());
@@ -107,7 +107,7 @@ mod tests {
         );
     }
 
-    /// Catches: a misspelt field that is dropped silently.
+    /// Catches: a misspelled field that is dropped silently.
     #[test]
     fn an_unknown_or_forbidden_field_is_reported_with_its_path() {
         for (overrides, expected) in [

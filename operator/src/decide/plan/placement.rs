@@ -1,4 +1,4 @@
-//! The machines on which pods may run, from the spec's scheduling.
+//! Translates `spec.scheduling` into the pods' scheduling constraints.
 
 use std::collections::BTreeMap;
 
@@ -8,13 +8,13 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-/// The label of machines with the only operating system that the node's image supports.
+/// The node label of the only operating system that the image supports.
 const SYSTEM: (&str, &str) = ("kubernetes.io/os", "linux");
-/// The label with the name of a machine. Every machine has it.
+/// The host name label, which every Kubernetes node has.
 pub const MACHINE_LABEL: &str = "kubernetes.io/hostname";
-/// The label with the zone of a machine. Clusters outside of clouds often lack it.
+/// The zone label. On-premises clusters often lack it.
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
-/// The weight of the preference for zones, of at most 100, so that preferences of the user can count more.
+/// The weight of the zone preference, out of 100, so that the user's preferences can outweigh it.
 const ZONE_WEIGHT: i32 = 50;
 
 /// The pods with these scheduling rules.
@@ -39,8 +39,8 @@ fn spread(scheduling: &Scheduling, selector: &LabelSelector) -> Option<Vec<Topol
         }
         return Some(constraints);
     }
-    // The scheduler ignores all preferred constraints for a machine that lacks the label of one of them. So the
-    // preference for zones is a rule of affinity.
+    // If a Kubernetes node lacks the label of one soft constraint, the scheduler ignores all of them for that node. The
+    // zone preference is therefore expressed as an affinity rule.
     let (when_unsatisfiable, labels): (_, &[&str]) = match scheduling.spread {
         Spread::Preferred => ("ScheduleAnyway", &[MACHINE_LABEL]),
         Spread::Required => ("DoNotSchedule", &[ZONE_LABEL, MACHINE_LABEL]),

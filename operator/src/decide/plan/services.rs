@@ -1,4 +1,4 @@
-//! The three Services: one for applications, one for the operator, one for clients that cannot balance.
+//! The three Services: one for applications, one for the operator, and one for clients without load balancing.
 
 use groupcache_crds::CacheCluster;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
@@ -30,7 +30,7 @@ pub fn members(cluster: &CacheCluster) -> Service {
     service(cluster, names::members(cluster), names::MEMBERS, spec)
 }
 
-/// One address for all ready nodes, for curl and other clients that cannot balance.
+/// A single address for all ready nodes, for curl and other clients without load balancing.
 #[must_use]
 pub fn balanced(cluster: &CacheCluster) -> Service {
     let settings = &cluster.spec.balanced_service;

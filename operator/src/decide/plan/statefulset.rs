@@ -29,7 +29,7 @@ use crate::names;
 const SNAPSHOT: &str = "snapshot";
 /// Where it is mounted.
 const SNAPSHOT_DIR: &str = "/var/lib/groupcache";
-/// The mount path of the ledger. A pod that starts while the operator is away reads its membership from there.
+/// The mount path of the ledger. A pod that starts while the operator is down reads its membership from there.
 const LEDGER_DIR: &str = "/var/run/groupcache/ledger";
 /// Where the certificates are mounted.
 const CERTIFICATES_DIR: &str = "/var/run/groupcache/certificates";
@@ -42,8 +42,8 @@ const SECRETS_DIR: &str = "/var/run/groupcache/secrets";
 const SNAPSHOT_SIZE: &str = "16Mi";
 /// The seconds between the end of the drain and SIGKILL: connections are closed over 5 s, and running calls finish.
 const STOP_SECONDS: i64 = 25;
-/// An annotation with the volumes that the cluster autoscaler may delete. For other `emptyDir` volumes it keeps a
-/// machine that is nearly idle.
+/// Annotation that lists the volumes that the cluster autoscaler may discard. Any other `emptyDir` volume prevents it
+/// from removing an underused Kubernetes node.
 const EVICTABLE_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 
 /// The StatefulSet of this cluster, with the user's fields merged into its pods.
@@ -150,7 +150,7 @@ fn volumes(cluster: &CacheCluster) -> Vec<Volume> {
         Volume { name: SNAPSHOT.to_owned(), empty_dir: Some(snapshot), ..Volume::default() },
         Volume { name: "ledger".to_owned(), config_map: Some(ledger), ..Volume::default() },
     ];
-    // All keys, whatever databases and loaders the spec names: a new one replaces no pod.
+    // Mount all keys, so that adding a database or loader does not change the pod template.
     let secret = SecretVolumeSource {
         secret_name: Some(names::node_secrets(cluster)),
         ..SecretVolumeSource::default()
@@ -187,7 +187,7 @@ fn container(cluster: &CacheCluster, image: &str, mounts: &Mounts) -> Container 
         ),
         resources: cluster.spec.resources.as_ref().map(resources),
         resize_policy: Some(vec![restart_on_memory_change()]),
-        // A node that gets no processor time for a while must not be killed: that would empty its cache.
+        // A node that is briefly starved of CPU must not be killed, because that would empty its cache.
         liveness_probe: Some(Probe { failure_threshold: Some(6), ..probe("/healthz", 10, 5) }),
         readiness_probe: Some(Probe { failure_threshold: Some(2), ..probe("/readyz", 2, 2) }),
         startup_probe: Some(Probe { failure_threshold: Some(120), ..probe("/healthz", 1, 2) }),

@@ -1,4 +1,4 @@
-//! Compares the children with the YAML files in `golden/`. `UPDATE_GOLDEN=1 cargo test` writes them again.
+//! Compares the children with the YAML files in `golden/`. `UPDATE_GOLDEN=1 cargo test` regenerates them.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -120,7 +120,7 @@ fn a_request_to_restart_changes_the_pods_and_nothing_else() {
     assert_ne!(before.statefulset, after.statefulset);
 }
 
-/// Catches: our constraints beside the user's; a selector of the user that is replaced.
+/// Catches: our constraints beside the user's; a selector from the user that is replaced.
 #[test]
 fn the_users_spread_constraints_replace_ours_and_get_a_selector_if_they_have_none() {
     let spec = "scheduling: { topologySpreadConstraints: [
@@ -135,8 +135,8 @@ fn the_users_spread_constraints_replace_ours_and_get_a_selector_if_they_have_non
     assert_eq!(constraints[1].label_selector.as_ref().unwrap().match_labels.as_ref().unwrap()["app"], "any");
 }
 
-/// Catches: a preferred constraint on a label that machines may lack. The scheduler then ignores the others, too, and
-/// puts all nodes on one machine.
+/// Catches: a preferred constraint on a label that hosts may lack. The scheduler then ignores the others, too, and puts
+/// all nodes on one host.
 #[test]
 fn nodes_are_spread_over_machines_also_without_labels_for_zones() {
     let labels = |spec: &str| {
@@ -178,7 +178,7 @@ fn template(spec: &str) -> PodTemplateSpec {
     statefulset.spec.expect("a spec").template
 }
 
-/// Catches: an `emptyDir` that the annotation does not name. The cluster autoscaler would not remove an idle machine.
+/// Catches: an `emptyDir` that the annotation does not name. The cluster autoscaler would not remove an idle host.
 #[test]
 fn the_cluster_autoscaler_may_delete_all_volumes_of_the_operator() {
     let evictable = |template: &PodTemplateSpec| {
@@ -199,7 +199,7 @@ fn the_cluster_autoscaler_may_delete_all_volumes_of_the_operator() {
     assert_eq!(evictable(&template(own)), ["snapshot", "mine"], "the user's annotation is kept");
 }
 
-/// Catches: pods that a Windows machine may get, although the image is for Linux.
+/// Catches: pods that a Windows host may get, although the image is for Linux.
 #[test]
 fn pods_run_only_on_linux_machines() {
     for spec in ["{}", FULL, "scheduling: { nodeSelector: { disk: fast } }"] {

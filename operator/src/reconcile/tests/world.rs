@@ -24,7 +24,7 @@ use crate::lease::Elector;
 use crate::names::Key;
 
 pub(super) const CLUSTER: &str = "cacheclusters/c";
-/// The most reconciles until a cluster must have reached a state.
+/// The maximum number of reconciles until a cluster must have reached a state.
 const MAX_RECONCILES: usize = 200;
 
 pub(super) struct World {
@@ -34,7 +34,7 @@ pub(super) struct World {
     watched: Value,
     /// The watch has stopped without an error.
     pub(super) watch_is_dead: bool,
-    /// The faults that nodes have reported.
+    /// The errors that nodes have reported.
     pub(super) refusals: Vec<String>,
     /// The real cluster port of c-0, if it has one. The other nodes have none, and `update_nodes` writes their reports.
     pub(super) first: Option<SocketAddr>,
@@ -82,7 +82,7 @@ impl World {
         self.update_watch();
     }
 
-    /// The present object.
+    /// The current object.
     pub(super) fn cluster(&self) -> CacheCluster {
         serde_json::from_value(self.object()).expect("a CacheCluster")
     }

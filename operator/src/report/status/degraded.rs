@@ -1,4 +1,4 @@
-//! The condition Degraded: the most serious fault, which needs an action of the user.
+//! The Degraded condition: the most serious failure that needs user action.
 
 use super::{Facts, subject};
 use crate::observe::pods::NOT_READY;

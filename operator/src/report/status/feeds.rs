@@ -6,7 +6,7 @@ use super::Facts;
 use crate::report::conditions::ConditionStatus::{False, True};
 use crate::report::conditions::{CHANGES_FOLLOWED, Finding, reason};
 
-/// The reports about one feed: the nodes at which it is not whole, and what is wrong.
+/// The reports about one feed: the nodes on which it is not caught up, and its problems.
 #[derive(Default)]
 struct FeedFacts<'a> {
     behind: Vec<&'a str>,

@@ -1,4 +1,4 @@
-//! The condition Progressing: the running change of the pods, and the reason if it waits.
+//! The Progressing condition: the scaling or rollout in progress, and why it is blocked.
 
 use groupcache_ring::{Member, State};
 
@@ -55,7 +55,7 @@ impl Facts<'_> {
         finding(False, reason::COMPLETE, format!("{replicas} nodes are in the ring{waits}"))
     }
 
-    /// The names of the members that are taking over entries.
+    /// The names of the members that are receiving a handoff.
     fn taking_over(&self) -> Option<String> {
         let is_taking_over =
             |member: &&Member| self.reports.get(&member.pod_uid).is_some_and(|report| report.taking_over);

@@ -1,5 +1,5 @@
-//! The conditions Ready, Reconciling and Stalled, which summarise the others. Helm, Flux and other tools that know only
-//! these see from them whether a cluster matches its spec.
+//! The summary conditions Ready, Reconciling and Stalled. Helm, Flux and other kstatus-based tools use them to tell
+//! whether a cluster matches its spec.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -10,8 +10,8 @@ use crate::report::conditions::{
     STALLED, reason,
 };
 
-/// How long a fault must last before the cluster counts as stalled, as for a Deployment. Tools give up then, but an
-/// image may still be pushed, or a machine be added.
+/// How long a failure must last before the cluster is stalled, like a Deployment's progress deadline. Tools give up at
+/// that point, so allow time for an image to be pushed or a Kubernetes node to be added.
 const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
 
 /// The summary of these findings. `before` are the conditions of the previous status.

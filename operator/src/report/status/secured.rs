@@ -52,7 +52,7 @@ fn reason_of(fault: &Fault) -> &'static str {
     }
 }
 
-/// The day of a time. A message with seconds would change with every renewal.
+/// Formats a time as a date. A more precise time would change the message with every renewal.
 fn day(moment: SystemTime) -> String {
     Timestamp::try_from(moment).map(|at| at.strftime("%Y-%m-%d").to_string()).unwrap_or_default()
 }

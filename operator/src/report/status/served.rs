@@ -1,4 +1,4 @@
-//! The parts of the status for applications: addresses, and the state of each group.
+//! The parts of the status that applications use: endpoints and per-group state.
 
 use groupcache_control::ledger;
 use groupcache_control::report::{Reach, Report};
@@ -19,7 +19,7 @@ pub(super) fn endpoints(cluster: &CacheCluster) -> Endpoints {
 }
 
 impl Facts<'_> {
-    /// True if the spec was invalid from the beginning, or its first valid configuration is not in force yet.
+    /// True if the spec was invalid from the beginning, or its first valid configuration is not in effect yet.
     pub(super) fn never_configured(&self) -> bool {
         let is_withheld = !self.faults.is_empty() || self.withheld.is_some();
         is_withheld && self.ledger.is_configured_as(&ledger::empty_configuration())
@@ -46,13 +46,13 @@ impl Facts<'_> {
         (!names.is_empty()).then(|| format!("waiting for pods of a deleted cluster to end: {names}; {grace}"))
     }
 
-    /// The groups in force. Changes that are not in force yet are reported by the condition ConfigurationApplied.
+    /// The groups in effect. Changes that are not in effect yet are reported by the condition ConfigurationApplied.
     pub(super) fn groups(&self) -> Vec<GroupStatus> {
         let since = self.ledger.configuration_since;
         let reports = self.live().filter_map(|endpoint| self.reports.get(&endpoint.pod_uid));
         let running: Vec<&Report> = reports.filter(|report| report.has(since)).collect();
         let status = |group: &Group| {
-            // The configuration in force always has the loader's name, even if the spec leaves it out.
+            // The configuration in effect always has the loader's name, even if the spec leaves it out.
             let loader = group.loader_name.clone().unwrap_or_default();
             let key = (group.name.clone(), loader.clone());
             let reach = || running.iter().filter_map(|report| report.loaders.get(&key));

@@ -1,4 +1,4 @@
-//! Go processes that own keys beside the nodes: the ring that they share, and the condition PromisesHold.
+//! Status for clusters that share their ring with Go processes: the ring hash and the PromisesHold condition.
 
 use groupcache_control::configuration::{fleet, settings};
 use groupcache_ring::Placement;
@@ -9,7 +9,7 @@ use crate::report::conditions::{Finding, PROMISES_HOLD, reason};
 use crate::report::status::Facts;
 
 impl Facts<'_> {
-    /// The settings in force.
+    /// The settings in effect.
     pub(super) fn settings_in_force(&self) -> Settings {
         settings(&self.ledger.configuration).unwrap_or_default()
     }

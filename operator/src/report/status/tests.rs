@@ -1,4 +1,4 @@
-//! Clusters with one fault, and the conditions that must report it.
+//! Tests that each kind of failure is reported by the right conditions.
 
 mod feeds;
 mod loaders;
@@ -21,7 +21,7 @@ use crate::observe::pods::{IMAGE_PULL_FAILED, Problem};
 
 const V: Version = Version::new(2, 4);
 
-/// A cluster of three nodes without faults.
+/// A healthy cluster of three nodes.
 struct World {
     cluster: CacheCluster,
     statefulset: StatefulSet,
@@ -126,7 +126,7 @@ impl World {
         })
     }
 
-    /// `Type=Status/Reason` of every condition that differs from a cluster without faults.
+    /// `Type=Status/Reason` of every condition that differs from a healthy cluster's.
     fn differs(&self) -> Vec<String> {
         differences(&self.status())
     }
@@ -142,7 +142,7 @@ impl World {
     }
 }
 
-/// As [`World::differs`]. The conditions that summarise others have tests of their own.
+/// As [`World::differs`]. The conditions that summarize others have tests of their own.
 fn differences(status: &CacheClusterStatus) -> Vec<String> {
     let healthy = conditions(&World::healthy().status());
     let is_summary =

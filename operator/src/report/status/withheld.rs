@@ -1,4 +1,4 @@
-//! The conditions for a pause, and for a configuration that waits for pods with more memory or for Secrets.
+//! The conditions for a paused cluster and for deferred configuration.
 
 use super::Facts;
 use crate::decide::withheld::Withheld;

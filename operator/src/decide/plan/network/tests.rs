@@ -1,4 +1,4 @@
-//! Evaluates the policy as an enforcing network does, because the network of the tests does not enforce it.
+//! Evaluates the policy like a network plugin would, because the test network does not enforce policies.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What a cluster waits for: Secrets of the user, pods of a deleted cluster, evictions, another cluster.
+//! What a cluster waits for: Secrets from the user, pods of a deleted cluster, evictions, another cluster.
 
 use super::*;
 

@@ -1,9 +1,9 @@
-//! The conditions that tools know which wait for an object.
+//! Tests the conditions that kstatus-based tools wait for.
 
 use super::*;
 use crate::report::conditions::{READY, RECONCILING, STALLED};
 
-/// What kstatus, the library of Helm and Flux, makes of an object with this generation and status.
+/// How kstatus, the library that Helm and Flux use, classifies an object with this generation and status.
 fn kstatus(generation: i64, status: &CacheClusterStatus) -> &'static str {
     let is = |type_: &str, value: &str| {
         status.conditions.iter().any(|condition| condition.type_ == type_ && condition.status == value)
@@ -18,7 +18,7 @@ fn kstatus(generation: i64, status: &CacheClusterStatus) -> &'static str {
     }
 }
 
-/// Catches: tools that take a cluster for ready before it is; a fault that may pass and makes them give up.
+/// Catches: tools that consider a cluster ready too early; a transient failure that makes them give up.
 #[test]
 fn tools_see_when_a_cluster_matches_its_spec() {
     let no_image = |w: &mut World| {

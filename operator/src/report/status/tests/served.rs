@@ -23,7 +23,7 @@ fn a_group_counts_its_nodes_and_the_answers_of_its_loader() {
         w.configuration = to_wire(&serde_json::from_value(settings).expect("settings"));
         reach(w, "c-0", Reach::Answers);
         reach(w, "c-1", Reach::Fails("it is down".into()));
-        // This node does not have the present configuration yet, so its report is about another one.
+        // This node does not have the current configuration yet, so its report is about another one.
         reach(w, "c-2", Reach::Answers);
         w.report("c-2").applied = None;
     });

@@ -1,4 +1,4 @@
-//! The condition RingConverged while earlier memberships bind.
+//! Tests the RingConverged condition while previous memberships are still in effect.
 
 use super::*;
 
