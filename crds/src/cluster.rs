@@ -45,7 +45,7 @@ const BUDGETS_TOO_LARGE: &str = "'groups[].maxBytes together must not be greater
     category = "groupcache",
     status = "CacheClusterStatus",
     derive = "PartialEq",
-    doc = "A read-through cache. Its nodes divide the keys among themselves and load each missing value once.",
+    doc = "A distributed read-through cache. Keys are partitioned across its nodes, and concurrent misses are coalesced into one load.",
     scale(
         spec_replicas_path = ".spec.replicas",
         status_replicas_path = ".status.replicas",
@@ -57,13 +57,13 @@ const BUDGETS_TOO_LARGE: &str = "'groups[].maxBytes together must not be greater
         json_path = ".status.conditions[?(@.type==\"Available\")].status",
         description = "Whether the cluster serves Gets"
     ),
-    printcolumn(name = "Desired", type_ = "integer", json_path = ".spec.replicas", description = "Nodes that the spec asks for"),
-    printcolumn(name = "Ready", type_ = "integer", json_path = ".status.readyReplicas", description = "Nodes that are ready"),
+    printcolumn(name = "Desired", type_ = "integer", json_path = ".spec.replicas", description = "Desired number of nodes"),
+    printcolumn(name = "Ready", type_ = "integer", json_path = ".status.readyReplicas", description = "Number of ready nodes"),
     printcolumn(
         name = "Ring",
         type_ = "integer",
         json_path = ".status.membership.active",
-        description = "Nodes that own keys"
+        description = "Number of nodes that own keys"
     ),
     printcolumn(
         name = "Converged",
@@ -75,59 +75,59 @@ const BUDGETS_TOO_LARGE: &str = "'groups[].maxBytes together must not be greater
         name = "Degraded",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Degraded\")].status",
-        description = "Whether there is a fault that needs an action"
+        description = "Whether there is a failure that needs attention"
     ),
     printcolumn(
         name = "Loaders",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"LoadersReachable\")].status",
-        description = "Whether the loaders answer"
+        description = "Whether the loaders are healthy"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp", description = "Time since the object was created"),
     printcolumn(
         name = "Updated",
         type_ = "integer",
         json_path = ".status.updatedReplicas",
-        description = "Nodes that run the current template",
+        description = "Number of nodes that run the current pod template",
         priority = 1
     ),
     printcolumn(
         name = "Epoch",
         type_ = "integer",
         json_path = ".status.membership.epoch",
-        description = "Increases when another operator takes over",
+        description = "Increases when the operator's leader changes",
         priority = 1
     ),
     printcolumn(
         name = "Seq",
         type_ = "integer",
         json_path = ".status.membership.sequence",
-        description = "Increases with every change of members or configuration",
+        description = "Increases with every membership or configuration change",
         priority = 1
     ),
     printcolumn(
         name = "Image",
         type_ = "string",
         json_path = ".status.image",
-        description = "The image that the nodes should run",
+        description = "Desired image of the nodes",
         priority = 1
     ),
     printcolumn(
         name = "Message",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Available\")].message",
-        description = "The reason for the value of Available",
+        description = "Message of the Available condition",
         priority = 1
     ),
     validation = Rule::new("self.metadata.name.size() <= 40")
-        .message("metadata.name must be at most 40 characters: names of pods and Services are made from it"),
+        .message("metadata.name must be at most 40 characters: pod and Service names are derived from it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
-        .message("metadata.name must start with a letter and hold only lower case letters, digits and '-': names of Services are made from it")
+        .message("metadata.name must start with a letter and hold only lower case letters, digits and '-': Service names are derived from it")
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("self.groups.all(g, has(g.loaderName) ? self.loaders.exists(l, l.name == g.loaderName) : (g.mode == 'Replicated' || has(g.loader) || size(self.loaders) == 1))")
-        .message("groups[].loaderName must name an entry of loaders; it may be left out only if there is exactly one loader, with loader: None, or if mode is Replicated")
+        .message("groups[].loaderName must name an entry of loaders; it may be omitted only if there is exactly one loader, with loader: None, or if mode is Replicated")
         .field_path(".groups"),
     validation = Rule::new("self.loaders.all(l, !has(l.sql) || (has(self.databases) && self.databases.exists(d, d.name == l.sql.database)))")
         .message("loaders[].sql.database must name an entry of databases")
@@ -151,13 +151,13 @@ const BUDGETS_TOO_LARGE: &str = "'groups[].maxBytes together must not be greater
         .message(Message::Expression(BUDGETS_TOO_LARGE.to_owned()))
         .field_path(".groups"),
     validation = Rule::new("(self.tls.peer.mode == 'Disabled') == (oldSelf.tls.peer.mode == 'Disabled')")
-        .message("tls.peer.mode must not be changed to or from Disabled: nodes that speak TLS and nodes that do not cannot form one ring; delete the object and create it again")
+        .message("tls.peer.mode must not be changed to or from Disabled: TLS and plaintext nodes cannot form one ring; delete and recreate the object")
         .field_path(".tls"),
     validation = Rule::new("!has(self.access) || self.access.tokens.all(t, !has(t.groups) || t.groups.all(name, self.groups.exists(g, g.name == name)))")
         .message("access.tokens[].groups must name entries of groups")
         .field_path(".access"),
     validation = Rule::new("!has(self.goPeers) || self.goPeers.nodeUrl.startsWith('https://') == has(self.tls.data)")
-        .message("goPeers.nodeUrl must begin with https:// if tls.data is set, and else with http://: Go processes call the data port at this URL")
+        .message("goPeers.nodeUrl must begin with https:// if tls.data is set, and with http:// otherwise: Go processes call the data port at this URL")
         .field_path(".goPeers")
 )]
 pub struct CacheClusterSpec {

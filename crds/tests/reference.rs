@@ -82,20 +82,20 @@ fn a_row_has_the_type_the_default_the_limits_and_the_meaning() {
         assert!(cells[4].len() > 10, "{path} has no meaning: {cells:?}");
     }
     assert_eq!(row("spec.replicas")[..3], ["integer", "`3`", "0 to 256"]);
-    assert_eq!(row("spec.groups[].name")[..3], ["string", "must be set", "1 to 63 characters"]);
+    assert_eq!(row("spec.groups[].name")[..3], ["string", "required", "1 to 63 characters"]);
     assert_eq!(row("spec.groups[].ttlSeconds")[..3], ["integer", "", "1 to 31536000"]);
-    assert_eq!(row("spec.groups[].maxValueBytes")[..3], ["amount", "`1Mi`", ""]);
+    assert_eq!(row("spec.groups[].maxValueBytes")[..3], ["quantity", "`1Mi`", ""]);
     assert_eq!(
         row("spec.groups[].aliases")[..3],
-        ["list of strings", "", "at most 8 entries, each once, each of 1 to 253 characters"]
+        ["list of strings", "", "at most 8 entries, no duplicates, each entry: 1 to 253 characters"]
     );
-    assert_eq!(
-        row("spec.groups")[..3],
-        ["list of objects", "none", "at most 64 entries, one for each `name`"]
-    );
-    assert_eq!(row("spec.resources.limits")[..3], ["map of amounts", "", "at most 8 entries"]);
+    assert_eq!(row("spec.groups")[..3], ["list of objects", "`[]`", "at most 64 entries, unique by `name`"]);
+    assert_eq!(row("spec.resources.limits")[..3], ["map of quantities", "", "at most 8 entries"]);
     let mode = row("spec.tls.peer.mode");
-    assert_eq!(mode[..3], ["word", "`OperatorManaged`", "`OperatorManaged`, `CaSecret`, `Disabled`"]);
+    assert_eq!(
+        mode[..3],
+        ["string (enum)", "`OperatorManaged`", "`OperatorManaged`, `CaSecret`, `Disabled`"]
+    );
     for path in ["spec.tls.peer.mode", "spec.groups[].onQuorumLoss", "spec.groups[].abandonedLoads"] {
         let row = row(path);
         for word in row[2].split(", ") {

@@ -149,7 +149,7 @@ pub async fn apply_object<K: Child + Serialize>(
     match api.patch(&name, &params, &Patch::Apply(&wanted)).await {
         Ok(applied) => Ok(Ok(applied)),
         Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
-            let text = format!("{kind} {name} is refused by the API server: {}", status.message);
+            let text = format!("{kind} {name} was rejected by the API server: {}", status.message);
             Ok(Err(Problem { reason: OBJECT_REFUSED, text: pods::truncate(&text) }))
         }
         Err(error) => Err(error),

@@ -25,8 +25,8 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// The first check that fails.
 pub async fn run(args: &Args) -> anyhow::Result<()> {
     let client = Client::try_default().await.context("cannot find the API server")?;
-    let version = client.apiserver_version().await.context("the API server does not answer")?;
-    print_line(&format!("the API server answers: {}", version.git_version))?;
+    let version = client.apiserver_version().await.context("the API server is not responding")?;
+    print_line(&format!("the API server is reachable: {}", version.git_version))?;
 
     let definition = definition::read(&client).await?;
     if let Some(text) = definition::missing_fields_text(&definition::missing_fields(&definition)) {

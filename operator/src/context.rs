@@ -136,12 +136,10 @@ pub enum Error {
     #[error(transparent)]
     Ledger(#[from] LedgerError),
     /// The ledger has an epoch that no holder of the Lease has written.
-    #[error(
-        "the ledger was changed by another writer than this operator; it is written again with a higher epoch"
-    )]
+    #[error("the ledger was modified externally; rewriting it with a higher epoch")]
     Overwritten,
     /// This process may no longer write.
-    #[error("this operator no longer leads")]
+    #[error("this operator is no longer the leader")]
     Deposed,
     /// The error was deferred until the ring was updated, and is already in the status.
     #[error("{cause}")]
@@ -152,10 +150,10 @@ pub enum Error {
         within: Option<Duration>,
     },
     /// The reconcile took too long.
-    #[error("the reconcile did not end within {} s: the API server accepts requests and does not answer", .0.as_secs())]
+    #[error("the reconcile timed out after {} s: the API server accepts requests but does not respond", .0.as_secs())]
     TooLong(Duration),
     /// It panicked.
-    #[error("the reconcile panicked, which is a fault of the operator: {0}")]
+    #[error("the reconcile panicked, which is a bug in the operator: {0}")]
     Panicked(String),
 }
 

@@ -69,9 +69,9 @@ pub fn pause_after(object: Arc<ParsedCluster>, error: &Error, context: Arc<Conte
     let failures = context.count_failure(key);
     let pause = context.pause_after(error, failures);
     if error.is_conflict() {
-        tracing::debug!(cluster = %object.name_any(), %error, "another writer was faster");
+        tracing::debug!(cluster = %object.name_any(), %error, "write conflict");
     } else {
-        tracing::warn!(cluster = %object.name_any(), %error, failures, ?pause, "the reconcile is tried again");
+        tracing::warn!(cluster = %object.name_any(), %error, failures, ?pause, "reconcile failed; retrying");
     }
     Action::requeue(pause)
 }

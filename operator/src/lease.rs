@@ -103,11 +103,11 @@ impl Elector {
                 Ok(Attempt::Acquired) => return,
                 Ok(Attempt::HeldBy(holder)) => {
                     if holder != last_holder {
-                        tracing::info!(lease = %self.name, %holder, "waiting: another operator leads");
+                        tracing::info!(lease = %self.name, %holder, "waiting: another operator is the leader");
                         last_holder = holder;
                     }
                 }
-                Err(error) => tracing::warn!(lease = %self.name, %error, "the lease could not be taken"),
+                Err(error) => tracing::warn!(lease = %self.name, %error, "the lease could not be acquired"),
             }
             tokio::time::sleep(RETRY.mul_f64(rand::random_range(1.0..=1.2))).await;
         }
@@ -225,7 +225,7 @@ impl Elector {
     }
 
     async fn with_timeout<T>(&self, request: impl Future<Output = kube::Result<T>>) -> kube::Result<T> {
-        let timed_out = || kube::Error::Service("the API server did not answer in time".into());
+        let timed_out = || kube::Error::Service("the API server request timed out".into());
         tokio::time::timeout(REQUEST_TIMEOUT, request).await.unwrap_or_else(|_| Err(timed_out()))
     }
 }

@@ -128,7 +128,8 @@ async fn run_elected(
         metrics.clone(),
         elector.claim(),
         (deposed.clone(), stop.clone()),
-        readiness.condition("clusters", "this operator leads and has not listed the CacheClusters yet"),
+        readiness
+            .condition("clusters", "this operator is the leader but has not listed the CacheClusters yet"),
     ));
     let is_deposed = tokio::select! {
         () = elector.hold() => true,
@@ -145,7 +146,7 @@ async fn run_elected(
         // All writes stop before the process ends, because another operator may be writing already.
         deposed.cancel();
         controller.abort();
-        anyhow::bail!("this operator no longer leads");
+        anyhow::bail!("this operator is no longer the leader");
     }
     stop.cancel();
     tokio::select! {

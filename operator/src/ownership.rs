@@ -17,7 +17,7 @@ pub fn foreign_reason(object: &ObjectMeta, cluster: &CacheCluster) -> Option<Str
         let is_orphan = label(names::CLUSTER_LABEL) == Some(cluster.name_any().as_str())
             && label(names::MANAGED_BY_LABEL) == Some(names::MANAGED_BY);
         return (!is_orphan).then(|| {
-            "exists already and does not belong to this operator; delete it, or rename the CacheCluster"
+            "already exists and does not belong to this operator; delete it, or rename the CacheCluster"
                 .to_owned()
         });
     };
@@ -27,7 +27,7 @@ pub fn foreign_reason(object: &ObjectMeta, cluster: &CacheCluster) -> Option<Str
     if owner.kind == CacheCluster::kind(&()) && owner.name == cluster.name_any() {
         return Some("belongs to a deleted CacheCluster of this name and will be removed soon".to_owned());
     }
-    Some(format!("belongs to the {} {}; give one of the two another name", owner.kind, owner.name))
+    Some(format!("belongs to the {} {}; rename one of them", owner.kind, owner.name))
 }
 
 /// The owner that controls an object.
@@ -101,10 +101,10 @@ mod tests {
     fn objects_of_others_or_without_our_labels_are_not_changed() {
         let why = |object: &ObjectMeta| foreign_reason(object, &cluster()).unwrap_or_default();
         assert_eq!(why(&owned("CacheCluster", "c", "ours", true)), "");
-        assert!(why(&ObjectMeta::default()).starts_with("exists already"));
+        assert!(why(&ObjectMeta::default()).starts_with("already exists"));
         assert!(why(&owned("CacheCluster", "c", "old", true)).starts_with("belongs to a deleted"));
         assert!(why(&owned("CacheCluster", "c-lb", "other", true)).contains("the CacheCluster c-lb;"));
-        assert!(why(&owned("Deployment", "web", "ours", false)).starts_with("exists already"));
+        assert!(why(&owned("Deployment", "web", "ours", false)).starts_with("already exists"));
     }
 
     #[test]

@@ -291,7 +291,7 @@ async fn update_ring(
         }
         (None, Some(ledger)) => ledger.clone(),
         // Not possible: without a ledger, a step always returns one.
-        (None, None) => return Err(LedgerError::Invalid("nothing is in force".to_owned()).into()),
+        (None, None) => return Err(LedgerError::Invalid("there is no current snapshot".to_owned()).into()),
     };
     let input = SettleInput { now, ledger: &ledger, reports, alive: &observed.alive };
     let settlement = memory.settling.update(&input);
@@ -330,7 +330,7 @@ fn warn_if_blocked(cluster: &CacheCluster, ledger: &Ledger, roster: &Roster) {
     if ledger.has_max_previous() && ledger.snapshot.members() != roster.members {
         tracing::warn!(
             cluster = %cluster.name_any(), namespace = ?cluster.namespace(), version = %ledger.version(),
-            "the members cannot change until an earlier membership has settled; see the condition RingConverged"
+            "membership changes are blocked until a previous membership has settled; see the condition RingConverged"
         );
     }
 }

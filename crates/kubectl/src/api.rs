@@ -31,7 +31,7 @@ pub(crate) async fn connect(args: &KubernetesArgs) -> anyhow::Result<Client> {
 pub(crate) fn plain(error: kube::Error) -> anyhow::Error {
     match error {
         kube::Error::Api(status) => anyhow!("{}", status.message.trim()),
-        error => anyhow!("no answer from the API server: {}", anyhow::Error::from(error).root_cause()),
+        error => anyhow!("no response from the API server: {}", anyhow::Error::from(error).root_cause()),
     }
 }
 

@@ -63,7 +63,7 @@ impl Args {
             .long("pre")
             .action(ArgAction::SetTrue)
             .help("Check whether the operator can be installed");
-        let address = "Addresses of the nodes, as for groupcachectl. With them Kubernetes is not asked";
+        let address = "Addresses of the nodes, as for groupcachectl. Bypasses Kubernetes";
         let matches = Args::command()
             .mut_subcommand("check", |check| check.arg(pre))
             .mut_arg("address", |arg| arg.help(address).hide_default_value(true))

@@ -37,15 +37,15 @@ pub(crate) async fn before_installation(client: &Client) -> anyhow::Result<Vec<C
         Ok(operators) => {
             operators.iter().map(|operator| format!("{} is installed", full_name(operator))).collect()
         }
-        Err(error) => vec![format!("this is unknown: {error}")],
+        Err(error) => vec![format!("could not check: {error}")],
     };
     Ok(vec![
         version,
         Check::new(
-            ["you may create the objects of the chart", "you may not create all objects of the chart"],
+            ["you have permission to install the chart", "you lack permissions to install the chart"],
             Failed,
             forbidden,
-            "ask an administrator for these rights, or to install the chart",
+            "ask an administrator for these permissions, or to install the chart",
         ),
         Check::new(
             ["no operator is installed yet", "an operator may be installed already"],
@@ -65,7 +65,7 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
     let is_down = |operator: &&Deployment| {
         operator.status.as_ref().and_then(|status| status.available_replicas).unwrap_or(0) == 0
     };
-    let name = ["the operator runs", "no running operator was found"];
+    let name = ["the operator is running", "no running operator was found"];
     let operator = match operators(client).await {
         Ok(operators) if operators.is_empty() => Check::new(
             name,
@@ -83,7 +83,7 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
         Err(error) => Check::new(
             name,
             Warning,
-            [format!("this is unknown: {error}")],
+            [format!("could not check: {error}")],
             "ask an administrator to run this check",
         ),
     };
@@ -99,7 +99,7 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
 pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check; 3] {
     let status = cluster.status.clone().unwrap_or_default();
     let is_behind = status.observed_generation < cluster.metadata.generation;
-    let behind = is_behind.then(|| "the operator has not seen the newest spec".to_owned());
+    let behind = is_behind.then(|| "the operator has not observed the latest spec".to_owned());
     let having = |wanted: &[(&str, &str)]| -> Vec<String> {
         let conditions = status
             .conditions
@@ -125,16 +125,16 @@ pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check
             ["the CacheCluster is ready", "the CacheCluster is not ready"],
             Failed,
             behind.into_iter().chain(having(&[("Ready", "False")])),
-            format!("wait if it was just changed; else see `{describe}`"),
+            format!("wait if it was just changed; otherwise see `{describe}`"),
         ),
         Check::new(
-            ["the operator reports no other fault", "the operator reports a fault"],
+            ["the operator reports no other problem", "the operator reports a problem"],
             Warning,
             having(&faults),
             format!("see `{describe}`"),
         ),
         Check::new(
-            ["every pod runs", "a pod does not run"],
+            ["all pods are running", "a pod is not running"],
             Failed,
             waiting,
             "see `kubectl describe pod NAME` and `kubectl logs NAME --previous`",

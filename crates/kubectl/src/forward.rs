@@ -29,7 +29,7 @@ impl Forwards {
         let namespace = client.default_namespace();
         ensure!(
             may_create(client, "pods/portforward", Some(namespace)).await?,
-            "you may not create pods/portforward in the namespace {namespace}; ask for that right, or use --address"
+            "you may not create pods/portforward in the namespace {namespace}; request that permission, or use --address"
         );
         for pod in pods {
             let listener =

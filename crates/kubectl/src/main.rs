@@ -45,7 +45,7 @@ async fn connect_and_run(args: &mut Args) -> anyhow::Result<Outcome> {
         (Forwards::default(), args.shared.deadline.unwrap_or(DEFAULT_TIMEOUT).max(DEFAULT_TIMEOUT));
     let connected = timeout(time_limit, connect(args, &mut forwards)).await;
     let connected =
-        connected.with_context(|| format!("the API server did not answer within {time_limit:?}")).flatten();
+        connected.with_context(|| format!("the API server did not respond within {time_limit:?}")).flatten();
     match connected {
         // These commands report a connection failure as a failed check.
         Err(error) if args.shows_checks() => {
@@ -95,7 +95,7 @@ async fn connect(args: &mut Args, forwards: &mut Forwards) -> anyhow::Result<()>
     let (running, waiting) = cluster::pods(&client, &cluster).await?;
     args.shared.found.checks.extend(checks::of_cluster(&cluster, waiting));
     if running.is_empty() {
-        bail!("no pod of the CacheCluster {} runs", cluster.metadata.name.unwrap_or_default());
+        bail!("no pod of the CacheCluster {} is running", cluster.metadata.name.unwrap_or_default());
     }
     secrets::add(&client, &cluster, args).await?;
     forwards.open(&client, running).await

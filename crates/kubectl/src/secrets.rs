@@ -43,8 +43,7 @@ pub(crate) async fn add(client: &Client, cluster: &CacheCluster, args: &mut Args
         let files = read(client, &tls.secret_name).await?;
         anyhow::Ok(Tls::pinned(&files.get("tls.crt").context("it has no tls.crt")?.0)?)
     };
-    let remedy =
-        || format!("no certificate from the Secret {}; give its authority with --ca-file", tls.secret_name);
+    let remedy = || format!("no certificate from the Secret {}; pass its CA with --ca-file", tls.secret_name);
     args.shared.found.tls = Some(pinned.await.with_context(remedy)?);
     Ok(())
 }

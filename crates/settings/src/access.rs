@@ -58,7 +58,7 @@ impl Access {
                 format!("{path}.verbs must have at least one of Get, Set and Remove")
             });
             faults.require(token.groups.as_ref().is_none_or(|groups| !groups.is_empty()), || {
-                format!("{path}.groups must not be empty; leave it out for all groups")
+                format!("{path}.groups must not be empty; omit it to allow all groups")
             });
             let is_known = |name: &String| groups.iter().any(|group| group.name == *name);
             for unknown in token.groups.iter().flatten().filter(|name| !is_known(name)) {

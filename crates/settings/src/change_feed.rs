@@ -99,7 +99,7 @@ impl ChangeFeed {
                 faults.0.push(format!("{path}.groups has {}, which is not in groups", quoted(unknown)));
             }
             faults.require(table.key.is_none() || table.key_parts().is_some(), || {
-                format!("{path}.key must have the names of columns in braces, such as {{id}}; leave it out to empty the groups at each change")
+                format!("{path}.key must have the names of columns in braces, such as {{id}}; omit it to flush the groups on every change")
             });
         }
     }

@@ -47,7 +47,7 @@ const SECRET: [&str; 3] = ["authorization", "cookie", "proxy-authorization"];
 #[schemars(extend("x-kubernetes-validations" = [
     {
         "rule": "!has(self.bearerToken) || !has(self.headers) || !self.headers.exists(h, h.name.matches('(?i)^authorization$'))",
-        "message": "headers must not have Authorization beside bearerToken, which sets it",
+        "message": "headers must not include Authorization when bearerToken is set",
         "fieldPath": ".headers",
     },
 ]))]
@@ -79,12 +79,12 @@ pub struct Credentials {
     },
     {
         "rule": "!self.name.matches('(?i)^((grpc|if)-.*|accept-encoding|cache-control|connection|content-length|content-type|expect|groupcache-timeout-ms|host|http2-settings|keep-alive|proxy-connection|range|te|trailer|transfer-encoding|upgrade|user-agent)$')",
-        "message": "name must not be a header that nodes set themselves, such as Host or User-Agent, or that changes the form of the answer, such as Range",
+        "message": "name must not be a header that nodes set themselves, such as Host or User-Agent, or that changes the response format, such as Range",
         "fieldPath": ".name",
     },
     {
         "rule": "!has(self.value) || !self.name.matches('(?i)^(authorization|cookie|proxy-authorization)$')",
-        "message": "value must not be set for this header, because every reader of the object could read it: use valueFrom",
+        "message": "value must not be set for this header, because anyone who can read the object would see it: use valueFrom",
         "fieldPath": ".value",
     },
 ]))]
@@ -159,7 +159,7 @@ impl Credentials {
             let (path, name) = (&entry(&format!("{path}.headers"), &header.name), header.name.to_lowercase());
             header.check(path, &name, faults);
             faults.require(self.bearer_token.is_none() || name != "authorization", || {
-                format!("{path} must not stand beside bearerToken, which sets it")
+                format!("{path} must not be set together with bearerToken, which sets this header")
             });
             faults.require(names.insert(name), || format!("{path} is listed twice"));
         }
@@ -178,16 +178,14 @@ impl Header {
         let is_reserved = RESERVED.contains(&lower_case)
             || RESERVED_PREFIXES.iter().any(|prefix| lower_case.starts_with(prefix));
         faults.require(!is_reserved, || {
-            format!("{path}: nodes set this header themselves, or it changes the form of the answer")
+            format!("{path}: this header is reserved: nodes set it, or it changes the response format")
         });
         faults.require(HeaderName::from_bytes(self.name.as_bytes()).is_ok(), || {
             format!("{path}.name must be the name of a header, such as X-Api-Key")
         });
         match (&self.value, &self.value_from) {
             (Some(_), None) if SECRET.contains(&lower_case) => {
-                faults.0.push(format!(
-                    "{path}.value must not be set, because it is not kept secret: use valueFrom"
-                ));
+                faults.0.push(format!("{path}.value must not be set for a sensitive header: use valueFrom"));
             }
             (Some(value), None) => {
                 faults.0.extend(value_fault(value.as_bytes()).map(|why| format!("{path}.value {why}")));
@@ -213,7 +211,6 @@ pub fn value_fault(value: &[u8]) -> Option<String> {
     if !(1..=MAX_HEADER_BYTES).contains(&value.len()) {
         return Some(format!("must have 1 to {MAX_HEADER_BYTES} characters to be a header"));
     }
-    (is_padded || !value.iter().all(is_visible)).then(|| {
-        "must have only visible ASCII characters, and spaces between them, to be a header".to_owned()
-    })
+    (is_padded || !value.iter().all(is_visible))
+        .then(|| "must be printable ASCII without leading or trailing spaces to be a header".to_owned())
 }

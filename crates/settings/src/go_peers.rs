@@ -23,12 +23,12 @@ pub const DEFAULT_NODE_URL: &str = "http://{host}:8080";
 #[schemars(extend("x-kubernetes-validations" = [
     {
         "rule": "self.nodeUrl.contains('{host}') || self.nodeUrl.contains('{name}')",
-        "message": "goPeers.nodeUrl must contain {host} or {name}: otherwise all nodes have the same URL, and Go processes take them for one node",
+        "message": "goPeers.nodeUrl must contain {host} or {name}: otherwise all nodes have the same URL, and Go processes treat them as one node",
         "fieldPath": ".nodeUrl",
     },
     {
         "rule": "self.library != 'Galaxycache' || !has(self.processes)",
-        "message": "goPeers.processes must be left out where library is Galaxycache: nodes answer processes of this library and do not ask them",
+        "message": "goPeers.processes must be omitted when library is Galaxycache: its processes can only be clients of the nodes",
         "fieldPath": ".processes",
     },
 ]))]
@@ -96,13 +96,13 @@ impl GoPeers {
         match (count, library.removes()) {
             (0, false) => None,
             (0, true) => Some(format!(
-                "P1 (Remove) and P3 (Set) do not hold for keys that {library} processes Set: they store a value at one node, in no order with Removes of others"
+                "P1 (Remove) and P3 (Set) do not hold for keys that {library} processes Set: they store a value on one node, unordered with respect to other clients' Removes"
             )),
             (_, true) => Some(format!(
-                "P1 to P4 (Remove, Set, one load) do not hold: {library} processes, at most {count}, own keys beside the nodes, and they may keep a value that was loaded before a Remove"
+                "P1 to P4 (Remove, Set, one load) do not hold: {library} processes, at most {count}, own keys alongside the nodes, and they may keep a value that was loaded before a Remove"
             )),
             (_, false) => Some(format!(
-                "P1 to P4 (Remove, Set, one load) do not hold: {library} processes, at most {count}, own keys beside the nodes, and they cannot be told to remove one; they keep each value until they evict it"
+                "P1 to P4 (Remove, Set, one load) do not hold: {library} processes, at most {count}, own keys alongside the nodes, and they do not support Remove; they keep each value until they evict it"
             )),
         }
     }
@@ -116,7 +116,7 @@ impl GoPeers {
             )
         });
         faults.require(self.library != Library::Galaxycache || self.processes.is_empty(), || {
-            "goPeers.processes must be left out where library is Galaxycache: nodes answer processes of this library and do not ask them".to_owned()
+            "goPeers.processes must be omitted when library is Galaxycache: its processes can only be clients of the nodes".to_owned()
         });
         let mut urls = HashSet::new();
         for url in &self.processes {

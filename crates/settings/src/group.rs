@@ -36,7 +36,7 @@ pub const DEFAULT_HOT_CACHE_PERCENT: i32 = 11;
 #[schemars(extend("x-kubernetes-validations" = [
     {
         "rule": "quantity(string(self.maxBytes)).isGreaterThan(quantity('0'))",
-        "message": "maxBytes must be greater than 0: a group with no memory keeps nothing",
+        "message": "maxBytes must be greater than 0: a group with no memory caches nothing",
         "fieldPath": ".maxBytes",
     },
     {
@@ -46,7 +46,7 @@ pub const DEFAULT_HOT_CACHE_PERCENT: i32 = 11;
     },
     {
         "rule": "!quantity(string(self.maxBytes)).isGreaterThan(quantity('0')) || !quantity(string(self.maxValueBytes)).isGreaterThan(quantity(string(self.maxBytes)))",
-        "message": "maxValueBytes must not be greater than maxBytes: such a value could never be kept (maxValueBytes is 1Mi unless set)",
+        "message": "maxValueBytes must not be greater than maxBytes: such a value could never be cached (maxValueBytes defaults to 1Mi)",
         "fieldPath": ".maxValueBytes",
     },
     {
@@ -66,12 +66,12 @@ pub const DEFAULT_HOT_CACHE_PERCENT: i32 = 11;
     },
     {
         "rule": "!has(self.copies) || (has(self.loader) && self.mode == 'Owned')",
-        "message": "copies must be set only with mode: Owned and loader: None: other groups load a lost value again, or have it at every node",
+        "message": "copies must be set only with mode: Owned and loader: None: other groups reload lost values or replicate them to every node",
         "fieldPath": ".copies",
     },
     {
         "rule": "(self.mode != 'Replicated' && !has(self.loader)) || has(self.loaderName) || (!has(self.staleWhileRevalidateSeconds) && !has(self.staleIfErrorSeconds) && !has(self.sourceLagSeconds) && !has(self.negativeTtlSeconds) && self.earlyRefreshPercent == 0)",
-        "message": "a group without a loader must have none of negativeTtlSeconds, staleWhileRevalidateSeconds, staleIfErrorSeconds, earlyRefreshPercent and sourceLagSeconds: they only affect loads",
+        "message": "a key-value group must have none of negativeTtlSeconds, staleWhileRevalidateSeconds, staleIfErrorSeconds, earlyRefreshPercent and sourceLagSeconds: they only affect loads",
         "fieldPath": ".mode",
     },
     {

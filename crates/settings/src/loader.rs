@@ -27,22 +27,22 @@ const MAX_SECONDS: i32 = 600;
     },
     {
         "rule": "!has(self.tls) || !has(self.http) || self.http.url.startsWith('https://')",
-        "message": "tls must stand beside grpc, or beside an http.url that begins with https://",
+        "message": "tls must be used with grpc, or with an http.url that begins with https://",
         "fieldPath": ".tls",
     },
     {
         "rule": "!has(self.tls) || !has(self.sql)",
-        "message": "tls must not stand beside sql: set it in the entry of databases",
+        "message": "tls must not be used with sql: set it on the entry in databases",
         "fieldPath": ".tls",
     },
     {
         "rule": "!has(self.credentials) || !has(self.sql)",
-        "message": "credentials must not stand beside sql: the entry of databases names the Secret with the login",
+        "message": "credentials must not be used with sql: set secretName on the entry in databases",
         "fieldPath": ".credentials",
     },
     {
         "rule": "!has(self.credentials) || !has(self.credentials.clientCertificate) || has(self.tls) || (has(self.http) && self.http.url.startsWith('https://'))",
-        "message": "clientCertificate must stand beside tls, or an http.url that begins with https://",
+        "message": "clientCertificate must be used with tls, or with an http.url that begins with https://",
         "fieldPath": ".credentials.clientCertificate",
     },
 ]))]
@@ -111,7 +111,7 @@ impl Loader {
                 faults.0.extend(template.err().map(|error| format!("{path}.http.url: {error}")));
             }
             (None, None, Some(_)) => faults.require(self.tls.is_none(), || {
-                format!("{path}.tls must not stand beside sql: set it in the entry of databases")
+                format!("{path}.tls must not be used with sql: set it on the entry in databases")
             }),
             _ => faults.0.push(format!("{path}: exactly one of grpc, http and sql must be set")),
         }
@@ -139,12 +139,12 @@ impl Loader {
     fn check_credentials(&self, credentials: &Credentials, path: &str, faults: &mut Faults) {
         credentials.check(path, faults);
         faults.require(self.sql.is_none(), || {
-            format!("{path}.credentials must not stand beside sql: the entry of databases names the Secret")
+            format!("{path}.credentials must not be used with sql: set secretName on the entry in databases")
         });
         let is_https = self.http.as_ref().is_some_and(|http| http.url.starts_with("https://"));
         faults.require(credentials.client_certificate.is_none() || self.tls.is_some() || is_https, || {
             format!(
-                "{path}.credentials.clientCertificate needs tls beside grpc, or an http.url with https://"
+                "{path}.credentials.clientCertificate requires grpc with tls, or an http.url with https://"
             )
         });
     }
@@ -260,7 +260,7 @@ pub struct SqlLoader {
     },
     {
         "rule": "!has(self.caBundle) || !self.caBundle.contains('PRIVATE KEY-----')",
-        "message": "caBundle must not hold a private key: every reader of the object could read it",
+        "message": "caBundle must not hold a private key: anyone who can read the object would see it",
         "fieldPath": ".caBundle",
     },
 ]))]

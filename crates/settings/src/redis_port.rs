@@ -60,7 +60,7 @@ impl RedisPort {
             Some(name) => require_group("redis", name, faults),
             // Otherwise database 0 would be all groups, and its FLUSHDB would empty the other databases.
             None => faults.require(self.databases.is_empty(), || {
-                "redis.group must be set beside redis.databases: it is database 0".to_owned()
+                "redis.group must be set together with redis.databases: it is database 0".to_owned()
             }),
         }
         let (count, mut numbers) = (self.databases.len(), HashSet::new());

@@ -13,7 +13,7 @@ use crate::quantity::Quantity;
 #[schemars(extend("x-kubernetes-validations" = [
     {
         "rule": "!has(self.requests) || !has(self.limits) || self.requests.all(r, !(r in self.limits) || !quantity(string(self.requests[r])).isGreaterThan(quantity(string(self.limits[r]))))",
-        "message": "requests must not be greater than limits of the same resource: Kubernetes refuses such a pod",
+        "message": "requests must not be greater than limits of the same resource: Kubernetes rejects such a pod",
         "fieldPath": ".requests",
     },
 ]))]

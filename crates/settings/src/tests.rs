@@ -193,7 +193,7 @@ fn go_processes_are_listed_by_their_urls() {
     assert_faults(
         &with(invalid),
         &[
-            "goPeers.processes must be left out where library is Galaxycache",
+            "goPeers.processes must be omitted when library is Galaxycache",
             "goPeers.processes has \"10.0.0.7:8080\"; write it like http://",
             "goPeers.processes has \"https://a:1\"",
             "goPeers.processes has \"http://a:1/x\"",
@@ -218,7 +218,7 @@ fn go_processes_break_some_promises() {
         broken("library: Mailgun, processes: ['http://a:1']")
             .contains("mailgun/groupcache processes, at most 1, own keys")
     );
-    assert!(broken("library: Golang, processes: ['http://a:1']").contains("cannot be told to remove"));
+    assert!(broken("library: Golang, processes: ['http://a:1']").contains("do not support Remove"));
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn a_query_needs_its_database() {
     assert_faults(&with(sql, ""), &["loaders[people].sql.database is shop, which is not in databases"]);
     assert_faults(
         &with(&format!("{sql}, tls: {{}}"), shop),
-        &["loaders[people].tls must not stand beside sql"],
+        &["loaders[people].tls must not be used with sql"],
     );
     let invalid = "{ name: Shop, address: postgres, secretName: login, maxConnections: 0 }";
     assert_faults(
@@ -299,11 +299,11 @@ fn credentials_have_valid_headers_that_nodes_do_not_set_themselves() {
     }
     let header = |fields: &str| format!("headers: [{{ {fields} }}]");
     for (address, invalid, message) in [
-        (http, header("name: Host, value: b"), "headers[Host]: nodes set this header themselves"),
-        (http, header("name: If-None-Match, value: b"), "headers[If-None-Match]: nodes set this header"),
+        (http, header("name: Host, value: b"), "headers[Host]: this header is reserved: nodes set it"),
+        (http, header("name: If-None-Match, value: b"), "headers[If-None-Match]: this header is reserved"),
         (http, header("name: a b, value: b"), "headers[\"a b\"].name must be the name of a header"),
-        (http, header("name: a, value: 'é'"), "headers[a].value must have only visible ASCII"),
-        (http, header("name: a, value: ' b'"), "headers[a].value must have only visible ASCII"),
+        (http, header("name: a, value: 'é'"), "headers[a].value must be printable ASCII"),
+        (http, header("name: a, value: ' b'"), "headers[a].value must be printable ASCII"),
         (http, header("name: a"), "headers[a]: exactly one of value and valueFrom"),
         (http, header(&format!("name: a, value: b, {from}")), "headers[a]: exactly one of value and"),
         (http, header("name: Cookie, value: b"), "headers[Cookie].value must not be set"),
@@ -316,15 +316,15 @@ fn credentials_have_valid_headers_that_nodes_do_not_set_themselves() {
         (
             http,
             format!("headers: [{{ name: Authorization, {from} }}], bearerToken: {{ secretName: a, key: b }}"),
-            "must not stand beside bearerToken",
+            "must not be set together with bearerToken",
         ),
-        (http, certificate.into(), "clientCertificate needs tls"),
-        (grpc, certificate.into(), "clientCertificate needs tls"),
+        (http, certificate.into(), "clientCertificate requires grpc with tls"),
+        (grpc, certificate.into(), "clientCertificate requires grpc with tls"),
     ] {
         let found = with(address, &invalid);
         assert!(found.contains(message) && !found.contains("; "), "{invalid}: {found}");
     }
-    assert!(with("sql: { database: a, query: '$1' }", "").contains("credentials must not stand beside sql"));
+    assert!(with("sql: { database: a, query: '$1' }", "").contains("credentials must not be used with sql"));
 }
 
 #[test]
@@ -341,7 +341,7 @@ fn the_group_of_redis_clients_must_exist() {
     assert_faults(
         &format!("{groups}\nredis: {{ databases: [{database}, {database}, {{ number: 0, group: carts }}] }}"),
         &[
-            "redis.group must be set beside redis.databases: it is database 0",
+            "redis.group must be set together with redis.databases: it is database 0",
             "redis.databases: 1 is listed twice",
             "redis.databases[0].number is 0; it must be 1 to 255",
             "redis.databases[0].group is carts, which is not in groups",

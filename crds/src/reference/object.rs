@@ -37,12 +37,11 @@ impl<'a> Object<'a> {
                 Some(section) => format!("[`{}`](#{})", field.name, anchor(&section)),
                 None => format!("`{}`", field.name),
             };
-            let default =
-                if field.required { "must be set".to_owned() } else { words::default(field.schema) };
+            let default = if field.required { "required".to_owned() } else { words::default(field.schema) };
             let meaning = words::text(&field.schema["description"]) + &words::meanings(field.schema);
             vec![name, words::kind(field.schema), default, words::bounds(field.schema), meaning]
         };
-        table(&["field", "type", "default", "may be", "meaning"], self.fields().map(row))
+        table(&["Field", "Type", "Default", "Validation", "Description"], self.fields().map(row))
     }
 
     /// Regular expressions that fields must match.
@@ -51,9 +50,9 @@ impl<'a> Object<'a> {
         for field in self.fields() {
             let schema = field.schema;
             let patterns = [
-                ("matches", &schema["pattern"]),
-                ("each of its values matches", &schema["additionalProperties"]["pattern"]),
-                ("each of its entries matches", &schema["items"]["pattern"]),
+                ("must match", &schema["pattern"]),
+                ("each value must match", &schema["additionalProperties"]["pattern"]),
+                ("each entry must match", &schema["items"]["pattern"]),
             ];
             for (verb, pattern) in patterns {
                 if let Some(pattern) = pattern.as_str() {

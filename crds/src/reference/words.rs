@@ -16,17 +16,25 @@ pub(crate) fn text(value: &Value) -> String {
 /// The type of a field.
 pub(crate) fn kind(schema: &Value) -> String {
     if schema["x-kubernetes-int-or-string"] == true {
-        return "amount".to_owned();
+        return "quantity".to_owned();
     }
     if schema["enum"].is_array() {
-        return "word".to_owned();
+        return "string (enum)".to_owned();
     }
     match schema["type"].as_str().unwrap_or_default() {
-        "array" => format!("list of {}s", kind(&schema["items"])),
+        "array" => format!("list of {}", plural(&kind(&schema["items"]))),
         "object" if schema["additionalProperties"].is_object() => {
-            format!("map of {}s", kind(&schema["additionalProperties"]))
+            format!("map of {}", plural(&kind(&schema["additionalProperties"])))
         }
         other => other.to_owned(),
+    }
+}
+
+fn plural(kind: &str) -> String {
+    match kind {
+        "quantity" => "quantities".to_owned(),
+        "string (enum)" => "strings (enum)".to_owned(),
+        other => format!("{other}s"),
     }
 }
 
@@ -53,13 +61,13 @@ pub(crate) fn bounds(schema: &Value) -> String {
     limits.extend(between(number("minProperties"), number("maxProperties"), " entries"));
     if let Some(keys) = schema["x-kubernetes-list-map-keys"].as_array() {
         let keys: Vec<String> = keys.iter().map(|key| format!("`{}`", text(key))).collect();
-        limits.push(format!("one for each {}", keys.join(" and ")));
+        limits.push(format!("unique by {}", keys.join(" and ")));
     }
     if schema["x-kubernetes-list-type"] == "set" {
-        limits.push("each once".to_owned());
+        limits.push("no duplicates".to_owned());
     }
     if schema["items"]["type"] == "string" {
-        limits.push(format!("each of {}", bounds(&schema["items"])));
+        limits.push(format!("each entry: {}", bounds(&schema["items"])));
     }
     limits.join(", ")
 }
@@ -69,8 +77,8 @@ pub(crate) fn default(schema: &Value) -> String {
     match &schema["default"] {
         Value::Null => String::new(),
         // The defaults of an object's fields are in its own section.
-        Value::Object(_) => "see its fields".to_owned(),
-        Value::Array(_) => "none".to_owned(),
+        Value::Object(_) => "see fields".to_owned(),
+        Value::Array(_) => "`[]`".to_owned(),
         Value::String(word) => format!("`{word}`"),
         other => format!("`{other}`"),
     }

@@ -59,7 +59,7 @@ fn tls_settings_need_a_loader_with_tls_and_no_private_key() {
     assert_refused(&[
         (
             &[("/spec/loaders/0/tls", json!({}))],
-            "spec.loaders[0].tls: tls must stand beside grpc, or beside an http.url",
+            "spec.loaders[0].tls: tls must be used with grpc, or with an http.url",
         ),
         (
             &loader("grpc", &grpc, json!({"caBundle": "/etc/ca.pem"})),
@@ -97,7 +97,7 @@ fn a_query_needs_its_database_and_the_parameter_for_keys() {
             &with("select id as key, name from users", "shop", &[]),
             "query must compare its keys with = any($1)",
         ),
-        (&with(query, "shop", &[("tls", json!({}))]), "tls must not stand beside sql"),
+        (&with(query, "shop", &[("tls", json!({}))]), "tls must not be used with sql"),
         (&with(query, "shop", &[("grpc", json!({"target": "a:1"}))]), "exactly one of grpc, http and sql"),
         (
             &[("/spec/databases", json!([{"name": "shop", "address": "postgres", "secretName": "login"}]))],
@@ -130,8 +130,11 @@ fn credentials_do_not_replace_what_nodes_send_themselves() {
     let both = json!({"headers": [{"name": "AUTHORIZATION", "valueFrom": from}], "bearerToken": from});
     assert_refused(&[
         (&header(json!({"name": "a"})), "exactly one of value and valueFrom"),
-        (&header(json!({"name": "Cookie", "value": "a"})), "every reader of the object could read it"),
-        (&with(json!({"credentials": both})), "headers must not have Authorization beside bearerToken"),
-        (&with(json!({"credentials": certificate})), "clientCertificate must stand beside tls"),
+        (&header(json!({"name": "Cookie", "value": "a"})), "anyone who can read the object would see it"),
+        (
+            &with(json!({"credentials": both})),
+            "headers must not include Authorization when bearerToken is set",
+        ),
+        (&with(json!({"credentials": certificate})), "clientCertificate must be used with tls"),
     ]);
 }

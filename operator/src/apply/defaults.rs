@@ -72,7 +72,7 @@ fn take(
     match turn {
         Turn::Follow => {}
         Turn::First => {
-            tracing::info!(cluster = %full_name(cluster), image = %defaults.node_image, "this cluster gets the new defaults first");
+            tracing::info!(cluster = %full_name(cluster), image = %defaults.node_image, "this cluster is the canary for the new defaults");
             choice.annotations.insert(FIRST_SINCE.to_owned(), now.to_string());
         }
         Turn::Wait(what) => {

@@ -28,7 +28,7 @@ pub async fn next(
     // A process that was suspended must not evict a pod during its successor's rollout. Return an error so that the
     // cluster is requeued: no event signals that the Lease is readable again.
     if !context.claim.is_valid().await {
-        let why = "no pod is evicted, because the Lease cannot be read or another operator holds it";
+        let why = "eviction skipped because the Lease cannot be read or another operator holds it";
         return Err(kube::Error::Service(why.into()));
     }
     let pods = names::api::<Pod>(&context.client, cluster);
@@ -39,7 +39,7 @@ pub async fn next(
     match pods.evict(&pod.name, &params).await {
         Ok(_) => {
             context.metrics.count_eviction();
-            let note = format!("{} runs an old pod template and is replaced", pod.name);
+            let note = format!("{} has an outdated pod template and is being replaced", pod.name);
             tracing::info!(cluster = %cluster.name_any(), pod = %pod.name, "evicted for the rollout");
             let evicted = Event {
                 type_: EventType::Normal,

@@ -66,7 +66,7 @@ impl SecretFaults {
                 None => faults.tokens = Some(format!("{name} does not exist")),
                 Some(secret) => {
                     faults.invalid_tokens = invalid_tokens(access, secret).map(|names| {
-                        format!("{name} has no valid token for {names}: these tokens are refused")
+                        format!("{name} has no valid token for {names}: these tokens are rejected")
                     });
                 }
             }
@@ -203,7 +203,7 @@ access: { secretName: tokens, tokens: [{ name: a, verbs: [Get] }, { name: b, ver
         assert_eq!(
             result.pending,
             [
-                "the Secret tokens in spec.access.secretName has no valid token for b (it is empty): these tokens are refused"
+                "the Secret tokens in spec.access.secretName has no valid token for b (it is empty): these tokens are rejected"
             ]
         );
     }

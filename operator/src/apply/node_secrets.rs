@@ -157,7 +157,7 @@ mod tests {
         server.put(NODES, login("mine"));
         let before = server.get(NODES);
         let faults = update(&server.client(), &cluster(&[], true)).await.expect("an update");
-        assert!(faults[0].starts_with("the Secret c-node-secrets, which the nodes mount, exists already"));
+        assert!(faults[0].starts_with("the Secret c-node-secrets, which the nodes mount, already exists"));
         assert_eq!(server.get(NODES), before);
     }
 }

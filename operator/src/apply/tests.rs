@@ -27,7 +27,7 @@ async fn an_object_of_another_owner_is_not_changed_and_the_others_are_applied() 
     let problems: Vec<_> = result.problems.iter().map(|p| (p.reason, p.text.as_str())).collect();
     assert_eq!(problems.len(), 1, "{problems:?}");
     assert!(
-        problems[0].0 == NAME_TAKEN && problems[0].1.starts_with("Service c-lb exists already"),
+        problems[0].0 == NAME_TAKEN && problems[0].1.starts_with("Service c-lb already exists"),
         "{problems:?}"
     );
 }
@@ -38,7 +38,7 @@ async fn a_refused_object_is_reported_and_the_others_are_applied() {
     server.refuse("statefulsets");
     let result = apply(&server).await.expect("an answer");
     assert_eq!(result.fingerprints.len(), 5);
-    let expected = "StatefulSet c is refused by the API server: no";
+    let expected = "StatefulSet c was rejected by the API server: no";
     assert_eq!(result.problems, [Problem { reason: OBJECT_REFUSED, text: expected.into() }]);
 }
 

@@ -57,7 +57,7 @@ pub async fn read(client: &Client, cluster: &CacheCluster) -> kube::Result<Store
     }
     let rotation = authority.as_ref().and_then(|authority| {
         rotation(authority, nodes.as_ref())
-            .inspect_err(|why| tracing::warn!(cluster = %cluster.name_any(), %why, "the Secret {ca} is invalid, and a new authority is generated"))
+            .inspect_err(|why| tracing::warn!(cluster = %cluster.name_any(), %why, "the Secret {ca} is invalid; generating a new CA"))
             .ok()
     });
     let orphan = nodes.as_ref().filter(|_| rotation.is_none()).and_then(|nodes| text(nodes, ROOTS_FILE));
@@ -187,7 +187,7 @@ fn rotation(authority: &Secret, nodes: Option<&Secret>) -> Result<Rotation, Stri
     let next = text(authority, NEXT_CHAIN).is_some().then(|| parse(NEXT_CHAIN, NEXT_KEY)).transpose();
     let mut rotated = text(authority, ROTATED).unwrap_or_default();
     let next = next.unwrap_or_else(|why| {
-        tracing::warn!(secret = %authority.name_any(), %why, "the next authority is invalid and is not used");
+        tracing::warn!(secret = %authority.name_any(), %why, "ignoring the next CA, which is invalid");
         // The user's rotation request becomes pending again.
         rotated.clear();
         None
@@ -351,6 +351,6 @@ mod tests {
     fn an_invalid_authority_has_an_error_text() {
         let mut ca = authority_secret(&cluster(), &running_rotation());
         ca.data.as_mut().expect("data").remove(KEY_FILE);
-        assert_eq!(rotation(&ca, None).expect_err("a fault"), "tls.key is missing");
+        assert_eq!(rotation(&ca, None).expect_err("an error"), "tls.key is missing");
     }
 }

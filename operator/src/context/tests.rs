@@ -90,7 +90,7 @@ async fn the_status_has_only_lasting_errors_each_once() {
         context.count_failure(key.clone());
     }
     let problem = context.lasting_problem(&key, &late).expect("it has lasted");
-    assert!(problem.text.contains("did not end within 60 s"), "{problem:?}");
+    assert!(problem.text.contains("timed out after 60 s"), "{problem:?}");
     let reported = Error::Reported { cause: Box::new(late), within: Some(Duration::from_secs(5)) };
     assert_eq!(
         context.pause_after(&reported, 9),

@@ -28,6 +28,6 @@ pub async fn recovered(
     in_force.retain(|signed| seal::verify(signed, credentials).is_ok());
     let newest = recovery::recovered(ledger, cluster_uid, &in_force)?;
     let ledger = ledger.map(Ledger::version).unwrap_or_default();
-    tracing::warn!(%ledger, nodes = %newest.version(), "the ledger is older than the membership of the nodes, and is written again from it");
+    tracing::warn!(%ledger, nodes = %newest.version(), "the ledger is older than the nodes' membership; restoring it from the nodes");
     Some(newest)
 }

@@ -55,7 +55,7 @@ pub async fn read(client: &Client, cluster: &CacheCluster) -> kube::Result<Store
         Err(error) => {
             tracing::warn!(
                 cluster = %cluster.name_any(), namespace = ?cluster.namespace(), %error,
-                "the ledger is invalid, and is written again with a higher epoch than those of the nodes"
+                "the ledger is invalid; rewriting it with a higher epoch than the nodes have"
             );
             (None, SignedSnapshot::default())
         }
@@ -246,7 +246,7 @@ mod tests {
         let server = ApiServer::default();
         server.put("configmaps/c-ledger", json!({"metadata": {"name": "c-ledger"}}));
         let read = read(&server.client(), &cluster()).await.unwrap();
-        assert!(read.foreign.unwrap().starts_with("ConfigMap c-ledger exists already"));
+        assert!(read.foreign.unwrap().starts_with("ConfigMap c-ledger already exists"));
     }
 
     #[tokio::test]

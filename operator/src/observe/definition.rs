@@ -106,7 +106,7 @@ pub fn missing_fields_text(missing: &[String]) -> Option<String> {
     let names = missing.iter().take(MAX_NAMED).cloned().collect::<Vec<_>>().join(", ");
     (!missing.is_empty()).then(|| {
         format!(
-            "the CustomResourceDefinition {} is of another release than this operator and lacks {names}{more}: \
+            "the CustomResourceDefinition {} is from a different release than this operator and lacks {names}{more}: \
              the API server removes them from every CacheCluster; install the definition of this release",
             CacheCluster::crd_name()
         )

@@ -144,7 +144,7 @@ fn required_labels(pod: &Pod) -> String {
     let required = constraints.filter(|one| one.when_unsatisfiable == "DoNotSchedule");
     let labels: Vec<&str> =
         required.map(|one| &*one.topology_key).filter(|key| *key != MACHINE_LABEL).collect();
-    format!("needs machines with the label {} (spec.scheduling): ", labels.join(" and "))
+    format!("needs Kubernetes nodes with the label {} (spec.scheduling): ", labels.join(" and "))
 }
 
 fn container_problem(status: &ContainerStatus, now: Timestamp) -> Option<Problem> {
@@ -252,7 +252,8 @@ mod tests {
         });
         let problem = problem(&serde_json::from_value(pod).expect("a pod"), Timestamp::UNIX_EPOCH);
         let text = problem.map(|problem| problem.text).unwrap_or_default();
-        let label = "needs machines with the label topology.kubernetes.io/zone (spec.scheduling): 0/2 nodes";
+        let label =
+            "needs Kubernetes nodes with the label topology.kubernetes.io/zone (spec.scheduling): 0/2 nodes";
         assert!(text.starts_with(label), "{text}");
     }
 

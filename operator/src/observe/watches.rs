@@ -121,9 +121,9 @@ fn log(error: &watcher::Error, namespace: Option<&str>) {
     match error {
         // The API server drops old changes; the list is read again.
         watcher::Error::WatchError(status) if status.code == 410 => {
-            tracing::debug!(%error, namespace, "a watch starts again with a new list");
+            tracing::debug!(%error, namespace, "watch expired; relisting");
         }
-        _ => tracing::warn!(%error, namespace, "a watch failed and is started again"),
+        _ => tracing::warn!(%error, namespace, "watch failed; restarting it"),
     }
 }
 

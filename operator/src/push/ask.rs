@@ -24,7 +24,7 @@ async fn snapshot(target: &Target) -> Option<SignedSnapshot> {
     match tokio::time::timeout(TIMEOUT, call).await {
         Ok(Ok(answer)) => answer.into_inner().snapshot,
         Ok(Err(status)) => {
-            tracing::debug!(node = %target.name, %status, "a node does not return its membership");
+            tracing::debug!(node = %target.name, %status, "a node did not return its membership");
             None
         }
         Err(_) => None,

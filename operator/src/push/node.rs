@@ -119,7 +119,7 @@ impl Task {
         let answer = match tokio::time::timeout(limit, client.apply(request)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) => Err(format!("{:?}: {}", status.code(), truncate(status.message()))),
-            Err(_) => Err(format!("no answer within {} s", limit.as_secs())),
+            Err(_) => Err(format!("timed out after {} s", limit.as_secs())),
         };
         let (outcome, result) = match &answer {
             Err(_) => (Outcome::Failed, PushResult::Unreachable),
@@ -133,7 +133,7 @@ impl Task {
         };
         self.metrics.count_push(result);
         if self.reports.update(&self.target.pod_uid, |report| update_report(report, snapshot, answer)) {
-            tracing::debug!(node = %self.target.name, version = %snapshot.version, ?result, "a node has answered");
+            tracing::debug!(node = %self.target.name, version = %snapshot.version, ?result, "a node responded");
             self.wakes.wake(&self.key);
         }
         outcome

@@ -56,7 +56,7 @@ groupcache_process::metrics! {
         reconciles: Counter(
             "groupcache_operator_reconciles_total",
             &[("result", &["Done", "Conflict", "Refused", "Unanswered", "TimedOut", "Failed"])],
-            "Reconciles by result: Done, Conflict (another writer changed the object), Refused or Unanswered (by the API server), TimedOut (after 60 s) or Failed; all except Done are tried again",
+            "Reconciles by result: Done, Conflict (another writer changed the object), Refused or Unanswered (by the API server), TimedOut (after 60 s) or Failed; all except Done are retried",
         ),
         duration: Histogram(
             "groupcache_operator_reconcile_duration_seconds",
@@ -69,12 +69,12 @@ groupcache_process::metrics! {
             &[("result", &["Acknowledged", "Older", "Refused", "Unreachable"])],
             "Snapshots sent to nodes: Acknowledged, Older (the node has a newer one), Refused or Unreachable",
         ),
-        leader: Gauge("groupcache_operator_leader", &[], "1 while this process may write"),
+        leader: Gauge("groupcache_operator_leader", &[], "1 while this process is the leader"),
         evictions: Counter("groupcache_operator_evictions_total", &[], "Pods evicted by rollouts"),
         conditions: Gauge(
             "groupcache_operator_cluster_condition",
             &[("namespace", &[]), ("cluster", &[]), ("type", &[]), ("status", &[]), ("reason", &[])],
-            "1 for the present status and reason of each condition of a cluster; other values have no series",
+            "1 for the current status and reason of each condition of a cluster; other values have no series",
         ),
         guarded: Gauge(
             "groupcache_operator_guarded_members",
@@ -84,24 +84,24 @@ groupcache_process::metrics! {
         earlier: Gauge(
             "groupcache_operator_earlier_memberships",
             OF_CLUSTER,
-            "Earlier memberships that still bind: nodes also need grants from their grantors, and Removes also purge their members. 0 in a ring at rest",
+            "Previous memberships that are still in effect: read leases also need a quorum of their voters, and invalidations also purge their members. 0 in a stable ring",
         ),
         expiry: Gauge(
             "groupcache_operator_certificate_expiry_timestamp_seconds",
             OF_CERTIFICATE,
-            "When the certificate of the nodes, or of their authority, expires, in seconds since 1970. While no new one can be issued, this is the expiry of the last one",
+            "Expiry of the node certificate or the CA certificate, as a Unix timestamp. If renewal fails, this is the expiry of the last one issued",
         ),
         lifetime: Gauge(
             "groupcache_operator_certificate_lifetime_seconds",
             OF_CERTIFICATE,
-            "Total lifetime of the nodes' certificate, or of their authority",
+            "Total lifetime of the node certificate or the CA certificate",
         ),
-        epoch: Gauge("groupcache_operator_membership_epoch", OF_CLUSTER, "Epoch in force"),
-        sequence: Gauge("groupcache_operator_membership_sequence", OF_CLUSTER, "Sequence in force"),
+        epoch: Gauge("groupcache_operator_membership_epoch", OF_CLUSTER, "Current epoch"),
+        sequence: Gauge("groupcache_operator_membership_sequence", OF_CLUSTER, "Current sequence number"),
         unconverged: Gauge(
             "groupcache_operator_unconverged_nodes",
             OF_CLUSTER,
-            "Nodes that have not acknowledged the version in force",
+            "Nodes that have not acknowledged the current version",
         ),
     }
 }

@@ -140,7 +140,7 @@ impl Facts<'_> {
         }
         let serving = self.members().filter(|member| self.serves(member)).count();
         if self.never_configured() {
-            let text = "nodes have no configuration yet, and refuse every Get; see ConfigurationApplied";
+            let text = "nodes have no configuration yet, and reject every Get; see ConfigurationApplied";
             return finding(False, reason::NEVER_CONFIGURED, text.to_owned());
         }
         if serving > 0 {
@@ -187,7 +187,7 @@ impl Facts<'_> {
         if self.ledger.snapshot.settled() < self.ledger.membership_since {
             let since = self.ledger.membership_since;
             let message =
-                format!("nodes may still act by an earlier membership than {since}{}", self.settling());
+                format!("nodes may still be acting on a membership older than {since}{}", self.settling());
             return finding(False, reason::SETTLING, message);
         }
         finding(True, reason::CONVERGED, format!("{} nodes agree on {version}", live.len()))
@@ -199,7 +199,7 @@ impl Facts<'_> {
             let previous = if self.never_configured() {
                 "nodes have no configuration yet"
             } else {
-                "the previous configuration stays in force"
+                "the previous configuration stays in effect"
             };
             let message = format!("{}; {previous}", self.faults.join("; "));
             return finding(False, reason::INVALID, message);
@@ -214,7 +214,7 @@ impl Facts<'_> {
         let refusals = self.live().filter_map(|endpoint| {
             let refusal = self.reports.get(&endpoint.pod_uid)?.refusal.as_ref()?;
             Some(format!(
-                "{} refuses version {}: {}",
+                "{} rejects version {}: {}",
                 endpoint.name,
                 refusal.version,
                 refusal.faults.join(", ")
@@ -301,7 +301,7 @@ impl Facts<'_> {
         }
         if let Some(refusal) = &report.refusal {
             return Some(format!(
-                "{name} refuses version {}: {}",
+                "{name} rejects version {}: {}",
                 refusal.version,
                 refusal.faults.join(", ")
             ));
@@ -326,7 +326,7 @@ impl Facts<'_> {
             return String::new();
         }
         let earlier = self.ledger.snapshot.previous_memberships().len();
-        format!("; the members cannot change until one of {earlier} earlier memberships has settled")
+        format!("; membership changes are blocked until one of {earlier} previous memberships has settled")
     }
 }
 

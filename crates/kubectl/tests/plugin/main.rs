@@ -141,7 +141,7 @@ async fn commands_reach_the_nodes_with_the_token_and_the_certificate_of_the_secr
     shop.expect(&[], "get carts 7 --cache orders -n shop", 0, "apples").await;
     shop.expect(&[], "explain carts 7", 0, "Cached:     yes").await;
     shop.expect(&[], "hot --output json", 0, r#""key":"7""#).await;
-    shop.expect(&[], "check", 0, "ok    the operator runs").await;
+    shop.expect(&[], "check", 0, "ok    the operator is running").await;
     let direct = format!(
         "--address={} --ca-file=tls.crt --server-name=orders.example --token-file=tokens/reader",
         shop.node.data
@@ -155,19 +155,19 @@ async fn each_obstacle_on_the_way_to_the_nodes_is_named() {
     let shop = Installation::start().await;
     let forbidden = [(TOKENS, failure(403, "forbidden")), (CERTIFICATE, failure(403, "forbidden"))];
     shop.expect(&forbidden, "hot", 1, "the Secret tokens; give one with --token-file: forbidden").await;
-    shop.expect(&forbidden, "hot --token-file=tokens/reader", 1, "give its authority with --ca-file").await;
+    shop.expect(&forbidden, "hot --token-file=tokens/reader", 1, "pass its CA with --ca-file").await;
     shop.expect(
         &forbidden,
         "hot --token-file=tokens/reader --ca-file=tls.crt --server-name=orders.example",
         0,
-        "Loaded most",
+        "Most loaded",
     )
     .await;
     shop.expect(
         &[(CERTIFICATE, secret(&[("tls.crt", &certificate().0)]))],
         "hot",
         1,
-        "the node has another certificate",
+        "the node presented a different certificate",
     )
     .await;
     let named = |name| json!({"metadata": {"name": name}, "spec": {}});
@@ -188,7 +188,7 @@ async fn each_obstacle_on_the_way_to_the_nodes_is_named() {
         &[(PODS, list(&[pending]))],
         "status",
         1,
-        "FAIL  a pod does not run\n      - orders-0: Pending",
+        "FAIL  a pod is not running\n      - orders-0: Pending",
     )
     .await;
 

@@ -127,7 +127,7 @@ fn the_users_authority_replaces_the_operators_and_is_replaced_by_the_next_one() 
     assert_eq!(
         (world.trusted(), &world.phase),
         (1, &Phase::Steady),
-        "a fault in the user's Secret changes nothing"
+        "an error in the user's Secret changes nothing"
     );
 }
 
@@ -184,7 +184,7 @@ fn a_mode_that_is_changed_back_during_a_rotation_stops_it() {
     assert_eq!(
         world.introduced(),
         Some(theirs.fingerprint()),
-        "a fault in the user's Secret does not change the mode"
+        "an error in the user's Secret does not change the mode"
     );
     world.step(None, false, "");
     assert_eq!((world.introduced(), world.signer(), world.trusted()), (None, ours, 1));

@@ -46,6 +46,8 @@ impl Facts<'_> {
 
     pub(super) fn missing_members(&self) -> String {
         let names = self.guarded.join(", ");
-        format!("{names} appear lost, but are most of the ring: they are kept in it until this is certain")
+        format!(
+            "{names} appear lost, but are a majority of the ring: they stay in it until the loss is confirmed"
+        )
     }
 }

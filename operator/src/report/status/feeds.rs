@@ -32,7 +32,12 @@ impl Facts<'_> {
         let (status, reason) = if feeds.values().any(|facts| !facts.behind.is_empty()) {
             (False, reason::CHANGES_MISSED)
         } else if texts.is_empty() {
-            return Some(Finding::new(CHANGES_FOLLOWED, True, reason::FOLLOWING, "all changes are removed"));
+            return Some(Finding::new(
+                CHANGES_FOLLOWED,
+                True,
+                reason::FOLLOWING,
+                "all change feeds are caught up",
+            ));
         } else {
             (True, reason::SETUP_INCOMPLETE)
         };
@@ -44,7 +49,7 @@ impl FeedFacts<'_> {
     /// `None` if nothing is wrong.
     fn text(&self, database: &str) -> Option<String> {
         let behind = (!self.behind.is_empty())
-            .then(|| format!("changes are removed late or not at all at {}", self.behind.join(", ")));
+            .then(|| format!("invalidations are delayed or missed on {}", self.behind.join(", ")));
         let texts: Vec<&str> = behind.as_deref().into_iter().chain(self.findings.iter().copied()).collect();
         (!texts.is_empty()).then(|| format!("{database}: {}", texts.join("; ")))
     }

@@ -46,9 +46,13 @@ impl Facts<'_> {
             return finding(False, reason::FAILING, texts.join("; "));
         }
         if answers {
-            return finding(True, reason::ANSWERING, "every loader that was called answers".to_owned());
+            return finding(
+                True,
+                reason::ANSWERING,
+                "every loader that has been called is healthy".to_owned(),
+            );
         }
-        finding(Unknown, reason::NOT_ASKED, "no loader was called yet".to_owned())
+        finding(Unknown, reason::NOT_ASKED, "no loader has been called yet".to_owned())
     }
 }
 

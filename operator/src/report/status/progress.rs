@@ -31,11 +31,11 @@ impl Facts<'_> {
         if let Some((_, text)) = self.first_problem().filter(|_| ready < replicas) {
             return finding(False, reason::STALLED, text);
         }
-        let taking_over = self.taking_over().map(|names| format!("; taking over entries: {names}"));
+        let taking_over = self.taking_over().map(|names| format!("; handoff in progress: {names}"));
         let taking_over = taking_over.unwrap_or_default();
         if self.pods.len() != replicas {
             let leftover = self.waits_for_leftover().map(|why| format!("; {why}")).unwrap_or_default();
-            let message = format!("{present} pods exist, {replicas} are wanted{taking_over}{leftover}");
+            let message = format!("{present} pods exist, {replicas} are desired{taking_over}{leftover}");
             return finding(True, reason::SCALING, message);
         }
         if self.outdated > 0 {
@@ -49,7 +49,7 @@ impl Facts<'_> {
         let active = self.in_state(State::Active).count();
         if active != self.members().count() {
             let others = self.members().count() - active;
-            return finding(True, reason::RING_CHANGING, format!("members that join or leave: {others}"));
+            return finding(True, reason::RING_CHANGING, format!("members joining or leaving: {others}"));
         }
         let waits = self.waits.map(|waits| format!("; {waits}")).unwrap_or_default();
         finding(False, reason::COMPLETE, format!("{replicas} nodes are in the ring{waits}"))

@@ -21,15 +21,14 @@ pub(super) fn certificates_ready(state: &State) -> Finding {
         State::Missing(fault) => finding(False, reason_of(fault), fault.to_string()),
         State::Ready { fault: Some(fault), leaf_until, .. } => {
             let message = format!(
-                "{fault}; the present authority stays in use, its certificate is valid until {}",
+                "{fault}; the current CA stays in use; its certificate is valid until {}",
                 day(*leaf_until)
             );
             finding(False, reason_of(fault), message)
         }
         State::Ready { phase: Phase::Steady, leaf_until, authority_until, .. } => {
             let (leaf, authority) = (day(*leaf_until), day(*authority_until));
-            let message =
-                format!("the nodes' certificate is valid until {leaf}, its authority until {authority}");
+            let message = format!("the nodes' certificate is valid until {leaf}, its CA until {authority}");
             finding(True, reason::ISSUED, message)
         }
         State::Ready { phase: Phase::Changing(behind), .. } => {
@@ -38,7 +37,7 @@ pub(super) fn certificates_ready(state: &State) -> Finding {
             } else {
                 format!(": waiting for {}", behind.join(", "))
             };
-            finding(True, reason::ROTATING, format!("a new authority replaces the present one{waits}"))
+            finding(True, reason::ROTATING, format!("CA rotation is in progress{waits}"))
         }
     }
 }
@@ -76,11 +75,11 @@ mod tests {
         let table = [
             (
                 ready(Phase::Steady, None),
-                "True Issued the nodes' certificate is valid until 2027-01-15, its authority until 2030-03-17",
+                "True Issued the nodes' certificate is valid until 2027-01-15, its CA until 2030-03-17",
             ),
             (
                 ready(Phase::Changing(vec!["c-0".into(), "c-2".into()]), None),
-                "True Rotating a new authority replaces the present one: waiting for c-0, c-2",
+                "True Rotating CA rotation is in progress: waiting for c-0, c-2",
             ),
             (
                 State::Missing(missing()),
@@ -88,7 +87,7 @@ mod tests {
             ),
             (
                 ready(Phase::Steady, Some(missing())),
-                "False SecretMissing the Secret mine in spec.tls.peer.secretName does not exist; the present authority stays in use, its certificate is valid until 2027-01-15",
+                "False SecretMissing the Secret mine in spec.tls.peer.secretName does not exist; the current CA stays in use; its certificate is valid until 2027-01-15",
             ),
         ];
         for (state, expected) in table {

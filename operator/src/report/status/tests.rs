@@ -360,7 +360,7 @@ fn a_node_with_an_old_version_is_named_with_the_cause() {
     };
     assert_eq!(
         World::healthy().with(refused).message(CONFIGURATION_APPLIED),
-        "c-0 refuses version 2.4: a, b"
+        "c-0 rejects version 2.4: a, b"
     );
     assert_eq!(
         World::healthy().with(behind).with(behind).message(CONFIGURATION_APPLIED),

@@ -24,11 +24,11 @@ impl Facts<'_> {
     pub(super) fn withheld_configuration(&self) -> Option<Finding> {
         let (reason, message) = match self.withheld? {
             Withheld::Paused => {
-                let until = "the previous configuration stays in force while spec.managementState is Paused";
+                let until = "the previous configuration stays in effect while spec.managementState is Paused";
                 (reason::PAUSED, format!("the spec has changed; {until}"))
             }
             Withheld::PodsTooSmall(pods) => {
-                let until = "the previous configuration stays in force until they are replaced";
+                let until = "the previous configuration stays in effect until they are replaced";
                 let pods = pods.join(", ");
                 (
                     reason::MEMORY_PENDING,
@@ -42,7 +42,7 @@ impl Facts<'_> {
                 } else {
                     self.pending.join("; ")
                 };
-                (reason::SECRET_PENDING, format!("{why}; the previous configuration stays in force"))
+                (reason::SECRET_PENDING, format!("{why}; the previous configuration stays in effect"))
             }
         };
         Some(Finding::new(CONFIGURATION_APPLIED, False, reason, message))

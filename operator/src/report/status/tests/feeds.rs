@@ -21,14 +21,14 @@ fn a_feed_that_is_not_whole_is_named_with_its_nodes_and_what_to_type() {
     };
     assert_eq!(condition(&World::healthy()), None);
     let whole = world(&[("c-0", true, &[]), ("c-1", true, &[])]);
-    assert_eq!(condition(&whole).as_deref(), Some("True Following: all changes are removed"));
-    let advice = "type: alter table users replica identity full";
+    assert_eq!(condition(&whole).as_deref(), Some("True Following: all change feeds are caught up"));
+    let advice = "run: alter table users replica identity full";
     let incomplete = world(&[("c-0", true, &[advice]), ("c-1", true, &[])]);
     assert_eq!(condition(&incomplete), Some(format!("True SetupIncomplete: shop: {advice}")));
     let missed =
         world(&[("c-0", false, &["it is down"]), ("c-1", true, &[]), ("c-2", false, &["it is down"])]);
     assert_eq!(
         condition(&missed).as_deref(),
-        Some("False ChangesMissed: shop: changes are removed late or not at all at c-0, c-2; it is down")
+        Some("False ChangesMissed: shop: invalidations are delayed or missed on c-0, c-2; it is down")
     );
 }

@@ -32,7 +32,7 @@ fn a_blocked_rollout_has_its_cause_in_the_message() {
     let world = World::healthy().with(|w| {
         (w.outdated, w.report("c-0").taking_over) = (1, true);
     });
-    let expected = "pods with an old template: 1; taking over entries: c-0";
+    let expected = "pods with an old template: 1; handoff in progress: c-0";
     assert_eq!(world.message("Progressing"), expected);
 }
 

@@ -72,7 +72,7 @@ fn tools_see_when_a_cluster_matches_its_spec() {
 #[test]
 fn a_cluster_without_a_ledger_is_not_ready() {
     let mut world = World::healthy();
-    let problem = [Problem { reason: NAME_TAKEN, text: "ConfigMap c-ledger exists already".to_owned() }];
+    let problem = [Problem { reason: NAME_TAKEN, text: "ConfigMap c-ledger already exists".to_owned() }];
     world.cluster.status = Some(world.status());
     let status = without_ledger(&world.cluster, &problem, world.now);
     assert_eq!(kstatus(7, &status), "InProgress");

@@ -76,5 +76,5 @@ fn a_refused_membership_is_the_cause_of_unavailability() {
         w.endpoints.iter_mut().for_each(|endpoint| endpoint.serving = false);
         w.report("c-0").refusal = Some(Refusal { version: V, faults: vec!["no URL".into()] });
     });
-    assert_eq!(world.message("Available"), "no node of the ring is ready: c-0 refuses version 2.4: no URL");
+    assert_eq!(world.message("Available"), "no node of the ring is ready: c-0 rejects version 2.4: no URL");
 }

@@ -13,7 +13,7 @@ fn the_ring_has_not_converged_while_an_earlier_membership_binds() {
     assert_eq!(world.differs(), ["RingConverged=False/Settling"]);
     assert_eq!(
         world.message(RING_CONVERGED),
-        "nodes may still act by an earlier membership than 2.4: waiting for c-9 to adopt 1.2"
+        "nodes may still be acting on a membership older than 2.4: waiting for c-9 to adopt 1.2"
     );
     let membership = world.status().membership.expect("a membership");
     assert_eq!((membership.settled.as_deref(), membership.priors), (Some("1.1"), 2));
@@ -29,7 +29,7 @@ fn the_ring_has_not_converged_while_an_earlier_membership_binds() {
     assert!(
         blocked
             .message(RING_CONVERGED)
-            .ends_with("; the members cannot change until one of 16 earlier memberships has settled")
+            .ends_with("; membership changes are blocked until one of 16 previous memberships has settled")
     );
 }
 
