@@ -1,8 +1,8 @@
 //! Generates the `CacheCluster` API reference page from the CRD.
 
+mod cells;
 mod object;
 mod table;
-mod words;
 
 use serde_json::Value;
 
@@ -51,17 +51,17 @@ fn head(definition: &Value, version: &Value) -> String {
          `apiVersion: {}/{}`, `kind: {}`. In kubectl, use `{}`, the short name `{}` or the category `{}`. Scope: {}.\n\
          The scale subresource, which `kubectl scale` and autoscalers use, writes `{}` and reads `{}`.\n\n\
          A *quantity* is a number or a string such as `64Mi`. Fields are optional unless marked as required.\n",
-        words::text(&names["kind"]),
-        words::text(&schema["description"]),
-        words::text(&spec["group"]),
-        words::text(&version["name"]),
-        words::text(&names["kind"]),
-        words::text(&names["plural"]),
-        words::text(&names["shortNames"][0]),
-        words::text(&names["categories"][0]),
-        words::text(&spec["scope"]),
-        words::text(&scale["specReplicasPath"]).trim_start_matches('.'),
-        words::text(&scale["statusReplicasPath"]).trim_start_matches('.'),
+        cells::text(&names["kind"]),
+        cells::text(&schema["description"]),
+        cells::text(&spec["group"]),
+        cells::text(&version["name"]),
+        cells::text(&names["kind"]),
+        cells::text(&names["plural"]),
+        cells::text(&names["shortNames"][0]),
+        cells::text(&names["categories"][0]),
+        cells::text(&spec["scope"]),
+        cells::text(&scale["specReplicasPath"]).trim_start_matches('.'),
+        cells::text(&scale["statusReplicasPath"]).trim_start_matches('.'),
     );
     text.push_str(&rules(schema));
     text
@@ -103,7 +103,7 @@ fn section(object: &Object<'_>) -> String {
         text.push_str(&format!("{subject} has the fields {}, {sentence}.\n", names.join(", ")));
         return text;
     }
-    text.push_str(&format!("{}\n\n", words::text(&object.schema["description"])));
+    text.push_str(&format!("{}\n\n", cells::text(&object.schema["description"])));
     text.push_str(&object.table());
     text.push_str(&object.patterns());
     text.push_str(&rules(object.schema));
@@ -119,8 +119,8 @@ fn rules(schema: &Value) -> String {
         }
         // A `messageExpression` is a quoted format string followed by its arguments.
         let computed = rule["messageExpression"].as_str().and_then(|text| text.split('\'').nth(1));
-        let message = words::text(&rule["message"]) + &computed.unwrap_or_default().replace("%d", "…");
-        text.push_str(&format!("* {message}\\\n  `{}`\n", words::text(&rule["rule"])));
+        let message = cells::text(&rule["message"]) + &computed.unwrap_or_default().replace("%d", "…");
+        text.push_str(&format!("* {message}\\\n  `{}`\n", cells::text(&rule["rule"])));
     }
     text
 }
@@ -128,10 +128,10 @@ fn rules(schema: &Value) -> String {
 fn columns(version: &Value) -> String {
     let rows = version["additionalPrinterColumns"].as_array().into_iter().flatten().map(|column| {
         let wide = column["priority"].as_i64().unwrap_or_default() > 0;
-        let path = words::text(&column["jsonPath"]);
-        let meaning = words::text(&column["description"]);
+        let path = cells::text(&column["jsonPath"]);
+        let meaning = cells::text(&column["description"]);
         let shown = if wide { "with `-o wide`" } else { "always" };
-        vec![words::text(&column["name"]), shown.to_owned(), format!("`{path}`"), meaning]
+        vec![cells::text(&column["name"]), shown.to_owned(), format!("`{path}`"), meaning]
     });
     format!("## Printer columns\n\n{}", table(&["Column", "Shown", "JSONPath", "Description"], rows))
 }

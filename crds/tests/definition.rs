@@ -36,13 +36,13 @@ fn every_default_satisfies_its_own_schema() {
     walk("", &schema(), &mut |path, schema| {
         let Some(default) = schema.get("default") else { return };
         count += 1;
-        assert_eq!(fault(default, schema), None, "{path}");
+        assert_eq!(violation(default, schema), None, "{path}");
     });
     assert!(count > 10, "the walk found {count} defaults");
 }
 
 /// Validates a value against the schema keywords that this CRD uses, and returns the first violation.
-fn fault(value: &Value, schema: &Value) -> Option<String> {
+fn violation(value: &Value, schema: &Value) -> Option<String> {
     if let Some(number) = value.as_f64() {
         let low = schema["minimum"].as_f64().filter(|low| number < *low);
         let high = schema["maximum"].as_f64().filter(|high| number > *high);
@@ -58,7 +58,7 @@ fn fault(value: &Value, schema: &Value) -> Option<String> {
         (Some("object"), Value::Object(fields)) => {
             return fields.iter().find_map(|(name, value)| {
                 let field = &schema["properties"][name];
-                if field.is_null() { Some(format!("{name} is unknown")) } else { fault(value, field) }
+                if field.is_null() { Some(format!("{name} is unknown")) } else { violation(value, field) }
             });
         }
         _ => false,

@@ -14,17 +14,17 @@ use serde_json::{Value, json};
 /// Cheap to clone; clones share the objects.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ApiServer {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<ServerState>>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct ServerState {
     /// By kind and name, as in `pods/c-0`.
     objects: BTreeMap<String, Value>,
     writes: u64,
     evicted: Vec<String>,
     /// The kind for which it is unresponsive.
-    silent_for: &'static str,
+    hangs_for: &'static str,
     /// The kind whose objects it does not accept.
     refused: &'static str,
     /// The kind whose objects another client changes after each read.
@@ -67,17 +67,17 @@ impl ApiServer {
     }
 
     /// Stops responding for this kind. An empty string restores all responses.
-    pub(crate) fn silence(&self, kind: &'static str) {
-        self.state.lock().silent_for = kind;
+    pub(crate) fn hang(&self, kind: &'static str) {
+        self.state.lock().hangs_for = kind;
     }
 
     /// Whether it is unresponsive for some kind.
-    pub(crate) fn is_silent(&self) -> bool {
-        !self.state.lock().silent_for.is_empty()
+    pub(crate) fn is_hanging(&self) -> bool {
+        !self.state.lock().hangs_for.is_empty()
     }
 
     /// Rejects all further objects of this kind.
-    pub(crate) fn refuse(&self, kind: &'static str) {
+    pub(crate) fn reject(&self, kind: &'static str) {
         self.state.lock().refused = kind;
     }
 
@@ -87,12 +87,12 @@ impl ApiServer {
     }
 }
 
-impl State {
+impl ServerState {
     fn answer(&mut self, method: &Method, path: &str, body: Value) -> (StatusCode, Value) {
         let path = path.split_once("/namespaces/").and_then(|(_, rest)| rest.split_once('/'));
         let path = path.map(|(_, path)| path.to_owned()).expect("something in a namespace");
         let parts: Vec<&str> = path.split('/').collect();
-        if parts[0] == self.silent_for {
+        if parts[0] == self.hangs_for {
             return failure(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable");
         }
         match (method, &parts[..]) {

@@ -32,7 +32,7 @@ const MARGIN: Duration = Duration::from_secs(24 * 3600);
 
 /// The state of a cluster's certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum State {
+pub enum CertificateState {
     /// TLS is disabled.
     Disabled,
     /// The certificates are in use.
@@ -44,15 +44,15 @@ pub enum State {
         /// The expiry of the CA.
         authority_until: SystemTime,
         /// Why the user's CA is not in use.
-        fault: Option<Fault>,
+        error: Option<CertificateError>,
     },
     /// There are no certificates.
-    Missing(Fault),
+    Missing(CertificateError),
 }
 
 /// Why there are no certificates, or not those that the spec asks for.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum Fault {
+pub enum CertificateError {
     /// The user's Secret does not exist.
     #[error("the Secret {0} in spec.tls.peer.secretName does not exist")]
     SecretMissing(String),
@@ -75,23 +75,26 @@ pub enum Fault {
     NotIssued(String),
 }
 
-impl State {
+impl CertificateState {
     /// Whether there is neither a rotation in progress nor an error.
     #[must_use]
     pub fn is_steady(&self) -> bool {
-        matches!(self, State::Disabled | State::Ready { phase: Phase::Steady, fault: None, .. })
+        matches!(
+            self,
+            CertificateState::Disabled | CertificateState::Ready { phase: Phase::Steady, error: None, .. }
+        )
     }
 }
 
-impl From<authority::AuthorityError> for Fault {
-    fn from(fault: authority::AuthorityError) -> Self {
-        Fault::NotIssued(fault.to_string())
+impl From<authority::AuthorityError> for CertificateError {
+    fn from(error: authority::AuthorityError) -> Self {
+        CertificateError::NotIssued(error.to_string())
     }
 }
 
-impl From<credentials::CredentialsError> for Fault {
-    fn from(fault: credentials::CredentialsError) -> Self {
-        Fault::NotIssued(fault.to_string())
+impl From<credentials::CredentialsError> for CertificateError {
+    fn from(error: credentials::CredentialsError) -> Self {
+        CertificateError::NotIssued(error.to_string())
     }
 }
 
@@ -113,11 +116,11 @@ pub async fn update(
     cluster: &CacheCluster,
     nodes: Option<&[Node]>,
     credentials: &mut Option<OperatorCredentials>,
-) -> kube::Result<State> {
+) -> kube::Result<CertificateState> {
     let peer = &cluster.spec.tls.peer;
     if peer.mode == PeerTlsMode::Disabled {
         *credentials = None;
-        return Ok(State::Disabled);
+        return Ok(CertificateState::Disabled);
     }
     let user_authority = match &peer.secret_name {
         Some(name) if peer.mode == PeerTlsMode::CaSecret => {
@@ -127,10 +130,10 @@ pub async fn update(
     };
     let stored = secrets::read(client, cluster).await?;
     if let Some(why) = &stored.foreign {
-        return Ok(State::Missing(Fault::NameTaken(why.clone())));
+        return Ok(CertificateState::Missing(CertificateError::NameTaken(why.clone())));
     }
     match next(cluster, &stored, user_authority, nodes) {
-        Err(fault) => Ok(State::Missing(fault)),
+        Err(error) => Ok(CertificateState::Missing(error)),
         Ok((rotation, state)) => {
             secrets::write(client, cluster, &stored, &rotation).await?;
             match operator_credentials(cluster, &rotation, credentials.as_ref()) {
@@ -138,7 +141,7 @@ pub async fn update(
                     *credentials = Some(new);
                     Ok(state)
                 }
-                Err(fault) => Ok(State::Missing(fault)),
+                Err(error) => Ok(CertificateState::Missing(error)),
             }
         }
     }
@@ -147,20 +150,20 @@ pub async fn update(
 fn next(
     cluster: &CacheCluster,
     stored: &StoredSecrets,
-    user_authority: Result<Option<Authority>, Fault>,
+    user_authority: Result<Option<Authority>, CertificateError>,
     nodes: Option<&[Node]>,
-) -> Result<(Rotation, State), Fault> {
+) -> Result<(Rotation, CertificateState), CertificateError> {
     let now = SystemTime::now();
-    let (user_authority, fault) = match user_authority {
+    let (user_authority, error) = match user_authority {
         Ok(authority) => (authority, None),
         // The CA in use stays. Without one, no certificate can be issued.
-        Err(fault) if stored.rotation.is_none() => return Err(fault),
-        Err(fault) => (None, Some(fault)),
+        Err(error) if stored.rotation.is_none() => return Err(error),
+        Err(error) => (None, Some(error)),
     };
     let request = Request {
         cluster_uid: &cluster.uid().unwrap_or_default(),
         // If the user's Secret is invalid, the operator does not fall back to generating its own CA.
-        keep: fault.is_some(),
+        keep: error.is_some(),
         user_authority,
         lifetime: node_lifetime(cluster),
         rotate: cluster.annotations().get(names::ROTATE_CA).map(String::as_str).unwrap_or_default(),
@@ -168,11 +171,11 @@ fn next(
     };
     let (rotation, phase) =
         rotation::next(stored.rotation.clone(), stored.orphan.as_deref(), &request, nodes)?;
-    let state = State::Ready {
+    let state = CertificateState::Ready {
         phase,
         leaf_until: rotation.leaf_until()?,
         authority_until: rotation.signer.not_after(),
-        fault,
+        error,
     };
     Ok((rotation, state))
 }
@@ -200,7 +203,7 @@ fn operator_credentials(
     cluster: &CacheCluster,
     rotation: &Rotation,
     before: Option<&OperatorCredentials>,
-) -> Result<OperatorCredentials, Fault> {
+) -> Result<OperatorCredentials, CertificateError> {
     let issuer = rotation.signer.fingerprint();
     let trust = rotation.trust()?;
     if let Some(before) = before {

@@ -15,7 +15,7 @@ use crate::lease;
 use crate::observe::definition;
 
 /// How long to wait for a leader to renew the Lease. Longer than a dead leader's Lease lasts.
-const PATIENCE: Duration = Duration::from_secs(45);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(45);
 /// The time between two reads of the Lease.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -68,12 +68,14 @@ async fn wait_for_leader(leases: &Api<Lease>, name: &str) -> anyhow::Result<Stri
         {
             return Ok(holder.clone());
         }
-        if started.elapsed() >= PATIENCE {
+        if started.elapsed() >= LEADER_TIMEOUT {
             match record {
                 Some((holder, _)) if !holder.is_empty() => {
-                    bail!("{holder} holds the Lease {name} and did not renew it within {PATIENCE:?}")
+                    bail!("{holder} holds the Lease {name} and did not renew it within {LEADER_TIMEOUT:?}")
                 }
-                _ => bail!("no operator took the Lease {name} within {PATIENCE:?}: is an operator running?"),
+                _ => bail!(
+                    "no operator took the Lease {name} within {LEADER_TIMEOUT:?}: is an operator running?"
+                ),
             }
         }
         last = record.or(last);

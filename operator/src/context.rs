@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::apply::applied::{AppliedPlan, Children};
 use crate::apply::monitors;
 use crate::certificates::{self, OperatorCredentials};
-use crate::decide::kept::Kept;
+use crate::decide::pinned::PinnedDefaults;
 use crate::decide::plan::Defaults;
 use crate::lease::Claim;
 use crate::names::Key;
@@ -62,7 +62,7 @@ pub struct Context {
     /// The children, from the watches.
     pub children: Children,
     /// The reconcile state of each cluster.
-    pub memory: Mutex<HashMap<Key, Memory>>,
+    pub states: Mutex<HashMap<Key, ReconcileState>>,
     /// The number of consecutive failures of each cluster.
     pub failures: Mutex<HashMap<Key, u32>>,
     /// The newest known version of each object, which the watch may not show yet.
@@ -71,7 +71,7 @@ pub struct Context {
 
 /// In-memory state of one cluster that is carried from one reconcile to the next.
 #[derive(Clone, Debug, Default)]
-pub struct Memory {
+pub struct ReconcileState {
     cluster_uid: String,
     /// The children as they were last applied.
     pub applied: AppliedPlan,
@@ -88,13 +88,13 @@ pub struct Memory {
     /// The operator's own certificate for the nodes.
     pub credentials: Option<OperatorCredentials>,
     /// The last state of the certificates.
-    pub certificates: Option<certificates::State>,
+    pub certificates: Option<certificates::CertificateState>,
     /// The Secrets that were missing or invalid at the last check.
     pub pending: Vec<String>,
     /// Errors in the Secrets of databases and loaders, as of the last check.
-    pub secret_faults: Vec<String>,
+    pub secret_errors: Vec<String>,
     /// The defaults that the cluster is pinned to while a canary tests new ones.
-    pub kept: Option<Kept>,
+    pub pinned: Option<PinnedDefaults>,
     /// The scale-down in progress, while excess pods hand off their keys.
     pub scale_down: ScaleDown,
     /// When pods were first found to be missing.
@@ -103,11 +103,16 @@ pub struct Memory {
     waiting: Option<(Option<i64>, Instant)>,
 }
 
-impl Memory {
+impl ReconcileState {
     /// Stores the state of the certificates. Without a new one, returns the last known state.
-    pub fn update_certificates(&mut self, now: Option<certificates::State>) -> certificates::State {
+    pub fn update_certificates(
+        &mut self,
+        now: Option<certificates::CertificateState>,
+    ) -> certificates::CertificateState {
         let state = now.or(self.certificates.take());
-        let state = state.unwrap_or(certificates::State::Missing(certificates::Fault::SecretsUnavailable));
+        let state = state.unwrap_or(certificates::CertificateState::Missing(
+            certificates::CertificateError::SecretsUnavailable,
+        ));
         self.certificates.insert(state).clone()
     }
 
@@ -177,31 +182,31 @@ impl Error {
 impl Context {
     /// Returns the reconcile state of this cluster.
     #[must_use]
-    pub fn recall(&self, key: &Key, cluster: &CacheCluster) -> Memory {
+    pub fn load_state(&self, key: &Key, cluster: &CacheCluster) -> ReconcileState {
         let uid = cluster.uid().unwrap_or_default();
-        let memory = self.memory.lock().get(key).cloned();
-        match memory {
-            Some(memory) if memory.cluster_uid == uid => memory,
+        let state = self.states.lock().get(key).cloned();
+        match state {
+            Some(state) if state.cluster_uid == uid => state,
             Some(_) => {
                 // A new cluster that reuses a deleted one's name starts afresh: a snapshot for the old cluster's nodes
                 // may even have the same version as its first snapshot.
                 self.forget(key);
-                Memory { cluster_uid: uid, ..Memory::default() }
+                ReconcileState { cluster_uid: uid, ..ReconcileState::default() }
             }
-            None => Memory { cluster_uid: uid, ..Memory::default() },
+            None => ReconcileState { cluster_uid: uid, ..ReconcileState::default() },
         }
     }
 
     /// Saves the reconcile state for the next reconcile.
-    pub fn remember(&self, key: &Key, memory: Memory) {
-        self.memory.lock().insert(key.clone(), memory);
+    pub fn save_state(&self, key: &Key, state: ReconcileState) {
+        self.states.lock().insert(key.clone(), state);
     }
 
     /// Removes the tasks, metrics and state of a deleted cluster.
     pub fn forget(&self, key: &Key) {
         self.push.forget(key);
         self.metrics.forget(key);
-        self.memory.lock().remove(key);
+        self.states.lock().remove(key);
         self.failures.lock().remove(key);
         self.known_versions.forget(key);
     }
@@ -228,7 +233,7 @@ impl Context {
 
     /// The backoff after an error.
     #[must_use]
-    pub fn pause_after(&self, error: &Error, failures: u32) -> Duration {
+    pub fn backoff(&self, error: &Error, failures: u32) -> Duration {
         if error.is_conflict() {
             return AFTER_CONFLICT;
         }

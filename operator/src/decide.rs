@@ -3,8 +3,8 @@
 //!
 //! Membership decisions are in `groupcache-control`, which all control planes share.
 
-pub mod first;
-pub mod kept;
+pub mod canary;
+pub mod deferred;
+pub mod pinned;
 pub mod plan;
 pub mod roll;
-pub mod withheld;

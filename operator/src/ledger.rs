@@ -1,5 +1,5 @@
 //! Stores and signs the ledger. `groupcache_control::ledger` decides on its next content.
 
 pub mod recovery;
-pub mod seal;
+pub mod signature;
 pub mod store;

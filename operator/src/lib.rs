@@ -15,9 +15,9 @@
 //!
 //! * [`ledger`] stores the current membership and configuration. [`ownership`] decides which objects a cluster owns.
 //! * [`certificates`] issues the cluster port's certificates, and rotates their CA without a restart.
-//! * [`context`] holds the shared clients and the reconcile state. [`guarded`] isolates the failures of each cluster.
+//! * [`context`] holds the shared clients and the reconcile state. [`isolation`] isolates the failures of each cluster.
 //! * [`lease`] implements leader election, and [`operator`] wires everything together.
-//! * [`wakes`] queues reconciles for changes that nodes report. [`check`] tests an installation.
+//! * [`triggers`] queues reconciles for changes that nodes report. [`check`] tests an installation.
 //! * [`names`] defines object names and labels, and [`args`] the flags.
 //!
 //! The operator is not on the data path: nodes that it cannot reach continue with their last membership. It caches no
@@ -31,7 +31,7 @@ pub mod certificates;
 pub mod check;
 pub mod context;
 pub mod decide;
-pub mod guarded;
+pub mod isolation;
 pub mod lease;
 pub mod ledger;
 pub mod names;
@@ -41,4 +41,4 @@ pub mod ownership;
 pub mod push;
 pub mod reconcile;
 pub mod report;
-pub mod wakes;
+pub mod triggers;

@@ -5,7 +5,7 @@
 pub mod definition;
 pub mod endpoints;
 pub mod pods;
-pub mod refused_pods;
+pub mod rejected_pods;
 pub mod stale;
 pub mod watches;
 

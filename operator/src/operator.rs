@@ -33,7 +33,7 @@ use crate::apply::applied;
 use crate::args::Args;
 use crate::context::{Context, ParsedCluster};
 use crate::decide::plan::Defaults;
-use crate::guarded::{pause_after, reconcile_guarded};
+use crate::isolation::{backoff, reconcile_isolated};
 use crate::lease::{Claim, Elector};
 use crate::names::{self, Child};
 use crate::observe::definition;
@@ -41,7 +41,7 @@ use crate::observe::stale::KnownVersions;
 use crate::observe::watches;
 use crate::push::Push;
 use crate::report::metrics::Metrics;
-use crate::wakes::WakeQueue;
+use crate::triggers::TriggerQueue;
 
 /// Changes within this time cause one reconcile.
 pub const DEBOUNCE: Duration = Duration::from_millis(200);
@@ -169,7 +169,7 @@ async fn run_controller(
     (deposed, stop): (CancellationToken, CancellationToken),
     listed_condition: Condition,
 ) {
-    let wakes = WakeQueue::new();
+    let triggers = TriggerQueue::new();
     let (clusters, clusters_writer) = reflector::store();
     let (services, services_writer) = reflector::store();
     let (statefulsets, statefulsets_writer) = reflector::store();
@@ -183,7 +183,7 @@ async fn run_controller(
             namespace: args.lease_namespace.clone(),
             pod_user: args.pod_user,
         },
-        push: Push::new(wakes.clone(), metrics.clone()),
+        push: Push::new(triggers.clone(), metrics.clone()),
         recorder: Recorder::new(client.clone(), reporter),
         metrics,
         claim,
@@ -191,18 +191,18 @@ async fn run_controller(
         clusters: clusters.clone(),
         started: Instant::now(),
         children: applied::Children { services, statefulsets, budgets, policies },
-        memory: Mutex::default(),
+        states: Mutex::default(),
         failures: Mutex::default(),
         known_versions: KnownVersions::default(),
     });
     let for_deleted = Arc::clone(&context);
-    controller(&args, &client, (clusters, clusters_writer), woken_clusters(wakes), listed_condition)
+    controller(&args, &client, (clusters, clusters_writer), triggered_clusters(triggers), listed_condition)
         .owns_stream(watch_children::<Service>(&args, &client, services_writer))
         .owns_stream(watch_children::<StatefulSet>(&args, &client, statefulsets_writer))
         .owns_stream(watch_children::<PodDisruptionBudget>(&args, &client, budgets_writer))
         .owns_stream(watch_children::<NetworkPolicy>(&args, &client, policies_writer))
         .graceful_shutdown_on(stop.cancelled_owned())
-        .run(reconcile_guarded, pause_after, context)
+        .run(reconcile_isolated, backoff, context)
         .for_each(|result| {
             if let Err(controller::Error::ObjectNotFound(deleted)) = &result {
                 let namespace = deleted.namespace.as_deref().unwrap_or("");
@@ -213,10 +213,10 @@ async fn run_controller(
         .await;
 }
 
-fn woken_clusters(wakes: WakeQueue) -> impl Stream<Item = ObjectRef<ParsedCluster>> + Send {
-    futures::stream::unfold(wakes, |wakes| async {
-        let key = wakes.next().await;
-        Some((ObjectRef::new(&key.name).within(key.namespace.as_deref().unwrap_or("")), wakes))
+fn triggered_clusters(triggers: TriggerQueue) -> impl Stream<Item = ObjectRef<ParsedCluster>> + Send {
+    futures::stream::unfold(triggers, |triggers| async {
+        let key = triggers.next().await;
+        Some((ObjectRef::new(&key.name).within(key.namespace.as_deref().unwrap_or("")), triggers))
     })
 }
 
@@ -224,7 +224,7 @@ fn controller(
     args: &Args,
     client: &Client,
     (store, writer): (Store<ParsedCluster>, Writer<ParsedCluster>),
-    wakes: impl Stream<Item = ObjectRef<ParsedCluster>> + Send + 'static,
+    triggers: impl Stream<Item = ObjectRef<ParsedCluster>> + Send + 'static,
     listed_condition: Condition,
 ) -> Controller<ParsedCluster> {
     let ring_objects = managed_objects().timeout(WATCH_SECONDS);
@@ -252,7 +252,7 @@ fn controller(
         .watches_stream(watches::changed_objects(apis::<Pod>(args, client), &ring_objects), |pod| {
             cluster_of(&pod)
         })
-        .reconcile_on(wakes)
+        .reconcile_on(triggers)
 }
 
 /// Selects the objects that this operator has created.

@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::names::Key;
 use crate::report::metrics::Metrics;
-use crate::wakes::WakeQueue;
+use crate::triggers::TriggerQueue;
 
 /// The content of the ledger, as it is pushed.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ impl Target {
 #[derive(Debug)]
 pub struct Push {
     clusters: Mutex<HashMap<Key, Cluster>>,
-    wakes: WakeQueue,
+    triggers: TriggerQueue,
     metrics: Metrics,
 }
 
@@ -70,10 +70,10 @@ struct Cluster {
 }
 
 impl Push {
-    /// Starts without any snapshots. A cluster whose nodes report changes is added to `wakes`.
+    /// Starts without any snapshots. A cluster whose nodes report changes is added to `triggers`.
     #[must_use]
-    pub fn new(wakes: WakeQueue, metrics: Metrics) -> Self {
-        Push { clusters: Mutex::default(), wakes, metrics }
+    pub fn new(triggers: TriggerQueue, metrics: Metrics) -> Self {
+        Push { clusters: Mutex::default(), triggers, metrics }
     }
 
     /// The responses of this cluster's nodes.
@@ -108,7 +108,7 @@ impl Push {
                 target: target.clone(),
                 newest: cluster.newest.subscribe(),
                 reports: cluster.reports.clone(),
-                wakes: self.wakes.clone(),
+                triggers: self.triggers.clone(),
                 metrics: self.metrics.clone(),
             };
             let handle = AbortOnDropHandle::new(tokio::spawn(task.run()));

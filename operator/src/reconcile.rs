@@ -24,16 +24,16 @@ use crate::apply::children::ChildrenState;
 use crate::apply::first_error::FirstError;
 use crate::apply::{children, evict};
 use crate::certificates::OperatorCredentials;
-use crate::context::{Context, Error, Memory};
-use crate::decide::kept::Kept;
+use crate::context::{Context, Error, ReconcileState};
+use crate::decide::deferred::SpecConfiguration;
+use crate::decide::pinned::PinnedDefaults;
 use crate::decide::plan;
 use crate::decide::plan::mounts::Mounts;
 use crate::decide::roll::Rollout;
-use crate::decide::withheld::SpecConfiguration;
-use crate::ledger::{recovery, seal, store};
+use crate::ledger::{recovery, signature, store};
 use crate::names::Key;
 use crate::observe::pods::{NAME_TAKEN, Problem};
-use crate::observe::refused_pods;
+use crate::observe::rejected_pods;
 use crate::observe::{ClusterState, observe, version_in};
 use crate::push::{Target, VersionedSnapshot};
 use crate::report::status::Facts;
@@ -60,35 +60,37 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     }
     let (key, now) = (ObjectRef::from_obj(cluster), Timestamp::now());
 
-    let mut memory = load_memory(cluster, context, &key).await?;
+    let mut state = prepare_state(cluster, context, &key).await?;
     // Steps that the ring does not need may fail. Their first error is returned at the end.
     let mut errors = FirstError::default();
     let ChildrenState { statefulset, mut problems, pending } =
-        children::update(cluster, context, &mut memory, &mut errors).await?;
+        children::update(cluster, context, &mut state, &mut errors).await?;
     let observed = observe(&context.client, cluster, statefulset.metadata.uid.as_deref(), now).await?;
     if let Some(text) = &observed.ledger.foreign {
         problems.push(Problem { reason: NAME_TAKEN, text: text.clone() });
         return without_ledger(cluster, context, &problems, now).await;
     }
-    problems.extend(missing_pods(cluster, context, &statefulset, &observed, &mut memory, &mut errors).await);
+    problems.extend(missing_pods(cluster, context, &statefulset, &observed, &mut state, &mut errors).await);
     let reports = context.push.reports(&key).all();
     let nodes = certificates::nodes(&observed.endpoints, &reports);
-    let updated = certificates::update(&context.client, cluster, Some(&nodes), &mut memory.credentials).await;
-    let certificates = memory.update_certificates(errors.keep_error(updated));
+    let updated = certificates::update(&context.client, cluster, Some(&nodes), &mut state.credentials).await;
+    let certificates = state.update_certificates(errors.keep_error(updated));
     problems.extend(errors.error().and_then(|error| context.lasting_problem(&key, error)));
 
     let spec = SpecConfiguration::of(cluster, &observed.pods, &reports);
     let RingState { ledger, roster, settlement } =
-        update_ring(cluster, context, &observed, (&certificates, &reports), &spec, &mut memory).await?;
+        update_ring(cluster, context, &observed, (&certificates, &reports), &spec, &mut state).await?;
 
-    let kept = memory.kept.clone();
-    let waits = kept.as_ref().and_then(Kept::pods_wait);
+    let pinned = state.pinned.clone();
+    let waits = pinned.as_ref().and_then(PinnedDefaults::pods_wait);
     let rollout = Rollout::of(cluster, &observed.pods, &statefulset, (&ledger, &reports), waits);
     let blocked = evict_next(cluster, context, &rollout, &mut errors).await;
     let facts = Facts {
         cluster,
-        image: kept.as_ref().map_or_else(|| plan::image(cluster, &context.defaults), |kept| &kept.image),
-        waits: kept.as_ref().map(|kept| kept.until.as_str()),
+        image: pinned
+            .as_ref()
+            .map_or_else(|| plan::image(cluster, &context.defaults), |pinned| &pinned.image),
+        waits: pinned.as_ref().map(|pinned| pinned.until.as_str()),
         statefulset: &statefulset,
         pods: &observed.pods,
         leftover: &observed.leftover,
@@ -102,18 +104,18 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
         problems: &problems,
         pending: &pending,
         certificates: &certificates,
-        withheld: spec.withheld(&ledger),
-        faults: spec.faults(),
+        deferred: spec.deferred(&ledger),
+        spec_errors: spec.errors(),
         now,
     };
-    let lifetimes = certificates::lifetimes(cluster, memory.credentials.as_ref());
+    let lifetimes = certificates::lifetimes(cluster, state.credentials.as_ref());
     context.metrics.set_certificates(&key, &certificates, &lifetimes);
     context.metrics.set_membership(&key, &ledger.snapshot, facts.unconverged(), roster.guarded.len());
     let written = errors.keep_error(write_status(cluster, context, &status::status(&facts)).await);
 
-    let waited = memory.update_waiting(!facts.is_done(), cluster.metadata.generation, Instant::now());
-    let handover = memory.scale_down.update(&ledger, &reports, Instant::now());
-    context.remember(&key, memory);
+    let waited = state.update_waiting(!facts.is_done(), cluster.metadata.generation, Instant::now());
+    let handover = state.scale_down.update(&ledger, &reports, Instant::now());
+    context.save_state(&key, state);
     let timers = [roster.recheck_after, settlement.recheck_after(), handover];
     let ring_timer = timers.into_iter().flatten().min();
     errors.into_result(ring_timer)?;
@@ -159,14 +161,14 @@ async fn missing_pods(
     context: &Context,
     statefulset: &StatefulSet,
     observed: &ClusterState,
-    memory: &mut Memory,
+    state: &mut ReconcileState,
     errors: &mut FirstError,
 ) -> Option<Problem> {
     let wanted = statefulset.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(0);
     let missing = i32::try_from(observed.pods.len()).is_ok_and(|present| present < wanted);
-    let since = &mut memory.missing_since;
+    let since = &mut state.missing_since;
     errors
-        .keep_error(refused_pods::find_cause(&context.client, cluster, statefulset, missing, since).await)
+        .keep_error(rejected_pods::find_cause(&context.client, cluster, statefulset, missing, since).await)
         .flatten()
 }
 
@@ -194,14 +196,18 @@ fn next_reconcile(
 }
 
 /// Loads the reconcile state, and ensures that certificates exist, because pods cannot start without them.
-async fn load_memory(cluster: &CacheCluster, context: &Context, key: &Key) -> Result<Memory, Error> {
-    let mut memory = context.recall(key, cluster);
-    if memory.credentials.is_none() {
-        memory.certificates =
-            Some(certificates::update(&context.client, cluster, None, &mut memory.credentials).await?);
-        context.remember(key, memory.clone());
+async fn prepare_state(
+    cluster: &CacheCluster,
+    context: &Context,
+    key: &Key,
+) -> Result<ReconcileState, Error> {
+    let mut state = context.load_state(key, cluster);
+    if state.credentials.is_none() {
+        state.certificates =
+            Some(certificates::update(&context.client, cluster, None, &mut state.credentials).await?);
+        context.save_state(key, state.clone());
     }
-    Ok(memory)
+    Ok(state)
 }
 
 /// Writes a changed status, and the events for the changes.
@@ -238,23 +244,23 @@ async fn update_ring(
     cluster: &CacheCluster,
     context: &Context,
     observed: &ClusterState,
-    (certificates, reports): (&certificates::State, &HashMap<String, Report>),
+    (certificates, reports): (&certificates::CertificateState, &HashMap<String, Report>),
     spec: &SpecConfiguration,
-    memory: &mut Memory,
+    state: &mut ReconcileState,
 ) -> Result<RingState, Error> {
     let uid = cluster.uid().unwrap_or_default();
-    let credentials = memory.credentials.as_ref().map(|credentials| credentials.reloader().current());
+    let credentials = state.credentials.as_ref().map(|credentials| credentials.reloader().current());
     let ledger = observed.ledger.verified(credentials.as_deref());
     let ledger = ledger.filter(|ledger| ledger.snapshot.cluster_uid() == uid);
     let known = ObservedVersions {
         status: version_in(cluster.status.as_ref()),
         reported: report::highest(reports),
-        written: memory.written,
+        written: state.written,
         recovered: false,
     };
-    let targets = targets(observed, certificates, memory.credentials.as_ref());
+    let targets = targets(observed, certificates, state.credentials.as_ref());
     let nodes = (&*targets, credentials.as_deref());
-    let recovered = recovery::recovered(ledger, &uid, known, &mut memory.nodes_asked, nodes).await;
+    let recovered = recovery::recovered(ledger, &uid, known, &mut state.nodes_asked, nodes).await;
     let known = ObservedVersions { recovered: recovered.is_some(), ..known };
     let ledger = recovered.as_ref().or(ledger);
     // Read only now, because waiting for the nodes takes time.
@@ -274,19 +280,19 @@ async fn update_ring(
         // The operator changes the ring without a majority of its members, so it need not hurry.
         third_owner_early: false,
         configuration: spec.for_ledger(ledger).cloned(),
-        signer: memory.credentials.as_ref().map(|credentials| credentials.signer().fingerprint()),
+        signer: state.credentials.as_ref().map(|credentials| credentials.signer().fingerprint()),
     };
-    let Step { roster, next } = match step(seen, &mut memory.settling, &mut memory.holds) {
+    let Step { roster, next } = match step(seen, &mut state.settling, &mut state.holds) {
         Err(refused @ LedgerError::Deposed { .. }) => {
-            return Err(stop_if_deposed(cluster, context, memory, refused).await);
+            return Err(stop_if_deposed(cluster, context, state, refused).await);
         }
         step => step?,
     };
     let ledger = match (next, ledger) {
         (Some(next), _) => {
-            let next = sign(next, memory.credentials.as_ref())?;
+            let next = sign(next, state.credentials.as_ref())?;
             write(cluster, context, observed, &next).await?;
-            memory.written = Some(next.version());
+            state.written = Some(next.version());
             next
         }
         (None, Some(ledger)) => ledger.clone(),
@@ -294,18 +300,18 @@ async fn update_ring(
         (None, None) => return Err(LedgerError::Invalid("there is no current snapshot".to_owned()).into()),
     };
     let input = SettleInput { now, ledger: &ledger, reports, alive: &observed.alive };
-    let settlement = memory.settling.update(&input);
+    let settlement = state.settling.update(&input);
     warn_if_blocked(cluster, &ledger, &roster);
     let key = ObjectRef::from_obj(cluster);
     context.push.publish(&key, versioned_snapshot(&ledger), targets);
-    context.remember(&key, memory.clone());
+    context.save_state(&key, state.clone());
     Ok(RingState { ledger, roster, settlement })
 }
 
 /// Adds the CA's signature, if there is a CA.
 fn sign(next: Ledger, credentials: Option<&OperatorCredentials>) -> Result<Ledger, LedgerError> {
     let Some(credentials) = credentials else { return Ok(next) };
-    seal::sign(next, credentials.signer()).map_err(|fault| LedgerError::SigningFailed(fault.to_string()))
+    signature::sign(next, credentials.signer()).map_err(|error| LedgerError::SigningFailed(error.to_string()))
 }
 
 async fn write(
@@ -340,15 +346,15 @@ fn warn_if_blocked(cluster: &CacheCluster, ledger: &Ledger, roster: &Roster) {
 async fn stop_if_deposed(
     cluster: &CacheCluster,
     context: &Context,
-    memory: &mut Memory,
+    state: &mut ReconcileState,
     refused: LedgerError,
 ) -> Error {
     if !context.claim.is_valid().await {
         context.deposed.cancel();
         return refused.into();
     }
-    memory.written = None;
-    context.remember(&ObjectRef::from_obj(cluster), memory.clone());
+    state.written = None;
+    context.save_state(&ObjectRef::from_obj(cluster), state.clone());
     Error::Overwritten
 }
 
@@ -361,10 +367,10 @@ fn versioned_snapshot(ledger: &Ledger) -> VersionedSnapshot {
 /// If the cluster port needs certificates and there are none yet, nothing is sent.
 fn targets(
     observed: &ClusterState,
-    certificates: &certificates::State,
+    certificates: &certificates::CertificateState,
     credentials: Option<&OperatorCredentials>,
 ) -> Vec<Target> {
-    if *certificates != certificates::State::Disabled && credentials.is_none() {
+    if *certificates != certificates::CertificateState::Disabled && credentials.is_none() {
         return Vec::new();
     }
     let target = |endpoint: &Endpoint| Target {

@@ -50,12 +50,12 @@ pub fn open(signed: &cluster::SignedSnapshot) -> Result<cluster::Snapshot, Conve
 /// # Errors
 /// Returns all validation errors.
 pub fn membership(wire: &cluster::Snapshot) -> Result<Snapshot, Vec<ConversionError>> {
-    let mut faults = Vec::new();
-    let members = members(&wire.members, &mut faults);
+    let mut errors = Vec::new();
+    let members = members(&wire.members, &mut errors);
     let previous_memberships = wire.priors.iter().map(|previous| PreviousMembership {
         version: version(previous.version.as_ref()),
         grantors: previous.grantors.clone(),
-        members: self::members(&previous.members, &mut faults),
+        members: self::members(&previous.members, &mut errors),
     });
     let previous_memberships = previous_memberships.collect();
     let snapshot = Snapshot::new(
@@ -66,19 +66,19 @@ pub fn membership(wire: &cluster::Snapshot) -> Result<Snapshot, Vec<ConversionEr
         members,
     );
     match snapshot.and_then(|snapshot| snapshot.with_previous(previous_memberships)) {
-        Ok(snapshot) if faults.is_empty() => Ok(snapshot),
-        Ok(_) => Err(faults),
+        Ok(snapshot) if errors.is_empty() => Ok(snapshot),
+        Ok(_) => Err(errors),
         Err(more) => {
-            faults.extend(more.into_iter().map(ConversionError::from));
-            Err(faults)
+            errors.extend(more.into_iter().map(ConversionError::from));
+            Err(errors)
         }
     }
 }
 
-fn members(wire: &[cluster::Member], faults: &mut Vec<ConversionError>) -> Vec<Member> {
+fn members(wire: &[cluster::Member], errors: &mut Vec<ConversionError>) -> Vec<Member> {
     let member = |member: &cluster::Member| {
         let state = state(member.state).unwrap_or_else(|| {
-            faults.push(ConversionError::UnknownState { name: member.name.clone(), state: member.state });
+            errors.push(ConversionError::UnknownState { name: member.name.clone(), state: member.state });
             State::Joining
         });
         Member {
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_state_is_reported_together_with_other_faults() {
+    fn an_unknown_state_is_reported_together_with_other_errors() {
         let mut wire = snapshot_to_wire(&sample(), cluster::Configuration::default());
         wire.members[0].state = 9;
         wire.cluster_uid.clear();
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn garbage_is_refused() {
+    fn garbage_is_rejected() {
         let garbage = cluster::SignedSnapshot { snapshot: vec![0xFF; 40].into(), ..Default::default() };
         assert!(matches!(open(&garbage), Err(ConversionError::Decode(_))));
     }

@@ -109,7 +109,7 @@ pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check
             .map(|it| format!("{} is {} ({}): {}", it.type_, it.status, it.reason, it.message))
             .collect()
     };
-    let faults = [
+    let problems = [
         ("Degraded", "True"),
         ("CertificatesReady", "False"),
         ("ChangesFollowed", "False"),
@@ -130,7 +130,7 @@ pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check
         Check::new(
             ["the operator reports no other problem", "the operator reports a problem"],
             Warning,
-            having(&faults),
+            having(&problems),
             format!("see `{describe}`"),
         ),
         Check::new(

@@ -6,8 +6,8 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::faults::{Faults, entry, is_plain, quoted};
 use crate::group::Group;
+use crate::validation::{ValidationErrors, entry, is_plain, quoted};
 
 /// Maximum number of tokens per cluster. Every request's token is compared with each of them.
 pub const MAX_TOKENS: usize = 32;
@@ -41,28 +41,28 @@ pub struct Access {
 
 impl Access {
     /// Validates the access rules.
-    pub(crate) fn check(&self, groups: &[Group], faults: &mut Faults) {
-        faults.require(self.tokens.len() <= MAX_TOKENS, || {
+    pub(crate) fn check(&self, groups: &[Group], errors: &mut ValidationErrors) {
+        errors.require(self.tokens.len() <= MAX_TOKENS, || {
             format!("access.tokens has {} entries; at most {MAX_TOKENS} are allowed", self.tokens.len())
         });
         let mut names = HashSet::new();
         for token in &self.tokens {
             let path = &entry("access.tokens", &token.name);
-            faults.require(names.insert(&token.name), || format!("{path} is listed twice"));
-            faults.require(is_token_name(&token.name), || {
+            errors.require(names.insert(&token.name), || format!("{path} is listed twice"));
+            errors.require(is_token_name(&token.name), || {
                 format!(
                     "{path}.name must be 1 to {MAX_NAME_BYTES} of [A-Za-z0-9._-] and must not start with '.'"
                 )
             });
-            faults.require(!token.verbs.is_empty(), || {
+            errors.require(!token.verbs.is_empty(), || {
                 format!("{path}.verbs must have at least one of Get, Set and Remove")
             });
-            faults.require(token.groups.as_ref().is_none_or(|groups| !groups.is_empty()), || {
+            errors.require(token.groups.as_ref().is_none_or(|groups| !groups.is_empty()), || {
                 format!("{path}.groups must not be empty; omit it to allow all groups")
             });
             let is_known = |name: &String| groups.iter().any(|group| group.name == *name);
             for unknown in token.groups.iter().flatten().filter(|name| !is_known(name)) {
-                faults.0.push(format!("{path}.groups has {}, which is not in groups", quoted(unknown)));
+                errors.0.push(format!("{path}.groups has {}, which is not in groups", quoted(unknown)));
             }
         }
     }

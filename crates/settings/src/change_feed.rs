@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::faults::{Faults, entry, quoted};
+use crate::validation::{ValidationErrors, entry, quoted};
 
 /// Maximum length of [`ChangeFeed::tables`]. Each changed row is matched against all entries for its table.
 pub const MAX_TABLES: usize = 64;
@@ -77,28 +77,28 @@ impl ChangeFeed {
     }
 
     /// Validates the feed against the names of the configured `databases` and `groups`.
-    pub(crate) fn check(&self, databases: &[&str], groups: &[&str], faults: &mut Faults) {
+    pub(crate) fn check(&self, databases: &[&str], groups: &[&str], errors: &mut ValidationErrors) {
         let path = &entry("changeFeeds", &self.database);
-        faults.require(databases.contains(&self.database.as_str()), || {
+        errors.require(databases.contains(&self.database.as_str()), || {
             format!("{path}.database is not in databases")
         });
-        faults.require((1..=MAX_NAME_BYTES).contains(&self.publication.len()), || {
+        errors.require((1..=MAX_NAME_BYTES).contains(&self.publication.len()), || {
             format!("{path}.publication must have 1 to {MAX_NAME_BYTES} bytes")
         });
-        faults.require((1..=MAX_TABLES).contains(&self.tables.len()), || {
+        errors.require((1..=MAX_TABLES).contains(&self.tables.len()), || {
             format!("{path}.tables has {} entries; it must have 1 to {MAX_TABLES}", self.tables.len())
         });
         for table in &self.tables {
             let path = &format!("{path}.tables[{}]", quoted(&table.name));
             let (schema, name) = table.schema_and_name();
-            faults.require(!schema.is_empty() && !name.is_empty() && !name.contains('.'), || {
+            errors.require(!schema.is_empty() && !name.is_empty() && !name.contains('.'), || {
                 format!("{path}.name must be the name of a table, such as users or sales.users")
             });
-            faults.require(!table.groups.is_empty(), || format!("{path}.groups must name a group"));
+            errors.require(!table.groups.is_empty(), || format!("{path}.groups must name a group"));
             for unknown in table.groups.iter().filter(|name| !groups.contains(&name.as_str())) {
-                faults.0.push(format!("{path}.groups has {}, which is not in groups", quoted(unknown)));
+                errors.0.push(format!("{path}.groups has {}, which is not in groups", quoted(unknown)));
             }
-            faults.require(table.key.is_none() || table.key_parts().is_some(), || {
+            errors.require(table.key.is_none() || table.key_parts().is_some(), || {
                 format!("{path}.key must have the names of columns in braces, such as {{id}}; omit it to flush the groups on every change")
             });
         }

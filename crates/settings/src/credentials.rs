@@ -6,8 +6,8 @@ use http::HeaderName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::faults::{Faults, entry};
 use crate::secret::{self, SecretKind, SecretUse};
+use crate::validation::{ValidationErrors, entry};
 
 /// Maximum number of headers per loader.
 const MAX_HEADERS: usize = 8;
@@ -149,57 +149,57 @@ impl Credentials {
     }
 
     /// Validates the credentials.
-    pub(crate) fn check(&self, path: &str, faults: &mut Faults) {
+    pub(crate) fn check(&self, path: &str, errors: &mut ValidationErrors) {
         let path = &format!("{path}.credentials");
-        faults.require(self.headers.len() <= MAX_HEADERS, || {
+        errors.require(self.headers.len() <= MAX_HEADERS, || {
             format!("{path}.headers has {} entries; at most {MAX_HEADERS} are allowed", self.headers.len())
         });
         let mut names = HashSet::new();
         for header in &self.headers {
             let (path, name) = (&entry(&format!("{path}.headers"), &header.name), header.name.to_lowercase());
-            header.check(path, &name, faults);
-            faults.require(self.bearer_token.is_none() || name != "authorization", || {
+            header.check(path, &name, errors);
+            errors.require(self.bearer_token.is_none() || name != "authorization", || {
                 format!("{path} must not be set together with bearerToken, which sets this header")
             });
-            faults.require(names.insert(name), || format!("{path} is listed twice"));
+            errors.require(names.insert(name), || format!("{path} is listed twice"));
         }
         if let Some(token) = &self.bearer_token {
-            token.check(&format!("{path}.bearerToken"), faults);
+            token.check(&format!("{path}.bearerToken"), errors);
         }
         if let Some(certificate) = &self.client_certificate {
             let path = format!("{path}.clientCertificate.secretName");
-            secret::check_name(&path, &certificate.secret_name, faults);
+            secret::check_name(&path, &certificate.secret_name, errors);
         }
     }
 }
 
 impl Header {
-    fn check(&self, path: &str, lower_case: &str, faults: &mut Faults) {
+    fn check(&self, path: &str, lower_case: &str, errors: &mut ValidationErrors) {
         let is_reserved = RESERVED.contains(&lower_case)
             || RESERVED_PREFIXES.iter().any(|prefix| lower_case.starts_with(prefix));
-        faults.require(!is_reserved, || {
+        errors.require(!is_reserved, || {
             format!("{path}: this header is reserved: nodes set it, or it changes the response format")
         });
-        faults.require(HeaderName::from_bytes(self.name.as_bytes()).is_ok(), || {
+        errors.require(HeaderName::from_bytes(self.name.as_bytes()).is_ok(), || {
             format!("{path}.name must be the name of a header, such as X-Api-Key")
         });
         match (&self.value, &self.value_from) {
             (Some(_), None) if SECRET.contains(&lower_case) => {
-                faults.0.push(format!("{path}.value must not be set for a sensitive header: use valueFrom"));
+                errors.0.push(format!("{path}.value must not be set for a sensitive header: use valueFrom"));
             }
             (Some(value), None) => {
-                faults.0.extend(value_fault(value.as_bytes()).map(|why| format!("{path}.value {why}")));
+                errors.0.extend(value_fault(value.as_bytes()).map(|why| format!("{path}.value {why}")));
             }
-            (None, Some(from)) => from.check(&format!("{path}.valueFrom"), faults),
-            _ => faults.0.push(format!("{path}: exactly one of value and valueFrom must be set")),
+            (None, Some(from)) => from.check(&format!("{path}.valueFrom"), errors),
+            _ => errors.0.push(format!("{path}: exactly one of value and valueFrom must be set")),
         }
     }
 }
 
 impl SecretKey {
-    fn check(&self, path: &str, faults: &mut Faults) {
-        secret::check_name(&format!("{path}.secretName"), &self.secret_name, faults);
-        secret::check_key(&format!("{path}.key"), &self.key, faults);
+    fn check(&self, path: &str, errors: &mut ValidationErrors) {
+        secret::check_name(&format!("{path}.secretName"), &self.secret_name, errors);
+        secret::check_key(&format!("{path}.key"), &self.key, errors);
     }
 }
 

@@ -4,9 +4,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::address;
-use crate::faults::{Faults, entry};
 use crate::loader::{LoaderTls, is_loader_name};
 use crate::secret::{self, SecretKind, SecretUse};
+use crate::validation::{ValidationErrors, entry};
 
 /// Upper limit of a node's connection pool. PostgreSQL accepts 100 connections in total by default.
 const MAX_CONNECTIONS: i32 = 100;
@@ -70,14 +70,14 @@ impl Database {
     }
 
     /// Validates the database settings.
-    pub(crate) fn check(&self, faults: &mut Faults) {
+    pub(crate) fn check(&self, errors: &mut ValidationErrors) {
         let path = &entry("databases", &self.name);
-        faults.require(is_loader_name(&self.name), || format!("{path}.name must be 1 to 63 of [a-z0-9-]"));
-        faults.require(address::host_and_port(&self.address).is_some(), || {
+        errors.require(is_loader_name(&self.name), || format!("{path}.name must be 1 to 63 of [a-z0-9-]"));
+        errors.require(address::host_and_port(&self.address).is_some(), || {
             format!("{path}.address is {:?}; it must be host:port with a port of 1 to 65535", self.address)
         });
-        secret::check_name(&format!("{path}.secretName"), &self.secret_name, faults);
-        faults.require_range(path, "maxConnections", self.max_connections, (1, MAX_CONNECTIONS));
+        secret::check_name(&format!("{path}.secretName"), &self.secret_name, errors);
+        errors.require_range(path, "maxConnections", self.max_connections, (1, MAX_CONNECTIONS));
     }
 }
 

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::address::{is_authority, is_forbidden_host};
-use crate::faults::{Faults, quoted};
+use crate::validation::{ValidationErrors, quoted};
 
 /// Maximum number of Go processes per cluster. Each adds 50 points to every node's hash ring.
 pub const MAX_PROCESSES: usize = 256;
@@ -108,21 +108,21 @@ impl GoPeers {
     }
 
     /// Validates the Go peer settings.
-    pub(crate) fn check(&self, faults: &mut Faults) {
-        faults.require(self.processes.len() <= MAX_PROCESSES, || {
+    pub(crate) fn check(&self, errors: &mut ValidationErrors) {
+        errors.require(self.processes.len() <= MAX_PROCESSES, || {
             format!(
                 "goPeers.processes has {} entries; at most {MAX_PROCESSES} are allowed",
                 self.processes.len()
             )
         });
-        faults.require(self.library != Library::Galaxycache || self.processes.is_empty(), || {
+        errors.require(self.library != Library::Galaxycache || self.processes.is_empty(), || {
             "goPeers.processes must be omitted when library is Galaxycache: its processes can only be clients of the nodes".to_owned()
         });
         let mut urls = HashSet::new();
         for url in &self.processes {
-            faults
+            errors
                 .require(urls.insert(url), || format!("goPeers.processes: {} is listed twice", quoted(url)));
-            faults.require(url.strip_prefix("http://").is_some_and(is_allowed_host), || {
+            errors.require(url.strip_prefix("http://").is_some_and(is_allowed_host), || {
                 format!(
                     "goPeers.processes has {}; write it like http://10.0.0.7:8080, without a path and without TLS",
                     quoted(url)
@@ -132,7 +132,7 @@ impl GoPeers {
         let node_url = &self.node_url;
         let example = node_url.replace("{host}", "host").replace("{name}", "name");
         let rest = example.strip_prefix("http://").or_else(|| example.strip_prefix("https://"));
-        faults.require(example != *node_url && rest.is_some_and(is_allowed_host), || {
+        errors.require(example != *node_url && rest.is_some_and(is_allowed_host), || {
             format!(
                 "goPeers.nodeUrl is {}; write it like {DEFAULT_NODE_URL}, with {{host}} or {{name}} and without a path",
                 quoted(node_url)

@@ -3,9 +3,9 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::faults::{Faults, entry, is_plain};
 use crate::quantity::{self, Quantity};
 use crate::seconds::Seconds;
+use crate::validation::{ValidationErrors, entry, is_plain};
 
 /// Maximum length of a group name, in bytes.
 const MAX_NAME_BYTES: usize = 63;
@@ -215,51 +215,51 @@ impl Group {
     }
 
     /// Validates the group settings.
-    pub(crate) fn check(&self, faults: &mut Faults) {
+    pub(crate) fn check(&self, errors: &mut ValidationErrors) {
         let path = &entry("groups", &self.name);
-        faults.require(is_group_name(&self.name), || {
+        errors.require(is_group_name(&self.name), || {
             format!("{path}.name must be 1 to {MAX_NAME_BYTES} of [A-Za-z0-9._-]")
         });
-        faults.require(self.aliases.iter().all(|alias| !alias.is_empty()), || {
+        errors.require(self.aliases.iter().all(|alias| !alias.is_empty()), || {
             format!("{path}.aliases must have no empty name")
         });
         let (budget, largest) = (self.max_bytes.whole(), self.max_value_bytes.whole());
         for (field, text, bytes) in
             [("maxBytes", &self.max_bytes, budget), ("maxValueBytes", &self.max_value_bytes, largest)]
         {
-            faults.require(bytes.is_some_and(|bytes| bytes > 0), || {
+            errors.require(bytes.is_some_and(|bytes| bytes > 0), || {
                 format!("{path}.{field} is {text}; it must be a whole number of bytes greater than 0")
             });
         }
-        faults.require(largest.is_none_or(|bytes| bytes <= u64::from(MAX_VALUE_BYTES)), || {
+        errors.require(largest.is_none_or(|bytes| bytes <= u64::from(MAX_VALUE_BYTES)), || {
             format!("{path}.maxValueBytes is {}; it must be at most {MAX_VALUE_BYTES}", self.max_value_bytes)
         });
-        faults.require(largest <= budget, || {
+        errors.require(largest <= budget, || {
             format!("{path}.maxValueBytes must not be greater than {path}.maxBytes")
         });
-        faults.require_range(
+        errors.require_range(
             path,
             "maxKeyBytes",
             i64::from(self.max_key_bytes),
             (1, i64::from(MAX_KEY_BYTES)),
         );
-        faults.require_range(path, "hotCachePercent", self.hot_cache_percent, (0, MAX_HOT_CACHE_PERCENT));
-        faults.require_range(
+        errors.require_range(path, "hotCachePercent", self.hot_cache_percent, (0, MAX_HOT_CACHE_PERCENT));
+        errors.require_range(
             path,
             "earlyRefreshPercent",
             self.early_refresh_percent,
             (0, MAX_EARLY_REFRESH_PERCENT),
         );
-        faults.require_range(path, "maxKeys", self.max_keys.unwrap_or(1), (1, MAX_KEYS));
-        faults.require(self.loader.is_none() || self.loader_name.is_none(), || {
+        errors.require_range(path, "maxKeys", self.max_keys.unwrap_or(1), (1, MAX_KEYS));
+        errors.require(self.loader.is_none() || self.loader_name.is_none(), || {
             format!("{path} has loader: None, so it must have no loaderName")
         });
-        faults.require(self.copies.is_none() || (self.loader.is_some() && self.mode == Mode::Owned), || {
+        errors.require(self.copies.is_none() || (self.loader.is_some() && self.mode == Mode::Owned), || {
             format!("{path}.copies must be set only with mode: Owned and loader: None")
         });
-        faults.require_range(path, "copies", self.copies.unwrap_or(1), (1, MAX_COPIES));
+        errors.require_range(path, "copies", self.copies.unwrap_or(1), (1, MAX_COPIES));
         let lag = self.source_lag_seconds.unwrap_or_default();
-        faults.require_range(
+        errors.require_range(
             path,
             "sourceLagSeconds",
             lag,

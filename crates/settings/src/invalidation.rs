@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::faults::Faults;
 use crate::seconds::Seconds;
+use crate::validation::ValidationErrors;
 
 /// Default of [`Invalidation::staleness_bound_seconds`].
 pub const DEFAULT_STALENESS_BOUND_SECONDS: u32 = 5;
@@ -52,18 +52,18 @@ impl Default for Invalidation {
 
 impl Invalidation {
     /// Rejects values that would allow an invalidated entry to reappear.
-    pub(crate) fn check(&self, faults: &mut Faults) {
+    pub(crate) fn check(&self, errors: &mut ValidationErrors) {
         let (bound, purge) = (self.staleness_bound_seconds, self.purge_timeout_milliseconds);
-        faults.require(bound > Seconds::default() && bound <= MAX_STALENESS_BOUND_SECONDS.into(), || {
+        errors.require(bound > Seconds::default() && bound <= MAX_STALENESS_BOUND_SECONDS.into(), || {
             format!("invalidation.stalenessBoundSeconds is {bound}; it must be greater than 0 and at most {MAX_STALENESS_BOUND_SECONDS}")
         });
-        faults.require_range(
+        errors.require_range(
             "invalidation",
             "purgeTimeoutMilliseconds",
             purge,
             (1, MAX_PURGE_TIMEOUT_MILLISECONDS),
         );
-        faults.require(u64::try_from(purge).is_ok_and(|purge| purge <= bound.millis()), || {
+        errors.require(u64::try_from(purge).is_ok_and(|purge| purge <= bound.millis()), || {
             format!(
                 "invalidation.stalenessBoundSeconds is {bound} and must not be shorter than invalidation.purgeTimeoutMilliseconds, {purge}"
             )

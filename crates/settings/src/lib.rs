@@ -24,7 +24,6 @@ pub mod address;
 pub mod change_feed;
 pub mod credentials;
 pub mod database;
-mod faults;
 pub mod go_peers;
 pub mod group;
 pub mod invalidation;
@@ -35,13 +34,13 @@ pub mod resources;
 pub mod seconds;
 pub mod secret;
 pub mod url;
+mod validation;
 
 use std::collections::HashSet;
 
 use access::Access;
 use change_feed::ChangeFeed;
 use database::Database;
-use faults::{Faults, entry, quoted};
 use go_peers::GoPeers;
 use group::Group;
 use invalidation::Invalidation;
@@ -50,6 +49,7 @@ use redis_port::RedisPort;
 use resources::{Memory, Resources};
 use secret::SecretUse;
 use serde::Deserialize;
+use validation::{ValidationErrors, entry, quoted};
 
 /// Maximum number of groups per cluster.
 pub const MAX_GROUPS: usize = 64;
@@ -102,46 +102,46 @@ impl Settings {
     /// total memory budget are not checked here.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
-        let mut faults = Faults::default();
+        let mut errors = ValidationErrors::default();
         for (list, count, max) in [
             ("groups", self.groups.len(), MAX_GROUPS),
             ("loaders", self.loaders.len(), MAX_LOADERS),
             ("databases", self.databases.len(), MAX_DATABASES),
             ("changeFeeds", self.change_feeds.len(), MAX_DATABASES),
         ] {
-            faults.require(count <= max, || format!("{list} has {count} entries; at most {max} are allowed"));
+            errors.require(count <= max, || format!("{list} has {count} entries; at most {max} are allowed"));
         }
-        self.databases.iter().for_each(|database| database.check(&mut faults));
+        self.databases.iter().for_each(|database| database.check(&mut errors));
         for loader in &self.loaders {
-            loader.check(&mut faults);
+            loader.check(&mut errors);
             if let Some(sql) = &loader.sql {
-                faults.require(self.databases.iter().any(|database| database.name == sql.database), || {
+                errors.require(self.databases.iter().any(|database| database.name == sql.database), || {
                     let path = entry("loaders", &loader.name);
                     format!("{path}.sql.database is {}, which is not in databases", quoted(&sql.database))
                 });
             }
         }
         for group in &self.groups {
-            group.check(&mut faults);
-            faults.require(group.is_key_value() || self.loader_of(group).is_some(), || {
-                self.loader_fault(group)
+            group.check(&mut errors);
+            errors.require(group.is_key_value() || self.loader_of(group).is_some(), || {
+                self.loader_error(group)
             });
         }
         let databases: Vec<&str> = self.databases.iter().map(|database| database.name.as_str()).collect();
         let groups: Vec<&str> = self.groups.iter().map(|group| group.name.as_str()).collect();
-        self.change_feeds.iter().for_each(|feed| feed.check(&databases, &groups, &mut faults));
-        self.check_names(&mut faults);
+        self.change_feeds.iter().for_each(|feed| feed.check(&databases, &groups, &mut errors));
+        self.check_names(&mut errors);
         if let Some(redis) = &self.redis {
-            redis.check(&self.groups, &mut faults);
+            redis.check(&self.groups, &mut errors);
         }
-        self.invalidation.check(&mut faults);
+        self.invalidation.check(&mut errors);
         if let Some(access) = &self.access {
-            access.check(&self.groups, &mut faults);
+            access.check(&self.groups, &mut errors);
         }
         if let Some(go_peers) = &self.go_peers {
-            go_peers.check(&mut faults);
+            go_peers.check(&mut errors);
         }
-        faults.0
+        errors.0
     }
 
     /// The sum of all groups' memory budgets on each node, in bytes.
@@ -158,7 +158,7 @@ impl Settings {
         logins.chain(self.loaders.iter().flat_map(Loader::secrets)).collect()
     }
 
-    fn loader_fault(&self, group: &Group) -> String {
+    fn loader_error(&self, group: &Group) -> String {
         let path = entry("groups", &group.name);
         match (&group.loader_name, self.loaders.len()) {
             (Some(name), _) => {
@@ -172,18 +172,18 @@ impl Settings {
         }
     }
 
-    fn check_names(&self, faults: &mut Faults) {
+    fn check_names(&self, errors: &mut ValidationErrors) {
         let loaders = self.loaders.iter().map(|loader| ("loaders", &loader.name));
         let databases = self.databases.iter().map(|database| ("databases", &database.name));
         let feeds = self.change_feeds.iter().map(|feed| ("changeFeeds", &feed.database));
         let mut names = HashSet::new();
         for (list, name) in loaders.chain(databases).chain(feeds) {
-            faults
+            errors
                 .require(names.insert((list, name)), || format!("{list}: {} is listed twice", quoted(name)));
         }
         let mut groups = HashSet::new();
         for name in self.groups.iter().flat_map(|group| std::iter::once(&group.name).chain(&group.aliases)) {
-            faults.require(groups.insert(name), || {
+            errors.require(groups.insert(name), || {
                 format!("groups: {} is listed twice among the groups' names and aliases", quoted(name))
             });
         }

@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::address;
 use crate::credentials::Credentials;
-use crate::faults::{Faults, entry};
 use crate::secret::SecretUse;
 use crate::url::UrlTemplate;
+use crate::validation::{ValidationErrors, entry};
 
 /// Maximum length of a loader name, in bytes.
 const MAX_NAME_BYTES: usize = 63;
@@ -99,50 +99,50 @@ impl Loader {
     }
 
     /// Validates the loader settings.
-    pub(crate) fn check(&self, faults: &mut Faults) {
+    pub(crate) fn check(&self, errors: &mut ValidationErrors) {
         let path = &entry("loaders", &self.name);
-        faults.require(is_loader_name(&self.name), || {
+        errors.require(is_loader_name(&self.name), || {
             format!("{path}.name must be 1 to {MAX_NAME_BYTES} of [a-z0-9-]")
         });
         match (&self.grpc, &self.http, &self.sql) {
-            (Some(grpc), None, None) => grpc.check(path, faults),
+            (Some(grpc), None, None) => grpc.check(path, errors),
             (None, Some(http), None) => {
                 let template = UrlTemplate::parse(&http.url);
-                faults.0.extend(template.err().map(|error| format!("{path}.http.url: {error}")));
+                errors.0.extend(template.err().map(|error| format!("{path}.http.url: {error}")));
             }
-            (None, None, Some(_)) => faults.require(self.tls.is_none(), || {
+            (None, None, Some(_)) => errors.require(self.tls.is_none(), || {
                 format!("{path}.tls must not be used with sql: set it on the entry in databases")
             }),
-            _ => faults.0.push(format!("{path}: exactly one of grpc, http and sql must be set")),
+            _ => errors.0.push(format!("{path}: exactly one of grpc, http and sql must be set")),
         }
         if let Some(credentials) = &self.credentials {
-            self.check_credentials(credentials, path, faults);
+            self.check_credentials(credentials, path, errors);
         }
         let max_milliseconds = MAX_SECONDS * 1000;
-        faults.require_range(path, "timeoutMilliseconds", self.timeout_milliseconds, (1, max_milliseconds));
+        errors.require_range(path, "timeoutMilliseconds", self.timeout_milliseconds, (1, max_milliseconds));
         let Concurrency { max_in_flight_per_node, max_queued, queue_timeout_milliseconds } = self.concurrency;
-        faults.require_range(path, "concurrency.maxInFlightPerNode", max_in_flight_per_node, (1, i32::MAX));
-        faults.require_range(path, "concurrency.maxQueued", max_queued, (1, i32::MAX));
-        faults.require_range(
+        errors.require_range(path, "concurrency.maxInFlightPerNode", max_in_flight_per_node, (1, i32::MAX));
+        errors.require_range(path, "concurrency.maxQueued", max_queued, (1, i32::MAX));
+        errors.require_range(
             path,
             "concurrency.queueTimeoutMilliseconds",
             queue_timeout_milliseconds,
             (1, max_milliseconds),
         );
-        faults.require_range(path, "retry.maxAttempts", self.retry.max_attempts, (1, MAX_ATTEMPTS));
+        errors.require_range(path, "retry.maxAttempts", self.retry.max_attempts, (1, MAX_ATTEMPTS));
         let breaker = &self.circuit_breaker;
-        faults.require_range(path, "circuitBreaker.failurePercent", breaker.failure_percent, (1, 100));
-        faults.require_range(path, "circuitBreaker.windowSeconds", breaker.window_seconds, (1, MAX_SECONDS));
-        faults.require_range(path, "circuitBreaker.openSeconds", breaker.open_seconds, (1, MAX_SECONDS));
+        errors.require_range(path, "circuitBreaker.failurePercent", breaker.failure_percent, (1, 100));
+        errors.require_range(path, "circuitBreaker.windowSeconds", breaker.window_seconds, (1, MAX_SECONDS));
+        errors.require_range(path, "circuitBreaker.openSeconds", breaker.open_seconds, (1, MAX_SECONDS));
     }
 
-    fn check_credentials(&self, credentials: &Credentials, path: &str, faults: &mut Faults) {
-        credentials.check(path, faults);
-        faults.require(self.sql.is_none(), || {
+    fn check_credentials(&self, credentials: &Credentials, path: &str, errors: &mut ValidationErrors) {
+        credentials.check(path, errors);
+        errors.require(self.sql.is_none(), || {
             format!("{path}.credentials must not be used with sql: set secretName on the entry in databases")
         });
         let is_https = self.http.as_ref().is_some_and(|http| http.url.starts_with("https://"));
-        faults.require(credentials.client_certificate.is_none() || self.tls.is_some() || is_https, || {
+        errors.require(credentials.client_certificate.is_none() || self.tls.is_some() || is_https, || {
             format!(
                 "{path}.credentials.clientCertificate requires grpc with tls, or an http.url with https://"
             )
@@ -151,15 +151,15 @@ impl Loader {
 }
 
 impl GrpcLoader {
-    fn check(&self, path: &str, faults: &mut Faults) {
+    fn check(&self, path: &str, errors: &mut ValidationErrors) {
         let target = &self.target;
-        faults.require(address::host_and_port(target).is_some(), || {
+        errors.require(address::host_and_port(target).is_some(), || {
             format!(
                 "{path}.grpc.target is {target:?}; it must be host:port or dns:///host:port with a port of 1 to 65535"
             )
         });
         for authority in self.authority.iter().filter(|authority| !address::is_authority(authority)) {
-            faults.0.push(format!(
+            errors.0.push(format!(
                 "{path}.grpc.authority is {authority:?}; it must be a host, or host:port with a port of 1 to 65535"
             ));
         }

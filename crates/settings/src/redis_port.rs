@@ -5,8 +5,8 @@ use std::collections::HashSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::faults::{Faults, quoted};
 use crate::group::Group;
+use crate::validation::{ValidationErrors, quoted};
 
 /// Redis has the databases 0 to 15, unless it is configured otherwise.
 const MAX_DATABASES: usize = 15;
@@ -51,27 +51,27 @@ impl RedisPort {
         self.databases.iter().find(|database| database.number == number).map(|database| &*database.group)
     }
 
-    pub(crate) fn check(&self, groups: &[Group], faults: &mut Faults) {
-        let require_group = |path: &str, name: &String, faults: &mut Faults| {
+    pub(crate) fn check(&self, groups: &[Group], errors: &mut ValidationErrors) {
+        let require_group = |path: &str, name: &String, errors: &mut ValidationErrors| {
             let is_known = groups.iter().any(|group| group.name == *name);
-            faults.require(is_known, || format!("{path}.group is {}, which is not in groups", quoted(name)));
+            errors.require(is_known, || format!("{path}.group is {}, which is not in groups", quoted(name)));
         };
         match &self.group {
-            Some(name) => require_group("redis", name, faults),
+            Some(name) => require_group("redis", name, errors),
             // Otherwise database 0 would be all groups, and its FLUSHDB would empty the other databases.
-            None => faults.require(self.databases.is_empty(), || {
+            None => errors.require(self.databases.is_empty(), || {
                 "redis.group must be set together with redis.databases: it is database 0".to_owned()
             }),
         }
         let (count, mut numbers) = (self.databases.len(), HashSet::new());
-        faults.require(count <= MAX_DATABASES, || {
+        errors.require(count <= MAX_DATABASES, || {
             format!("redis.databases has {count} entries; at most {MAX_DATABASES} are allowed")
         });
         for RedisDatabase { number, group } in &self.databases {
             let path = format!("redis.databases[{number}]");
-            faults.require_range(&path, "number", *number, (1, MAX_NUMBER));
-            faults.require(numbers.insert(number), || format!("redis.databases: {number} is listed twice"));
-            require_group(&path, group, faults);
+            errors.require_range(&path, "number", *number, (1, MAX_NUMBER));
+            errors.require(numbers.insert(number), || format!("redis.databases: {number} is listed twice"));
+            require_group(&path, group, errors);
         }
     }
 }

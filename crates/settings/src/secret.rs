@@ -1,6 +1,6 @@
 //! References to the Secrets that databases and loaders need. Settings contain only names, never secret values.
 
-use crate::faults::{Faults, is_plain};
+use crate::validation::{ValidationErrors, is_plain};
 
 /// Maximum length of a Secret name, in bytes. Name and key are joined into a key of the operator's own Secret, which is
 /// limited to 253 characters.
@@ -46,19 +46,19 @@ pub fn file_name(secret: &str, key: &str) -> String {
 }
 
 /// Validates a Secret name. Nodes use it as part of a file name.
-pub(crate) fn check_name(path: &str, name: &str, faults: &mut Faults) {
+pub(crate) fn check_name(path: &str, name: &str, errors: &mut ValidationErrors) {
     let is_allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || matches!(b, b'-' | b'.');
     let is_valid = (1..=MAX_NAME_BYTES).contains(&name.len())
         && !name.starts_with(['-', '.'])
         && name.bytes().all(is_allowed);
-    faults.require(is_valid, || {
+    errors.require(is_valid, || {
         format!("{path} must be the name of a Secret: 1 to {MAX_NAME_BYTES} of [a-z0-9.-]")
     });
 }
 
 /// Validates a Secret key.
-pub(crate) fn check_key(path: &str, key: &str, faults: &mut Faults) {
-    faults.require((1..=MAX_KEY_BYTES).contains(&key.len()) && is_plain(key), || {
+pub(crate) fn check_key(path: &str, key: &str, errors: &mut ValidationErrors) {
+    errors.require((1..=MAX_KEY_BYTES).contains(&key.len()) && is_plain(key), || {
         format!("{path} must be the key of a Secret: 1 to {MAX_KEY_BYTES} of [A-Za-z0-9._-]")
     });
 }

@@ -7,23 +7,23 @@ loaders: [{ name: people, http: { url: 'http://people/{key}' } }]
 groups: [{ name: users, maxBytes: 64Mi, ttlSeconds: 60 }]
 ";
 
-fn faults(yaml: &str) -> Vec<String> {
+fn errors(yaml: &str) -> Vec<String> {
     serde_yaml::from_str::<Settings>(yaml).expect("settings").faults()
 }
 
 /// Asserts that validation reports exactly these errors, matched by prefix.
-fn assert_faults(yaml: &str, expected: &[&str]) {
-    let found = faults(yaml);
+fn assert_errors(yaml: &str, expected: &[&str]) {
+    let found = errors(yaml);
     for part in expected {
-        assert!(found.iter().any(|fault| fault.starts_with(part)), "{part} is missing in {found:#?}");
+        assert!(found.iter().any(|error| error.starts_with(part)), "{part} is missing in {found:#?}");
     }
     assert_eq!(found.len(), expected.len(), "{found:#?}");
 }
 
 #[test]
-fn every_fault_is_reported() {
-    assert_faults(VALID, &[]);
-    assert_faults(
+fn every_error_is_reported() {
+    assert_errors(VALID, &[]);
+    assert_errors(
         "
 loaders: [{ name: a, http: { url: 'http://a/{key}' }, grpc: { target: 'a:1' } }, { name: Bad_Name }, { name: a, http: { url: 'ftp://x/{key}' } }]
 groups:
@@ -60,20 +60,20 @@ fn lists_are_limited_and_long_names_are_cut() {
         let groups: Vec<String> = (0..count).map(group).collect();
         format!("loaders: [{{ name: a, grpc: {{ target: 'a:1' }} }}]\ngroups: [{}]", groups.join(", "))
     };
-    assert_faults(&many(MAX_GROUPS), &[]);
-    assert_faults(&many(MAX_GROUPS + 1), &["groups has 65 entries; at most 64 are allowed"]);
-    let long = &faults(&VALID.replace("users", &"x".repeat(5_000)))[0];
+    assert_errors(&many(MAX_GROUPS), &[]);
+    assert_errors(&many(MAX_GROUPS + 1), &["groups has 65 entries; at most 64 are allowed"]);
+    let long = &errors(&VALID.replace("users", &"x".repeat(5_000)))[0];
     assert!(long.len() < 200 && long.contains("x…]"), "{long}");
 }
 
 #[test]
 fn times_and_attempts_of_a_loader_are_limited() {
     let with = |more: &str| VALID.replace("{key}' }", &format!("{{key}}' }}, {more}"));
-    assert_faults(
+    assert_errors(
         &with("timeoutMilliseconds: 600000, retry: { maxAttempts: 5 }, circuitBreaker: { openSeconds: 600 }"),
         &[],
     );
-    assert_faults(
+    assert_errors(
         &with(
             "timeoutMilliseconds: 0, retry: { maxAttempts: 6 }, concurrency: { queueTimeoutMilliseconds: 600001 },
             circuitBreaker: { failurePercent: 101, windowSeconds: 601, openSeconds: 601 }",
@@ -93,7 +93,7 @@ fn times_and_attempts_of_a_loader_are_limited() {
 fn a_loader_needs_an_address_that_nodes_can_call() {
     let at = |address: &str| {
         let loader = format!("loaders: [{{ name: people, {address} }}]");
-        faults(&loader).join("; ")
+        errors(&loader).join("; ")
     };
     for valid in [
         "grpc: { target: 'people:9000' }",
@@ -126,10 +126,10 @@ fn a_loader_needs_an_address_that_nodes_can_call() {
 }
 
 #[test]
-fn a_staleness_bound_below_the_purge_timeout_is_refused() {
+fn a_staleness_bound_below_the_purge_timeout_is_rejected() {
     let with = |invalidation: &str| format!("invalidation: {invalidation}{VALID}");
-    assert_faults(&with("{ stalenessBoundSeconds: 2, purgeTimeoutMilliseconds: 2000 }"), &[]);
-    for (invalid, fault) in [
+    assert_errors(&with("{ stalenessBoundSeconds: 2, purgeTimeoutMilliseconds: 2000 }"), &[]);
+    for (invalid, error) in [
         (
             "{ stalenessBoundSeconds: 2, purgeTimeoutMilliseconds: 2001 }",
             "invalidation.stalenessBoundSeconds is 2 and",
@@ -143,9 +143,9 @@ fn a_staleness_bound_below_the_purge_timeout_is_refused() {
             "invalidation.purgeTimeoutMilliseconds is 60001",
         ),
     ] {
-        assert_faults(&with(invalid), &[fault]);
+        assert_errors(&with(invalid), &[error]);
     }
-    assert_faults(
+    assert_errors(
         &with("{ stalenessBoundSeconds: 0 }"),
         &["invalidation.stalenessBoundSeconds is 0; it must", "invalidation.stalenessBoundSeconds is 0 and"],
     );
@@ -154,11 +154,11 @@ fn a_staleness_bound_below_the_purge_timeout_is_refused() {
 #[test]
 fn tokens_need_existing_groups_and_verbs() {
     let with = |tokens: &str| format!("{VALID}\naccess: {{ secretName: s, tokens: [{tokens}] }}");
-    assert_faults(
+    assert_errors(
         &with("{ name: a, groups: [users], verbs: [Get, Remove] }, { name: b, verbs: [Set] }"),
         &[],
     );
-    for (tokens, fault) in [
+    for (tokens, error) in [
         ("{ name: a, verbs: [Get] }, { name: a, verbs: [Set] }", "access.tokens[a] is listed twice"),
         ("{ name: a, verbs: [] }", "access.tokens[a].verbs must have at least one"),
         ("{ name: a, groups: [], verbs: [Get] }", "access.tokens[a].groups must not be empty"),
@@ -170,11 +170,11 @@ fn tokens_need_existing_groups_and_verbs() {
         ("{ name: ../a, verbs: [Get] }", "access.tokens[\"../a\"].name must be 1 to 253"),
         ("{ name: '', verbs: [Get] }", "access.tokens[].name must be 1 to 253"),
     ] {
-        assert_faults(&with(tokens), &[fault]);
+        assert_errors(&with(tokens), &[error]);
     }
     let many: Vec<String> =
         (0..=access::MAX_TOKENS).map(|n| format!("{{ name: t{n}, verbs: [Get] }}")).collect();
-    assert_faults(&with(&many.join(", ")), &["access.tokens has 33 entries; at most 32"]);
+    assert_errors(&with(&many.join(", ")), &["access.tokens has 33 entries; at most 32"]);
 }
 
 #[test]
@@ -185,12 +185,12 @@ fn go_processes_are_listed_by_their_urls() {
         "library: GroupcacheGo, processes: ['http://10.0.0.7:8080', 'http://go-1.shop:80', 'http://[fd00::1]:80']",
         "library: Mailgun, nodeUrl: 'https://{name}.caches:8080'",
     ] {
-        assert_faults(&with(valid), &[]);
+        assert_errors(&with(valid), &[]);
     }
     let invalid = "library: Galaxycache, nodeUrl: 'http://caches:8080',
         processes: ['10.0.0.7:8080', 'https://a:1', 'http://a:1/x', 'http://b:1', 'http://b:1',
             'http://169.254.169.254', 'http://[fe80::1]', 'http://[fe80::1]:80']";
-    assert_faults(
+    assert_errors(
         &with(invalid),
         &[
             "goPeers.processes must be omitted when library is Galaxycache",
@@ -207,7 +207,7 @@ fn go_processes_are_listed_by_their_urls() {
 }
 
 #[test]
-fn go_processes_break_some_promises() {
+fn go_processes_void_some_guarantees() {
     let broken = |peers: &str| {
         let settings: Settings = serde_yaml::from_str(&format!("goPeers: {{ {peers} }}")).expect("settings");
         settings.go_peers.and_then(|peers| peers.broken_promises()).unwrap_or_default()
@@ -229,16 +229,16 @@ groups:
 - { name: sessions, mode: Replicated, maxBytes: 64Mi, maxKeys: 10 }
 - { name: users, mode: Replicated, maxBytes: 64Mi, loaderName: people }
 ";
-    assert_faults(yaml, &[]);
+    assert_errors(yaml, &[]);
     let settings: Settings = serde_yaml::from_str(yaml).unwrap();
     let loaders: Vec<bool> =
         settings.groups.iter().map(|group| settings.loader_of(group).is_some()).collect();
     assert_eq!(loaders, [false, true], "sessions has no loader, although there is only one");
-    assert_faults(
+    assert_errors(
         &yaml.replace("maxKeys: 10", "maxKeys: 0"),
         &["groups[sessions].maxKeys is 0; it must be 1 to"],
     );
-    assert_faults(
+    assert_errors(
         &yaml.replace(", mode: Replicated, maxBytes: 64Mi, maxKeys", ", maxBytes: 64Mi, maxKeys"),
         &[],
     );
@@ -252,14 +252,14 @@ fn a_query_needs_its_database() {
     };
     let sql = "sql: { database: shop, query: 'select 1 as key, 2 as value where 1 = any($1)' }";
     let shop = "{ name: shop, address: 'postgres:5432', secretName: login }";
-    assert_faults(&with(sql, shop), &[]);
-    assert_faults(&with(sql, ""), &["loaders[people].sql.database is shop, which is not in databases"]);
-    assert_faults(
+    assert_errors(&with(sql, shop), &[]);
+    assert_errors(&with(sql, ""), &["loaders[people].sql.database is shop, which is not in databases"]);
+    assert_errors(
         &with(&format!("{sql}, tls: {{}}"), shop),
         &["loaders[people].tls must not be used with sql"],
     );
     let invalid = "{ name: Shop, address: postgres, secretName: login, maxConnections: 0 }";
-    assert_faults(
+    assert_errors(
         &with("grpc: { target: 'a:1' }", &format!("{shop}, {shop}, {invalid}")),
         &[
             "databases[Shop].name must be 1 to 63 of [a-z0-9-]",
@@ -271,18 +271,18 @@ fn a_query_needs_its_database() {
 }
 
 #[test]
-fn a_name_that_no_secret_can_have_is_refused() {
+fn a_name_that_no_secret_can_have_is_rejected() {
     for name in ["../etc", "a/b", "a_b", "Login", ".a", "", &"a".repeat(190)] {
         let database =
             format!("databases: [{{ name: shop, address: 'postgres:5432', secretName: '{name}' }}]");
-        assert_faults(&database, &["databases[shop].secretName must be the name of a Secret"]);
+        assert_errors(&database, &["databases[shop].secretName must be the name of a Secret"]);
     }
 }
 
 #[test]
 fn credentials_have_valid_headers_that_nodes_do_not_set_themselves() {
     let with = |address: &str, credentials: &str| {
-        faults(&format!("loaders: [{{ name: a, {address}, credentials: {{ {credentials} }} }}]")).join("; ")
+        errors(&format!("loaders: [{{ name: a, {address}, credentials: {{ {credentials} }} }}]")).join("; ")
     };
     let (http, https) = ("http: { url: 'http://a/{key}' }", "http: { url: 'https://a/{key}' }");
     let (grpc, grpcs) = ("grpc: { target: 'a:1' }", "grpc: { target: 'a:1' }, tls: {}");
@@ -330,15 +330,15 @@ fn credentials_have_valid_headers_that_nodes_do_not_set_themselves() {
 #[test]
 fn the_group_of_redis_clients_must_exist() {
     let groups = "loaders: [{ name: a, grpc: { target: 'a:1' } }]\ngroups: [{ name: users, maxBytes: 1Mi }]";
-    assert_faults(&format!("{groups}\nredis: {{ group: users }}"), &[]);
-    assert_faults(&format!("{groups}\nredis: {{}}"), &[]);
-    assert_faults(
+    assert_errors(&format!("{groups}\nredis: {{ group: users }}"), &[]);
+    assert_errors(&format!("{groups}\nredis: {{}}"), &[]);
+    assert_errors(
         &format!("{groups}\nredis: {{ group: carts }}"),
         &["redis.group is carts, which is not in groups"],
     );
     let database = "{ number: 1, group: users }";
-    assert_faults(&format!("{groups}\nredis: {{ group: users, databases: [{database}] }}"), &[]);
-    assert_faults(
+    assert_errors(&format!("{groups}\nredis: {{ group: users, databases: [{database}] }}"), &[]);
+    assert_errors(
         &format!("{groups}\nredis: {{ databases: [{database}, {database}, {{ number: 0, group: carts }}] }}"),
         &[
             "redis.group must be set together with redis.databases: it is database 0",
@@ -359,9 +359,9 @@ fn a_change_feed_names_a_database_groups_and_the_columns_of_keys() {
     };
     let feed = |tables: &str| format!("{{ database: shop, publication: cache, tables: [{tables}] }}");
     let users = "{ name: users, groups: [users], key: '{tenant}/{id}' }";
-    assert_faults(&with(&feed(&format!("{users}, {{ name: sales.orders, groups: [users, orders] }}"))), &[]);
+    assert_errors(&with(&feed(&format!("{users}, {{ name: sales.orders, groups: [users, orders] }}"))), &[]);
     let other = feed(users).replace("shop", "other").replace("cache", "''");
-    assert_faults(
+    assert_errors(
         &with(&format!("{}, {}, {other}", feed(users), feed(""))),
         &[
             "changeFeeds[shop].tables has 0 entries; it must have 1 to 64",
@@ -370,7 +370,7 @@ fn a_change_feed_names_a_database_groups_and_the_columns_of_keys() {
             "changeFeeds: shop is listed twice",
         ],
     );
-    for (table, fault) in [
+    for (table, error) in [
         ("name: a.b.c, groups: [users]", "tables[a.b.c].name must be the name of a table"),
         ("name: .a, groups: [users]", "tables[.a].name must be the name of a table"),
         ("name: a, groups: []", "tables[a].groups must name a group"),
@@ -380,6 +380,6 @@ fn a_change_feed_names_a_database_groups_and_the_columns_of_keys() {
         ("name: a, groups: [users], key: '{{id}}'", "tables[a].key must have"),
         ("name: a, groups: [users], key: 'x{}'", "tables[a].key must have"),
     ] {
-        assert_faults(&with(&feed(&format!("{{ {table} }}"))), &[&format!("changeFeeds[shop].{fault}")]);
+        assert_errors(&with(&feed(&format!("{{ {table} }}"))), &[&format!("changeFeeds[shop].{error}")]);
     }
 }

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
+use crate::reference::cells;
 use crate::reference::table::table;
-use crate::reference::words;
 
 /// An object of the schema and its path, for example `spec.groups[]`.
 pub(crate) struct Object<'a> {
@@ -37,9 +37,9 @@ impl<'a> Object<'a> {
                 Some(section) => format!("[`{}`](#{})", field.name, anchor(&section)),
                 None => format!("`{}`", field.name),
             };
-            let default = if field.required { "required".to_owned() } else { words::default(field.schema) };
-            let meaning = words::text(&field.schema["description"]) + &words::meanings(field.schema);
-            vec![name, words::kind(field.schema), default, words::bounds(field.schema), meaning]
+            let default = if field.required { "required".to_owned() } else { cells::default(field.schema) };
+            let meaning = cells::text(&field.schema["description"]) + &cells::meanings(field.schema);
+            vec![name, cells::kind(field.schema), default, cells::bounds(field.schema), meaning]
         };
         table(&["Field", "Type", "Default", "Validation", "Description"], self.fields().map(row))
     }

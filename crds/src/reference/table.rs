@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_stays_within_its_cell() {
+    fn a_pipe_stays_within_its_cell() {
         let rows = [vec!["a|b".to_owned(), String::new()]];
 
         assert_eq!(table(&["x", "y"], rows.into_iter()), "| x | y |\n|---|---|\n| a\\|b |  |\n");

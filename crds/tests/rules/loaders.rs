@@ -3,10 +3,10 @@
 use groupcache_settings::credentials::RESERVED;
 use serde_json::{Value, json};
 
-use crate::validation::{assert_accepted, assert_refused, errors};
+use crate::validation::{assert_accepted, assert_rejected, errors};
 
 #[test]
-fn an_impossible_port_is_refused() {
+fn an_impossible_port_is_rejected() {
     let loaders = |ports: &[&str]| {
         let loaders_at = |port: &&str| {
             let grpc = json!({"name": "g", "grpc": {"target": format!("people:{port}")}});
@@ -31,7 +31,7 @@ fn an_impossible_port_is_refused() {
     assert_eq!(errors_found.len(), 2 * invalid.len());
     let grpc = |address: Value| [("/spec/loaders/0", json!({"name": "people", "grpc": address}))];
     let url = |url: &str| [("/spec/loaders/0/http/url", json!(url))];
-    assert_refused(&[
+    assert_rejected(&[
         (&url("http://people:100000/{key}"), "url must name a port of 1 to 65535"),
         (&grpc(json!({"target": "proxy:1", "authority": "people:65536"})), "authority must name a port"),
         (&grpc(json!({"target": "people"})), "host:port, such as loader.default.svc:9000"),
@@ -56,7 +56,7 @@ fn tls_settings_need_a_loader_with_tls_and_no_private_key() {
         &loader("http", &https, json!({"caBundle": pem, "serverName": "fd00::1"})),
         &loader("grpc", &grpc, json!({"caBundle": format!("# ours\n{pem}{pem}"), "serverName": "a.b"})),
     ]);
-    assert_refused(&[
+    assert_rejected(&[
         (
             &[("/spec/loaders/0/tls", json!({}))],
             "spec.loaders[0].tls: tls must be used with grpc, or with an http.url",
@@ -78,7 +78,7 @@ fn a_change_feed_needs_its_database() {
         [("/spec/databases", json!([shop])), ("/spec/changeFeeds", json!([feed]))]
     };
     assert_accepted(&[&with("shop")]);
-    assert_refused(&[(&with("other"), "changeFeeds[].database must name an entry of databases")]);
+    assert_rejected(&[(&with("other"), "changeFeeds[].database must name an entry of databases")]);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_query_needs_its_database_and_the_parameter_for_keys() {
     };
     let query = "select id as key, name from users where id = any($1)";
     assert_accepted(&[&with(query, "shop", &[])]);
-    assert_refused(&[
+    assert_rejected(&[
         (&with(query, "other", &[]), "loaders[].sql.database must name an entry of databases"),
         (
             &with("select id as key, name from users", "shop", &[]),
@@ -124,11 +124,11 @@ fn credentials_do_not_replace_what_nodes_send_themselves() {
         &with(json!({"credentials": certificate, "http": {"url": "https://people/{key}"}})),
     ]);
     for name in RESERVED.iter().copied().chain(["Host", "grpc-timeout", "If-Match"]) {
-        let refused = "name must not be a header that nodes set themselves";
-        assert_refused(&[(&header(json!({"name": name, "value": "a"})), refused)]);
+        let rejected = "name must not be a header that nodes set themselves";
+        assert_rejected(&[(&header(json!({"name": name, "value": "a"})), rejected)]);
     }
     let both = json!({"headers": [{"name": "AUTHORIZATION", "valueFrom": from}], "bearerToken": from});
-    assert_refused(&[
+    assert_rejected(&[
         (&header(json!({"name": "a"})), "exactly one of value and valueFrom"),
         (&header(json!({"name": "Cookie", "value": "a"})), "anyone who can read the object would see it"),
         (

@@ -6,7 +6,7 @@ mod validation;
 use kube::core::cel;
 use serde_json::{Value, json};
 
-use crate::validation::{SCHEMA, assert_accepted, assert_refused, errors, valid_object};
+use crate::validation::{SCHEMA, assert_accepted, assert_rejected, errors, valid_object};
 
 #[test]
 fn valid_objects_are_accepted() {
@@ -64,7 +64,7 @@ fn valid_objects_are_accepted() {
 }
 
 #[test]
-fn invalid_objects_are_refused_with_the_field_and_the_rule() {
+fn invalid_objects_are_rejected_with_the_field_and_the_rule() {
     let other = json!({"name": "other", "http": {"url": "http://other/{key}"}});
     let table: &[(&[(&str, Value)], &str)] = &[
         (&[("/spec/groups/0/maxBytes", json!(0))], "maxBytes must be greater than 0"),
@@ -123,7 +123,7 @@ fn invalid_objects_are_refused_with_the_field_and_the_rule() {
             "stalenessBoundSeconds must not be shorter than purgeTimeoutMilliseconds",
         ),
     ];
-    assert_refused(table);
+    assert_rejected(table);
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn requests_must_not_exceed_limits() {
             ("/spec/groups", json!([])),
         ],
     ]);
-    assert_refused(&[
+    assert_rejected(&[
         (
             &[("/spec/resources/requests", json!({"memory": "257Mi"}))],
             "spec.resources.requests: requests must not be greater than limits",
@@ -163,7 +163,7 @@ fn names_and_aliases_of_groups_are_unique() {
         ("/spec/groups/-", json!({"name": "more", "maxBytes": "1Mi", "aliases": ["others"]})),
     ]]);
     let message = "names and aliases of groups must be unique";
-    assert_refused(&[
+    assert_rejected(&[
         (&[("/spec/groups/0/aliases", json!(["users"]))], message),
         (&[more(json!({"name": "more", "maxBytes": "1Mi", "aliases": ["users"]}))], message),
         (
@@ -196,7 +196,7 @@ fn peer_tls_cannot_be_turned_on_or_off() {
 
 #[test]
 fn only_the_mode_ca_secret_has_a_secret_name() {
-    assert_refused(&[
+    assert_rejected(&[
         (
             &[("/spec/tls", json!({"peer": {"mode": "CaSecret"}}))],
             "secretName must be set if mode is CaSecret",
@@ -211,7 +211,7 @@ fn only_the_mode_ca_secret_has_a_secret_name() {
 #[test]
 fn a_token_needs_existing_groups_and_a_name_that_a_file_can_have() {
     let tokens = |token: Value| [("/spec/access", json!({"secretName": "tokens", "tokens": [token]}))];
-    assert_refused(&[
+    assert_rejected(&[
         (
             &tokens(json!({"name": "a", "groups": ["users", "nobody"], "verbs": ["Get"]})),
             "access.tokens[].groups must name entries of groups",
@@ -221,11 +221,11 @@ fn a_token_needs_existing_groups_and_a_name_that_a_file_can_have() {
 }
 
 #[test]
-fn a_toleration_that_kubernetes_would_refuse_is_refused() {
+fn a_toleration_that_kubernetes_would_reject_is_rejected() {
     let tolerations = |toleration: Value| [("/spec/scheduling", json!({"tolerations": [toleration]}))];
     assert_eq!(errors(&tolerations(json!({"operator": "Exists"}))), Vec::<String>::new());
     assert_eq!(errors(&tolerations(json!({"key": "a", "effect": "NoSchedule"}))), Vec::<String>::new());
-    assert_refused(&[
+    assert_rejected(&[
         (&tolerations(json!({"value": "a"})), "operator must be Exists if there is no key"),
         (
             &tolerations(json!({"key": "a", "operator": "Exists", "value": "b"})),
@@ -248,12 +248,12 @@ fn topology_spread_constraints_replace_spread() {
         assert_eq!(errors(&with(spread)), Vec::<String>::new(), "{spread}");
     }
     let message = "spread must not be Required if there are topologySpreadConstraints";
-    assert_refused(&[(&with("Required"), message)]);
+    assert_rejected(&[(&with("Required"), message)]);
 }
 
 #[test]
-fn a_name_that_services_cannot_have_is_refused() {
-    assert_refused(&[
+fn a_name_that_services_cannot_have_is_rejected() {
+    assert_rejected(&[
         (&[("/metadata/name", json!("a".repeat(41)))], "metadata.name must be at most 40 characters"),
         (&[("/metadata/name", json!("a.b"))], "metadata.name must start with a letter"),
         (&[("/metadata/name", json!("1a"))], "metadata.name must start with a letter"),
@@ -296,7 +296,7 @@ fn databases_of_redis_name_groups() {
         [("/spec/redis", redis)]
     };
     assert_accepted(&[&redis(Some("users"), "users")]);
-    assert_refused(&[
+    assert_rejected(&[
         (&redis(Some("users"), "carts"), "redis.databases[].group must name an entry of groups"),
         (&redis(None, "users"), "redis.group must be set"),
     ]);

@@ -50,7 +50,7 @@ pub(crate) fn assert_accepted(table: &[&[(&str, Value)]]) {
 }
 
 /// Checks that an object is rejected after each of these sets of changes, with this message.
-pub(crate) fn assert_refused(table: &[(&[(&str, Value)], &str)]) {
+pub(crate) fn assert_rejected(table: &[(&[(&str, Value)], &str)]) {
     for (changes, expected) in table {
         let found = errors(changes);
         assert!(found.len() == 1 && found[0].contains(expected), "{changes:?}: {found:#?}, not {expected:?}");

@@ -12,7 +12,7 @@ use crate::apply::applied::AppliedPlan;
 use crate::apply::first_error::FirstError;
 use crate::apply::mounted::{self, SecretCheck};
 use crate::apply::{self, defaults, monitors, node_secrets, orphans};
-use crate::context::{Context, Error, Memory};
+use crate::context::{Context, Error, ReconcileState};
 use crate::decide::plan;
 use crate::names;
 use crate::observe::pods::Problem;
@@ -35,25 +35,25 @@ pub struct ChildrenState {
 pub async fn update(
     cluster: &CacheCluster,
     context: &Context,
-    memory: &mut Memory,
+    state: &mut ReconcileState,
     errors: &mut FirstError,
 ) -> Result<ChildrenState, Error> {
-    let checked = check_secrets(cluster, context, memory, errors).await;
-    let mut state = apply_changes(cluster, context, memory, errors, checked).await?;
-    state.pending.extend(memory.secret_faults.iter().cloned());
-    Ok(state)
+    let checked = check_secrets(cluster, context, state, errors).await;
+    let mut children = apply_changes(cluster, context, state, errors, checked).await?;
+    children.pending.extend(state.secret_errors.iter().cloned());
+    Ok(children)
 }
 
 /// Copies and validates the user's Secrets. `None` means that the children must be left unchanged.
 async fn check_secrets(
     cluster: &CacheCluster,
     context: &Context,
-    memory: &mut Memory,
+    state: &mut ReconcileState,
     errors: &mut FirstError,
 ) -> Option<SecretCheck> {
     // This comes first, because pods cannot start without the copies. Like certificate renewal, it also runs while
     // paused; otherwise loads would fail after a password rotation.
-    memory.secret_faults = errors.keep_error(node_secrets::update(&context.client, cluster).await)?;
+    state.secret_errors = errors.keep_error(node_secrets::update(&context.client, cluster).await)?;
     if cluster.spec.is_paused() {
         return None;
     }
@@ -63,7 +63,7 @@ async fn check_secrets(
 async fn apply_changes(
     cluster: &CacheCluster,
     context: &Context,
-    memory: &mut Memory,
+    state: &mut ReconcileState,
     errors: &mut FirstError,
     checked: Option<SecretCheck>,
 ) -> Result<ChildrenState, Error> {
@@ -73,33 +73,33 @@ async fn apply_changes(
         let statefulset = apply::present_statefulset(client, cluster).await?.unwrap_or_default();
         if is_paused {
             // While paused, a leaving node returns to the ring, and hands off again afterwards.
-            memory.scale_down = ScaleDown::default();
+            state.scale_down = ScaleDown::default();
         }
-        let pending = if is_paused { Vec::new() } else { memory.pending.clone() };
+        let pending = if is_paused { Vec::new() } else { state.pending.clone() };
         return Ok(ChildrenState { statefulset, problems: Vec::new(), pending });
     };
-    memory.pending.clone_from(&pending);
+    state.pending.clone_from(&pending);
     let present = present_statefulset(cluster, context).await?;
     let choice = defaults::choose(cluster, context, present.as_ref());
     let mut wanted = plan::children(cluster, &choice.defaults, &mounts);
     if let Ok(set) = &mut wanted.statefulset {
         let present = present.and_then(|set| set.spec?.replicas).unwrap_or(0);
-        let replicas = memory.scale_down.replicas(cluster.spec.replicas, present, Instant::now());
+        let replicas = state.scale_down.replicas(cluster.spec.replicas, present, Instant::now());
         set.spec.get_or_insert_default().replicas = Some(replicas);
         set.metadata.annotations = Some(choice.annotations);
     }
-    memory.kept = choice.kept;
+    state.pinned = choice.pinned;
     errors.keep_error(orphans::remove(client, cluster, &wanted, &context.children).await);
-    let monitor = monitors::update(client, cluster, wanted.monitor.as_ref(), &mut memory.monitor).await;
+    let monitor = monitors::update(client, cluster, wanted.monitor.as_ref(), &mut state.monitor).await;
     let mut problems: Vec<Problem> = errors.keep_error(monitor).flatten().into_iter().collect();
-    context.remember(&key, memory.clone());
-    if let Some(statefulset) = memory.applied.unchanged(&wanted, &context.children) {
+    context.save_state(&key, state.clone());
+    if let Some(statefulset) = state.applied.unchanged(&wanted, &context.children) {
         return Ok(ChildrenState { statefulset, problems, pending });
     }
     let result = errors.keep_error(apply::apply_children(client, cluster, &wanted).await).unwrap_or_default();
     if result.problems.is_empty() && result.statefulset.is_some() {
-        memory.applied = AppliedPlan::new(&wanted, result.fingerprints);
-        context.remember(&key, memory.clone());
+        state.applied = AppliedPlan::new(&wanted, result.fingerprints);
+        context.save_state(&key, state.clone());
     }
     let statefulset = match result.statefulset {
         None => apply::present_statefulset(client, cluster).await?.unwrap_or_default(),

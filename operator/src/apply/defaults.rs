@@ -11,8 +11,8 @@ use kube::ResourceExt;
 use kube::runtime::reflector::ObjectRef;
 
 use crate::context::Context;
-use crate::decide::first::{self, Candidate, Turn};
-use crate::decide::kept::Kept;
+use crate::decide::canary::{self, CanaryDecision, Candidate};
+use crate::decide::pinned::PinnedDefaults;
 use crate::decide::plan::Defaults;
 use crate::names;
 use crate::report::conditions::DEGRADED;
@@ -20,7 +20,7 @@ use crate::report::conditions::DEGRADED;
 /// Annotation of StatefulSets: the id of the defaults in the pod template.
 const DEFAULTS: &str = "groupcache.dev/defaults";
 /// StatefulSet annotation: when the cluster became the canary for its defaults. Removed once it serves with them.
-const FIRST_SINCE: &str = "groupcache.dev/first-since";
+const CANARY_SINCE: &str = "groupcache.dev/first-since";
 /// How long the watches need to list all namespaces. Until then, an existing canary may be unknown.
 const LISTED_AFTER: Duration = Duration::from_secs(10);
 
@@ -32,7 +32,7 @@ pub struct Choice {
     /// The annotations of its StatefulSet.
     pub annotations: BTreeMap<String, String>,
     /// The current defaults, if the cluster is pinned to them.
-    pub kept: Option<Kept>,
+    pub pinned: Option<PinnedDefaults>,
 }
 
 /// The defaults for a cluster with this StatefulSet.
@@ -46,51 +46,52 @@ pub fn choose(cluster: &CacheCluster, context: &Context, present: Option<&Statef
     };
     if annotation(present, DEFAULTS) == Some(id.as_str()) {
         let mut choice = follow(cluster, defaults, &id);
-        let since = annotation(present, FIRST_SINCE).filter(|_| !(is_ready(present) && is_updated(present)));
-        choice.annotations.extend(since.map(|since| (FIRST_SINCE.to_owned(), since.to_owned())));
+        let since = annotation(present, CANARY_SINCE).filter(|_| !(is_ready(present) && is_updated(present)));
+        choice.annotations.extend(since.map(|since| (CANARY_SINCE.to_owned(), since.to_owned())));
         return choice;
     }
     let (name, clusters) = (full_name(cluster), candidates(context));
     let is_listed = context.started.elapsed() >= LISTED_AFTER && clusters.iter().any(|one| one.name == name);
-    let turn = if is_listed {
-        first::turn(&name, &id, &clusters, Timestamp::now())
+    let decision = if is_listed {
+        canary::decide(&name, &id, &clusters, Timestamp::now())
     } else {
-        Turn::Wait("the operator has listed all clusters".to_owned())
+        CanaryDecision::Wait("the operator has listed all clusters".to_owned())
     };
-    take(cluster, defaults, present, turn, Timestamp::now())
+    take(cluster, defaults, present, decision, Timestamp::now())
 }
 
 fn take(
     cluster: &CacheCluster,
     defaults: &Defaults,
     present: &StatefulSet,
-    turn: Turn,
+    decision: CanaryDecision,
     now: Timestamp,
 ) -> Choice {
     let id = defaults.id();
     let mut choice = follow(cluster, defaults, &id);
-    match turn {
-        Turn::Follow => {}
-        Turn::First => {
+    match decision {
+        CanaryDecision::Follow => {}
+        CanaryDecision::Canary => {
             tracing::info!(cluster = %full_name(cluster), image = %defaults.node_image, "this cluster is the canary for the new defaults");
-            choice.annotations.insert(FIRST_SINCE.to_owned(), now.to_string());
+            choice.annotations.insert(CANARY_SINCE.to_owned(), now.to_string());
         }
-        Turn::Wait(what) => {
+        CanaryDecision::Wait(what) => {
             let image = present_image(present).unwrap_or(&defaults.node_image).to_owned();
             let before = annotation(present, DEFAULTS);
             let release = |id: &str| id.split(' ').next().map(str::to_owned);
-            choice.kept = Some(Kept {
+            choice.pinned = Some(PinnedDefaults {
                 image: image.clone(),
                 until: format!(
                     "the operator's new defaults with the image {} are used when {what}",
                     defaults.node_image
                 ),
-                keeps_pods: before.and_then(release) != release(&id),
+                pins_pods: before.and_then(release) != release(&id),
             });
             choice.defaults.node_image = image;
-            let kept = [DEFAULTS, FIRST_SINCE].map(|key| (key, annotation(present, key)));
-            let kept = kept.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned())));
-            choice.annotations = kept.collect();
+            let pinned = [DEFAULTS, CANARY_SINCE].map(|key| (key, annotation(present, key)));
+            let pinned =
+                pinned.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned())));
+            choice.annotations = pinned.collect();
         }
     }
     choice
@@ -100,7 +101,7 @@ fn follow(cluster: &CacheCluster, defaults: &Defaults, id: &str) -> Choice {
     // A cluster with its own image proves nothing about the default image.
     let uses_them = cluster.spec.image.is_none();
     let annotations = uses_them.then(|| (DEFAULTS.to_owned(), id.to_owned())).into_iter().collect();
-    Choice { defaults: defaults.clone(), annotations, kept: None }
+    Choice { defaults: defaults.clone(), annotations, pinned: None }
 }
 
 /// The clusters that use the operator's defaults, from the watches.
@@ -119,15 +120,15 @@ fn candidates(context: &Context) -> Vec<Candidate> {
 
 fn candidate(cluster: &CacheCluster, present: &StatefulSet) -> Candidate {
     let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    let mut faults = conditions.filter(|one| one.type_ == DEGRADED && one.status == "True");
+    let mut degraded = conditions.filter(|one| one.type_ == DEGRADED && one.status == "True");
     Candidate {
         name: full_name(cluster),
         defaults: annotation(present, DEFAULTS).map(str::to_owned),
-        first_since: annotation(present, FIRST_SINCE).and_then(|since| since.parse().ok()),
+        canary_since: annotation(present, CANARY_SINCE).and_then(|since| since.parse().ok()),
         replicas: replicas(present),
         ready: is_ready(present),
         updated: is_updated(present),
-        fault: faults.next().map(|fault| fault.reason.clone()),
+        failure: degraded.next().map(|failure| failure.reason.clone()),
     }
 }
 
@@ -196,17 +197,17 @@ mod tests {
         let cluster = cluster(json!({}));
         let before = present(&follow(&cluster, &old, &old.id()));
         let now = Timestamp::UNIX_EPOCH;
-        let waiting = take(&cluster, &new, &before, Turn::Wait("a/b serves with them".into()), now);
+        let waiting = take(&cluster, &new, &before, CanaryDecision::Wait("a/b serves with them".into()), now);
         let until = "the operator's new defaults with the image node:2 are used when a/b serves with them";
-        let kept = Kept { image: "node:1".into(), until: until.into(), keeps_pods: false };
-        assert_eq!((&waiting.defaults, &waiting.kept), (&old, &Some(kept)));
+        let pinned = PinnedDefaults { image: "node:1".into(), until: until.into(), pins_pods: false };
+        assert_eq!((&waiting.defaults, &waiting.pinned), (&old, &Some(pinned)));
         assert_eq!(waiting.annotations, *before.annotations(), "it does not count as one with the new image");
         assert_eq!(present(&waiting), before, "nothing is replaced");
 
-        let first = take(&cluster, &new, &before, Turn::First, now);
-        assert_eq!((&first.defaults, &first.kept), (&new, &None));
-        let candidate = candidate(&cluster, &present(&first));
-        assert_eq!((candidate.defaults, candidate.first_since), (Some(new.id()), Some(now)));
+        let canary = take(&cluster, &new, &before, CanaryDecision::Canary, now);
+        assert_eq!((&canary.defaults, &canary.pinned), (&new, &None));
+        let candidate = candidate(&cluster, &present(&canary));
+        assert_eq!((candidate.defaults, candidate.canary_since), (Some(new.id()), Some(now)));
     }
 
     /// Catches: an operator upgrade that replaces the pods of all clusters at the same time.
@@ -215,12 +216,14 @@ mod tests {
         let cluster = cluster(json!({}));
         let mut earlier = present(&follow(&cluster, &defaults("node:1"), "0 node:1"));
         let waits = |present: &StatefulSet| {
-            let turn = Turn::Wait("a/b serves with them".into());
-            take(&cluster, &defaults("node:2"), present, turn, Timestamp::UNIX_EPOCH).kept.expect("it waits")
+            let decision = CanaryDecision::Wait("a/b serves with them".into());
+            take(&cluster, &defaults("node:2"), present, decision, Timestamp::UNIX_EPOCH)
+                .pinned
+                .expect("it waits")
         };
-        assert!(waits(&earlier).keeps_pods);
+        assert!(waits(&earlier).pins_pods);
         earlier.metadata.annotations = None;
-        assert!(waits(&earlier).keeps_pods, "a release without these annotations made it");
+        assert!(waits(&earlier).pins_pods, "a release without these annotations made it");
     }
 
     #[test]

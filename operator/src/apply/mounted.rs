@@ -39,39 +39,39 @@ pub async fn check(client: &Client, cluster: &CacheCluster) -> kube::Result<Secr
         None => Ok(None),
     };
     let (certificate, tokens) = (read(&wanted.certificate).await?, read(&wanted.tokens).await?);
-    let faults = SecretFaults::find(cluster, certificate.as_ref(), tokens.as_ref());
-    let present = if faults.is_empty() { None } else { apply::present_statefulset(client, cluster).await? };
-    Ok(choose_mounts(wanted, faults, present.as_ref()))
+    let errors = SecretErrors::find(cluster, certificate.as_ref(), tokens.as_ref());
+    let present = if errors.is_empty() { None } else { apply::present_statefulset(client, cluster).await? };
+    Ok(choose_mounts(wanted, errors, present.as_ref()))
 }
 
 /// Error messages for the user's Secrets.
 #[derive(Debug, Default)]
-struct SecretFaults {
+struct SecretErrors {
     certificate: Option<String>,
     tokens: Option<String>,
     /// Some tokens in the Secret are missing or invalid. Nodes reject these and accept the others.
     invalid_tokens: Option<String>,
 }
 
-impl SecretFaults {
+impl SecretErrors {
     fn find(cluster: &CacheCluster, certificate: Option<&Secret>, tokens: Option<&Secret>) -> Self {
-        let mut faults = SecretFaults::default();
+        let mut errors = SecretErrors::default();
         if let Some(data) = &cluster.spec.tls.data {
-            faults.certificate = certificate_fault(certificate)
+            errors.certificate = certificate_error(certificate)
                 .map(|why| format!("the Secret {} in spec.tls.data.secretName {why}", data.secret_name));
         }
         if let Some(access) = &cluster.spec.access {
             let name = format!("the Secret {} in spec.access.secretName", access.secret_name);
             match tokens {
-                None => faults.tokens = Some(format!("{name} does not exist")),
+                None => errors.tokens = Some(format!("{name} does not exist")),
                 Some(secret) => {
-                    faults.invalid_tokens = invalid_tokens(access, secret).map(|names| {
+                    errors.invalid_tokens = invalid_tokens(access, secret).map(|names| {
                         format!("{name} has no valid token for {names}: these tokens are rejected")
                     });
                 }
             }
         }
-        faults
+        errors
     }
 
     fn is_empty(&self) -> bool {
@@ -81,34 +81,34 @@ impl SecretFaults {
 
 /// Chooses the desired Secrets, falling back to the current ones for any that are invalid. The pods of a new cluster
 /// wait for the desired Secrets, because without them they would accept any client.
-fn choose_mounts(wanted: Mounts, faults: SecretFaults, present: Option<&StatefulSet>) -> SecretCheck {
+fn choose_mounts(wanted: Mounts, errors: SecretErrors, present: Option<&StatefulSet>) -> SecretCheck {
     let mut mounts = wanted;
     if let Some(present) = present.map(Mounts::in_statefulset) {
-        if faults.certificate.is_some() {
+        if errors.certificate.is_some() {
             mounts.certificate = present.certificate;
         }
-        if faults.tokens.is_some() {
+        if errors.tokens.is_some() {
             mounts.tokens = present.tokens;
         }
     }
-    let pending = [faults.certificate, faults.tokens, faults.invalid_tokens];
+    let pending = [errors.certificate, errors.tokens, errors.invalid_tokens];
     SecretCheck { mounts, pending: pending.into_iter().flatten().collect() }
 }
 
 /// Why nodes cannot use the certificate in this Secret.
-fn certificate_fault(secret: Option<&Secret>) -> Option<String> {
+fn certificate_error(secret: Option<&Secret>) -> Option<String> {
     let Some(secret) = secret else { return Some("does not exist".to_owned()) };
     match ServerCertificate::from_pem(file(secret, CHAIN_FILE), file(secret, KEY_FILE)) {
         Ok(_) => None,
-        Err(fault) => Some(format!("has no usable certificate: {fault}")),
+        Err(error) => Some(format!("has no usable certificate: {error}")),
     }
 }
 
 /// The names of the tokens that nodes would reject, each with the reason. The nodes report them only in their logs.
 fn invalid_tokens(access: &Access, secret: &Secret) -> Option<String> {
-    let fault = |name: &str| token::of(file(secret, name)).err().map(|why| format!("{name} ({why})"));
-    let faults: Vec<String> = access.tokens.iter().filter_map(|token| fault(&token.name)).collect();
-    (!faults.is_empty()).then(|| faults.join(", "))
+    let error = |name: &str| token::of(file(secret, name)).err().map(|why| format!("{name} ({why})"));
+    let errors: Vec<String> = access.tokens.iter().filter_map(|token| error(&token.name)).collect();
+    (!errors.is_empty()).then(|| errors.join(", "))
 }
 
 fn file<'a>(secret: &'a Secret, key: &str) -> &'a [u8] {
@@ -156,8 +156,8 @@ access: { secretName: tokens, tokens: [{ name: a, verbs: [Get] }, { name: b, ver
     fn check(certificate: Option<&Secret>, tokens: Option<&Secret>, present: Option<&Mounts>) -> SecretCheck {
         let cluster = cluster(BOTH);
         let present = present.map(statefulset);
-        let faults = SecretFaults::find(&cluster, certificate, tokens);
-        choose_mounts(Mounts::in_spec(&cluster), faults, present.as_ref())
+        let errors = SecretErrors::find(&cluster, certificate, tokens);
+        choose_mounts(Mounts::in_spec(&cluster), errors, present.as_ref())
     }
 
     fn mounts(certificate: Option<&str>, tokens: Option<&str>) -> Mounts {

@@ -33,16 +33,16 @@ pub async fn update(client: &Client, cluster: &CacheCluster) -> kube::Result<Vec
     for name in settings.secrets().iter().map(|wanted| wanted.secret).collect::<BTreeSet<_>>() {
         secrets.extend(api.get_opt(name).await?.map(|secret| (name, content(secret))));
     }
-    let (found, faults) = collect(&settings, |name| secrets.get(name));
+    let (found, errors) = collect(&settings, |name| secrets.get(name));
     let before = present.clone().map(content).unwrap_or_default();
-    let values = with_kept(found, before, &settings, is_applied(cluster));
+    let values = with_retained(found, before, &settings, is_applied(cluster));
     put(&api, present.as_ref(), secret(cluster, values)).await?;
-    Ok(faults)
+    Ok(errors)
 }
 
 /// Retains current values that are still needed: those whose Secret is now missing or invalid and, until all nodes have
 /// the spec's configuration, those that only the previous configuration uses.
-fn with_kept(mut values: Values, present: Values, settings: &Settings, is_applied: bool) -> Values {
+fn with_retained(mut values: Values, present: Values, settings: &Settings, is_applied: bool) -> Values {
     let needed: BTreeSet<String> = settings.secrets().iter().flat_map(SecretUse::files).collect();
     // The needed ones come first, in case not all of them fit.
     let (needed, others): (Values, Values) = present.into_iter().partition(|(file, _)| needed.contains(file));
@@ -130,8 +130,8 @@ mod tests {
         assert_eq!(values(&server), [], "the Secret exists from the start");
 
         server.put("secrets/a", login("one"));
-        let faults = update(&["a", "b"], false).await;
-        assert_eq!(faults, ["the Secret b in spec.databases[b].secretName does not exist"]);
+        let errors = update(&["a", "b"], false).await;
+        assert_eq!(errors, ["the Secret b in spec.databases[b].secretName does not exist"]);
         assert_eq!(values(&server), login_values(&[("a", "one")]));
 
         server.put("secrets/a", login("two"));
@@ -156,8 +156,8 @@ mod tests {
         let server = ApiServer::default();
         server.put(NODES, login("mine"));
         let before = server.get(NODES);
-        let faults = update(&server.client(), &cluster(&[], true)).await.expect("an update");
-        assert!(faults[0].starts_with("the Secret c-node-secrets, which the nodes mount, already exists"));
+        let errors = update(&server.client(), &cluster(&[], true)).await.expect("an update");
+        assert!(errors[0].starts_with("the Secret c-node-secrets, which the nodes mount, already exists"));
         assert_eq!(server.get(NODES), before);
     }
 }

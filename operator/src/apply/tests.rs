@@ -33,9 +33,9 @@ async fn an_object_of_another_owner_is_not_changed_and_the_others_are_applied() 
 }
 
 #[tokio::test]
-async fn a_refused_object_is_reported_and_the_others_are_applied() {
+async fn a_rejected_object_is_reported_and_the_others_are_applied() {
     let server = ApiServer::default();
-    server.refuse("statefulsets");
+    server.reject("statefulsets");
     let result = apply(&server).await.expect("an answer");
     assert_eq!(result.fingerprints.len(), 5);
     let expected = "StatefulSet c was rejected by the API server: no";

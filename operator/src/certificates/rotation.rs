@@ -14,7 +14,7 @@ use groupcache_tls::fingerprint::fingerprint;
 use groupcache_tls::identity::{Identity, Role};
 use groupcache_tls::server_certificate::ServerCertificate;
 
-use crate::certificates::Fault;
+use crate::certificates::CertificateError;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -140,7 +140,7 @@ pub fn next(
     orphan: Option<&str>,
     request: &Request<'_>,
     nodes: Option<&[Node]>,
-) -> Result<(Rotation, Phase), Fault> {
+) -> Result<(Rotation, Phase), CertificateError> {
     let mut rotation = match present {
         Some(present) => present,
         None => new_rotation(orphan, request)?,
@@ -154,7 +154,7 @@ pub fn next(
     Ok((rotation, if changing { Phase::Changing(waits_for) } else { Phase::Steady }))
 }
 
-fn new_rotation(orphan: Option<&str>, request: &Request<'_>) -> Result<Rotation, Fault> {
+fn new_rotation(orphan: Option<&str>, request: &Request<'_>) -> Result<Rotation, CertificateError> {
     let (signer, origin) = match &request.user_authority {
         Some(authority) => (authority.clone(), Origin::User),
         None => (generate_authority(request)?, Origin::Operator),
@@ -165,12 +165,12 @@ fn new_rotation(orphan: Option<&str>, request: &Request<'_>) -> Result<Rotation,
     Ok(Rotation { signer, origin, next: None, old, rotated: request.rotate.to_owned(), leaf })
 }
 
-fn generate_authority(request: &Request<'_>) -> Result<Authority, Fault> {
+fn generate_authority(request: &Request<'_>) -> Result<Authority, CertificateError> {
     let name = format!("groupcache {}", request.cluster_uid);
     Ok(Authority::generate(&name, request.now, AUTHORITY_LIFETIME)?)
 }
 
-fn issue_leaf(signer: &Authority, request: &Request<'_>) -> Result<Leaf, Fault> {
+fn issue_leaf(signer: &Authority, request: &Request<'_>) -> Result<Leaf, CertificateError> {
     let identity = Identity::new(request.cluster_uid, Role::Node);
     let issued = signer.issue(&identity, request.now, request.lifetime)?;
     Ok(Leaf { chain_pem: issued.chain_pem, key_pem: issued.key_pem, issuer: signer.fingerprint() })
@@ -189,7 +189,7 @@ impl Rotation {
     ///
     /// # Errors
     /// If one is not a valid certificate.
-    pub fn trust(&self) -> Result<String, Fault> {
+    pub fn trust(&self) -> Result<String, CertificateError> {
         Ok(fingerprint(&certificates(self.bundle().as_bytes(), "ca.crt")?))
     }
 
@@ -197,16 +197,16 @@ impl Rotation {
     ///
     /// # Errors
     /// If it is not a valid certificate.
-    pub fn leaf_until(&self) -> Result<SystemTime, Fault> {
-        not_after(&self.leaf_certificate()?).map_err(|error| Fault::NotIssued(error.to_string()))
+    pub fn leaf_until(&self) -> Result<SystemTime, CertificateError> {
+        not_after(&self.leaf_certificate()?).map_err(|error| CertificateError::NotIssued(error.to_string()))
     }
 
-    fn leaf_certificate(&self) -> Result<rustls::pki_types::CertificateDer<'static>, Fault> {
+    fn leaf_certificate(&self) -> Result<rustls::pki_types::CertificateDer<'static>, CertificateError> {
         Ok(certificates(self.leaf.chain_pem.as_bytes(), "tls.crt")?.swap_remove(0))
     }
 
     /// Takes one step if every node has taken the one before; otherwise returns the names of the nodes that have not.
-    fn step(&mut self, request: &Request<'_>, nodes: &[Node]) -> Result<Vec<String>, Fault> {
+    fn step(&mut self, request: &Request<'_>, nodes: &[Node]) -> Result<Vec<String>, CertificateError> {
         if request.user_authority.as_ref().map(Authority::fingerprint) == Some(self.signer.fingerprint()) {
             // The user has this CA's key, regardless of who generated it.
             self.origin = Origin::User;
@@ -244,7 +244,7 @@ impl Rotation {
     }
 
     /// The CA that should replace the current one.
-    fn next_authority(&self, request: &Request<'_>) -> Result<Option<Next>, Fault> {
+    fn next_authority(&self, request: &Request<'_>) -> Result<Option<Next>, CertificateError> {
         if request.keep {
             return Ok(None);
         }
@@ -271,7 +271,7 @@ impl Rotation {
 
     /// Reissues the node certificate if it is too old, is from another CA, or was issued for another object. The last
     /// happens when a cluster is deleted without its children, and a new cluster of the same name adopts the Secret.
-    fn renew(&mut self, request: &Request<'_>) -> Result<(), Fault> {
+    fn renew(&mut self, request: &Request<'_>) -> Result<(), CertificateError> {
         let left = self.leaf_until()?.duration_since(request.now).unwrap_or_default();
         // If the CA expires soon, so does every certificate. Do not renew them on every reconcile.
         let authority_left = self.signer.not_after().duration_since(request.now).unwrap_or_default();

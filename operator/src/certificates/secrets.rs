@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::PostParams;
 use kube::{Api, Client, ResourceExt};
 
-use crate::certificates::Fault;
+use crate::certificates::CertificateError;
 use crate::certificates::rotation::{Leaf, Next, Origin, Rotation};
 use crate::{names, ownership};
 
@@ -72,13 +72,14 @@ pub async fn user_authority(
     client: &Client,
     cluster: &CacheCluster,
     name: &str,
-) -> kube::Result<Result<Authority, Fault>> {
+) -> kube::Result<Result<Authority, CertificateError>> {
     let Some(secret) = names::api::<Secret>(client, cluster).get_opt(name).await? else {
-        return Ok(Err(Fault::SecretMissing(name.to_owned())));
+        return Ok(Err(CertificateError::SecretMissing(name.to_owned())));
     };
     let (chain, key) = (text(&secret, CHAIN_FILE), text(&secret, KEY_FILE));
     let authority = Authority::from_pem(&chain.unwrap_or_default(), &key.unwrap_or_default());
-    Ok(authority.map_err(|fault| Fault::NotAnAuthority { name: name.to_owned(), why: fault.to_string() }))
+    Ok(authority
+        .map_err(|error| CertificateError::NotAnAuthority { name: name.to_owned(), why: error.to_string() }))
 }
 
 /// Writes changed Secrets. The CA comes first, because certificates are useless without it.
@@ -181,7 +182,7 @@ fn rotation(authority: &Secret, nodes: Option<&Secret>) -> Result<Rotation, Stri
     let parse = |chain: &str, key: &str| {
         let chain = text(authority, chain).ok_or(format!("{chain} is missing"))?;
         let key = text(authority, key).ok_or(format!("{key} is missing"))?;
-        Authority::from_pem(&chain, &key).map_err(|fault| fault.to_string())
+        Authority::from_pem(&chain, &key).map_err(|error| error.to_string())
     };
     // If the next CA is invalid, another one is generated: no node uses its certificates yet.
     let next = text(authority, NEXT_CHAIN).is_some().then(|| parse(NEXT_CHAIN, NEXT_KEY)).transpose();

@@ -10,7 +10,7 @@ use super::*;
 use crate::api_server::ApiServer;
 use crate::lease::Elector;
 use crate::push::{Target, VersionedSnapshot};
-use crate::wakes::WakeQueue;
+use crate::triggers::TriggerQueue;
 
 impl Context {
     /// The context of an operator with this API server.
@@ -24,7 +24,7 @@ impl Context {
                 namespace: "operators".into(),
                 ..Defaults::default()
             },
-            push: Push::new(WakeQueue::new(), metrics.clone()),
+            push: Push::new(TriggerQueue::new(), metrics.clone()),
             recorder: Recorder::new(client, Reporter { controller: "test".into(), instance: None }),
             metrics,
             claim,
@@ -37,7 +37,7 @@ impl Context {
                 budgets: reflector::store().0,
                 policies: reflector::store().0,
             },
-            memory: Mutex::default(),
+            states: Mutex::default(),
             failures: Mutex::default(),
             known_versions: KnownVersions::default(),
         }
@@ -59,26 +59,27 @@ fn cluster(uid: &str) -> CacheCluster {
 #[tokio::test]
 async fn a_new_cluster_with_an_old_name_starts_without_state() {
     let (context, key) = (context(), Key::new("c"));
-    let memory = Memory { written: Some(Version::new(1, 1)), ..context.recall(&key, &cluster("old")) };
-    context.remember(&key, memory);
+    let state =
+        ReconcileState { written: Some(Version::new(1, 1)), ..context.load_state(&key, &cluster("old")) };
+    context.save_state(&key, state);
     let target =
         Target { name: "c-0".into(), pod_uid: "p".into(), address: "127.0.0.1:1".into(), reloader: None };
     let snapshot = VersionedSnapshot { version: Version::new(1, 1), signed: SignedSnapshot::default() };
     context.push.publish(&key, snapshot, vec![target]);
     assert!(context.push.reports(&key).update("p", |report| report.unreachable = Some("gone".into())));
 
-    assert_eq!(context.recall(&key, &cluster("old")).written, Some(Version::new(1, 1)));
-    assert_eq!(context.recall(&key, &cluster("new")).written, None);
+    assert_eq!(context.load_state(&key, &cluster("old")).written, Some(Version::new(1, 1)));
+    assert_eq!(context.load_state(&key, &cluster("new")).written, None);
     assert!(context.push.reports(&key).all().is_empty(), "the reports of the deleted cluster are removed");
 }
 
 #[tokio::test]
 async fn the_state_of_a_deleted_cluster_is_removed() {
     let (context, key) = (context(), Key::new("c"));
-    context.remember(&key, context.recall(&key, &cluster("u")));
+    context.save_state(&key, context.load_state(&key, &cluster("u")));
     assert_eq!((context.count_failure(key.clone()), context.count_failure(key.clone())), (1, 2));
     context.forget(&key);
-    assert!(context.memory.lock().is_empty() && context.failures.lock().is_empty());
+    assert!(context.states.lock().is_empty() && context.failures.lock().is_empty());
 }
 
 #[tokio::test]
@@ -92,11 +93,7 @@ async fn the_status_has_only_lasting_errors_each_once() {
     let problem = context.lasting_problem(&key, &late).expect("it has lasted");
     assert!(problem.text.contains("timed out after 60 s"), "{problem:?}");
     let reported = Error::Reported { cause: Box::new(late), within: Some(Duration::from_secs(5)) };
-    assert_eq!(
-        context.pause_after(&reported, 9),
-        Duration::from_secs(5),
-        "the ring does not wait for longer"
-    );
+    assert_eq!(context.backoff(&reported, 9), Duration::from_secs(5), "the ring does not wait for longer");
     for passing in [Error::Deposed, Error::Overwritten, reported] {
         assert_eq!(context.lasting_problem(&key, &passing), None, "{passing}");
     }

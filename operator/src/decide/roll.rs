@@ -23,7 +23,7 @@ pub struct Rollout<'a> {
     /// Whether all nodes agree on the ring, and none is joining, leaving or in a handoff.
     pub at_rest: bool,
     /// The uids of nodes that reject the current membership.
-    pub refusing: HashSet<&'a str>,
+    pub rejecting: HashSet<&'a str>,
     /// Why ready pods must not be replaced yet: a canary is testing new operator defaults.
     pub waits: Option<&'a str>,
 }
@@ -38,16 +38,16 @@ impl<'a> Rollout<'a> {
         (ledger, reports): (&Ledger, &'a HashMap<String, Report>),
         waits: Option<&'a str>,
     ) -> Self {
-        let refuses =
+        let rejects =
             |report: &Report| report.refusal.as_ref().is_some_and(|r| r.version == ledger.version());
         Rollout {
             pods,
             update_revision: update_revision(statefulset),
             replicas: usize::try_from(cluster.spec.replicas).unwrap_or(0),
             at_rest: is_quiescent(ledger, reports),
-            refusing: reports
+            rejecting: reports
                 .iter()
-                .filter(|(_, report)| refuses(report))
+                .filter(|(_, report)| rejects(report))
                 .map(|(uid, _)| uid.as_str())
                 .collect(),
             waits,
@@ -90,9 +90,9 @@ impl<'a> Rollout<'a> {
             return None;
         }
         // The ring never stabilizes while a pod rejects the membership.
-        let refuses = |pod: &&PodFacts| pod.stray || self.refusing.contains(pod.uid.as_str());
-        if let Some(refusing) = self.outdated().filter(refuses).max_by_key(ordinal) {
-            return Some(refusing);
+        let rejects = |pod: &&PodFacts| pod.stray || self.rejecting.contains(pod.uid.as_str());
+        if let Some(rejecting) = self.outdated().filter(rejects).max_by_key(ordinal) {
+            return Some(rejecting);
         }
         if self.at_rest { self.outdated().max_by_key(ordinal) } else { None }
     }
@@ -118,20 +118,20 @@ mod tests {
             stuck: false,
             terminating: false,
             stray: false,
-            room: None,
+            cache_memory: None,
             problem: None,
         }
     }
 
     /// A rollout in a ring that is not stable.
     fn rollout(pods: &[PodFacts]) -> Rollout<'_> {
-        let refusing = HashSet::new();
+        let rejecting = HashSet::new();
         Rollout {
             pods,
             update_revision: Some("new"),
             replicas: pods.len(),
             at_rest: false,
-            refusing,
+            rejecting,
             waits: None,
         }
     }
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_are_replaced_one_at_a_time_and_only_while_the_ring_is_at_rest() {
+    fn pods_are_replaced_one_at_a_time_and_only_while_the_ring_is_stable() {
         let check = |pods: &[PodFacts], at_rest: bool, expected: Option<&str>| {
             let rollout = Rollout { at_rest, replicas: 3, ..rollout(pods) };
             assert_eq!(rollout.next().map(|pod| pod.name.as_str()), expected, "{pods:#?}");
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_of_a_deleted_cluster_are_replaced_one_at_a_time_without_a_ring_at_rest() {
+    fn pods_of_a_deleted_cluster_are_replaced_one_at_a_time_without_a_stable_ring() {
         let stray = |name: &str| PodFacts { stray: true, ..pod(name) };
         let check = |pods: &[PodFacts], expected: Option<&str>| {
             assert_eq!(rollout(pods).next().map(|pod| pod.name.as_str()), expected, "{pods:#?}");
@@ -222,9 +222,9 @@ mod tests {
 
     /// Catches: waiting for a ring that cannot stabilize while these pods exist.
     #[test]
-    fn pods_that_refuse_the_membership_are_replaced_one_at_a_time_without_a_ring_at_rest() {
-        let check = |pods: &[PodFacts], refusing: &[&'static str], expected: Option<&str>| {
-            let rollout = Rollout { refusing: refusing.iter().copied().collect(), ..rollout(pods) };
+    fn pods_that_reject_the_membership_are_replaced_one_at_a_time_without_a_stable_ring() {
+        let check = |pods: &[PodFacts], rejecting: &[&'static str], expected: Option<&str>| {
+            let rollout = Rollout { rejecting: rejecting.iter().copied().collect(), ..rollout(pods) };
             assert_eq!(rollout.next().map(|pod| pod.name.as_str()), expected, "{pods:#?}");
         };
         check(&[pod("c-0"), pod("c-1"), pod("c-2")], &["c-0", "c-1"], Some("c-1"));

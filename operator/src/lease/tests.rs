@@ -16,7 +16,7 @@ fn spec(server: &ApiServer) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_second_candidate_waits_until_the_lease_runs_out() {
+async fn the_second_candidate_waits_until_the_lease_expires() {
     let server = ApiServer::default();
     let (mut first, mut second) = (candidate(&server, "first"), candidate(&server, "second"));
     first.acquire().await;
@@ -49,7 +49,7 @@ async fn a_holder_that_cannot_renew_stops_before_another_may_start() {
     let mut first = candidate(&server, "first");
     first.acquire().await;
     let renewed = Instant::now();
-    server.silence("leases");
+    server.hang("leases");
     first.hold().await;
     let elapsed = renewed.elapsed();
     assert!(elapsed >= RENEW_DEADLINE, "it stopped after {elapsed:?}");
@@ -57,7 +57,7 @@ async fn a_holder_that_cannot_renew_stops_before_another_may_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_released_lease_is_free_at_once() {
+async fn a_released_lease_is_free_immediately() {
     let server = ApiServer::default();
     let (mut first, mut second) = (candidate(&server, "first"), candidate(&server, "second"));
     first.acquire().await;
@@ -83,7 +83,7 @@ async fn a_lease_is_released_although_its_last_renewal_was_interrupted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn times_of_another_machine_are_not_used() {
+async fn times_of_another_host_are_not_used() {
     let server = ApiServer::default();
     let mut first = candidate(&server, "first");
     first.acquire().await;
@@ -114,7 +114,7 @@ async fn a_claim_is_valid_only_while_this_process_holds_the_lease() {
     first.acquire().await;
     assert!(claim.is_valid().await);
     assert!(!candidate(&server, "second").claim().is_valid().await);
-    server.silence("leases");
+    server.hang("leases");
     assert!(!claim.is_valid().await, "without an answer it is not valid");
 }
 
@@ -134,12 +134,12 @@ async fn a_candidate_that_cannot_read_the_lease_for_long_is_not_ready() {
     });
     readiness.ready().await;
 
-    server.silence("leases");
+    server.hang("leases");
     let mut changes = readiness.follow();
     let since = Instant::now();
     while changes.next().await.expect("the readiness exists").is_empty() {}
     assert!(since.elapsed() >= DURATION && since.elapsed() <= DURATION * 2, "{:?}", since.elapsed());
-    server.silence("");
+    server.hang("");
     readiness.ready().await;
     waiting.await.expect("it leads");
 }

@@ -3,7 +3,7 @@
 use groupcache_control::ledger::{Ledger, ObservedVersions, recovery};
 use groupcache_tls::credentials::Credentials;
 
-use crate::ledger::seal;
+use crate::ledger::signature;
 use crate::push::Target;
 use crate::push::ask;
 
@@ -25,7 +25,7 @@ pub async fn recovered(
         return None;
     }
     let mut in_force = ask::snapshots(targets).await;
-    in_force.retain(|signed| seal::verify(signed, credentials).is_ok());
+    in_force.retain(|signed| signature::verify(signed, credentials).is_ok());
     let newest = recovery::recovered(ledger, cluster_uid, &in_force)?;
     let ledger = ledger.map(Ledger::version).unwrap_or_default();
     tracing::warn!(%ledger, nodes = %newest.version(), "the ledger is older than the nodes' membership; restoring it from the nodes");

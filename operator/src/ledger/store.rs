@@ -15,7 +15,7 @@ use kube::api::PostParams;
 use kube::{Client, ResourceExt};
 use prost::Message;
 
-use crate::ledger::seal;
+use crate::ledger::signature;
 use crate::{names, ownership};
 
 /// The version as text, so that users can read it without decoding the snapshot.
@@ -71,10 +71,10 @@ impl StoredLedger {
     #[must_use]
     pub fn verified(&self, credentials: Option<&Credentials>) -> Option<&Ledger> {
         let ledger = self.ledger.as_ref()?;
-        match seal::verify(&self.signed, credentials) {
+        match signature::verify(&self.signed, credentials) {
             Ok(()) => Some(ledger),
-            Err(fault) => {
-                tracing::warn!(version = %ledger.version(), %fault, "the ledger has no valid signature, and is ignored");
+            Err(error) => {
+                tracing::warn!(version = %ledger.version(), %error, "the ledger has no valid signature, and is ignored");
                 None
             }
         }
@@ -165,7 +165,7 @@ mod tests {
 
     use super::*;
     use crate::api_server::ApiServer;
-    use crate::ledger::seal::sign;
+    use crate::ledger::signature::sign;
 
     fn cluster() -> CacheCluster {
         let spec: CacheClusterSpec = serde_json::from_str("{}").unwrap();

@@ -17,7 +17,7 @@ const MAX_NAMED: usize = 5;
 
 /// Why the CRD cannot be used.
 #[derive(Debug, Error)]
-pub enum Fault {
+pub enum CrdError {
     /// The API server does not respond.
     #[error("cannot read the CustomResourceDefinition {name}: {0}", name = CacheCluster::crd_name())]
     Unread(#[from] kube::Error),
@@ -33,10 +33,10 @@ pub enum Fault {
 ///
 /// # Errors
 /// If CacheClusters are not served.
-pub async fn read(client: &Client) -> Result<CustomResourceDefinition, Fault> {
+pub async fn read(client: &Client) -> Result<CustomResourceDefinition, CrdError> {
     let definitions: Api<CustomResourceDefinition> = Api::all(client.clone());
-    let definition = definitions.get_opt(CacheCluster::crd_name()).await?.ok_or(Fault::Missing)?;
-    if is_established(&definition) { Ok(definition) } else { Err(Fault::NotEstablished) }
+    let definition = definitions.get_opt(CacheCluster::crd_name()).await?.ok_or(CrdError::Missing)?;
+    if is_established(&definition) { Ok(definition) } else { Err(CrdError::NotEstablished) }
 }
 
 /// Waits for the CRD, which may be installed after the operator.
@@ -50,9 +50,9 @@ pub async fn wait_until_established(client: &Client, condition: &Condition) {
                 condition.met();
                 return;
             }
-            Err(fault) => {
-                tracing::warn!(reason = %fault, "waiting for the CustomResourceDefinition");
-                condition.unmet(fault.to_string());
+            Err(error) => {
+                tracing::warn!(reason = %error, "waiting for the CustomResourceDefinition");
+                condition.unmet(error.to_string());
             }
         }
         tokio::time::sleep(PAUSE).await;

@@ -5,14 +5,14 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod};
 use kube::ResourceExt;
 
-use crate::decide::plan::placement::MACHINE_LABEL;
+use crate::decide::plan::placement::HOSTNAME_LABEL;
 use crate::names;
 
 /// How long an out-of-memory kill is reported after the container runs again.
 const MEMORY_KILL_REPORTED: jiff::SignedDuration = jiff::SignedDuration::from_mins(10);
 /// After this time without readiness a pod counts as broken, even if Kubernetes gives no cause: a volume may fail to
 /// mount, or a container from the user may fail.
-const PATIENCE: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
+const STUCK_AFTER: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 /// The label with the revision of the template from which a pod was created.
 const REVISION_LABEL: &str = "controller-revision-hash";
 /// The scheduler's message for Kubernetes nodes that lack the label of a spread constraint.
@@ -39,7 +39,7 @@ pub struct PodFacts {
     pub stray: bool,
     /// The memory available for the groups' budgets in this pod, in bytes. `None` if its flags do not give the limit,
     /// or if the pod is overdue to terminate, because its host may be lost.
-    pub room: Option<u64>,
+    pub cache_memory: Option<u64>,
     /// Why it does not run.
     pub problem: Option<Problem>,
 }
@@ -81,7 +81,8 @@ pub fn facts(pod: &Pod, cluster_uid: &str, now: Timestamp) -> PodFacts {
         stuck: is_stuck(pod, now),
         terminating: pod.metadata.deletion_timestamp.is_some(),
         stray: is_stray(pod, cluster_uid),
-        room: room(pod).filter(|_| pod.metadata.deletion_timestamp.as_ref().is_none_or(|end| end.0 > now)),
+        cache_memory: cache_memory(pod)
+            .filter(|_| pod.metadata.deletion_timestamp.as_ref().is_none_or(|end| end.0 > now)),
         problem: problem(pod, now),
     }
 }
@@ -101,12 +102,12 @@ fn is_stuck(pod: &Pod, now: Timestamp) -> bool {
         // The pod has not been scheduled yet.
         None => pod.metadata.creation_timestamp.as_ref(),
     };
-    since.is_some_and(|since| now.duration_since(since.0) >= PATIENCE)
+    since.is_some_and(|since| now.duration_since(since.0) >= STUCK_AFTER)
 }
 
 /// The bytes for the groups' budgets, computed as in the node: from its flags, and from the memory limit of the
 /// container, which an autoscaler or a policy may have lowered.
-fn room(pod: &Pod) -> Option<u64> {
+fn cache_memory(pod: &Pod) -> Option<u64> {
     pod.spec.as_ref()?.containers.iter().find_map(|container| {
         let args = container.args.as_ref()?;
         let value = |flag: &str| args.iter().find_map(|arg| arg.strip_prefix(flag)?.parse::<u64>().ok());
@@ -143,7 +144,7 @@ fn required_labels(pod: &Pod) -> String {
     let constraints = pod.spec.iter().flat_map(|spec| spec.topology_spread_constraints.iter().flatten());
     let required = constraints.filter(|one| one.when_unsatisfiable == "DoNotSchedule");
     let labels: Vec<&str> =
-        required.map(|one| &*one.topology_key).filter(|key| *key != MACHINE_LABEL).collect();
+        required.map(|one| &*one.topology_key).filter(|key| *key != HOSTNAME_LABEL).collect();
     format!("needs Kubernetes nodes with the label {} (spec.scheduling): ", labels.join(" and "))
 }
 
@@ -238,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_that_machines_lack_is_named() {
+    fn a_label_that_hosts_lack_is_named() {
         let spread = |key: &str, when: &str| json!({"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": when, "labelSelector": {}});
         let message = "0/2 nodes are available: 2 node(s) didn't match pod topology spread constraints (missing required label).";
         let pod = json!({
@@ -289,19 +290,26 @@ mod tests {
     }
 
     #[test]
-    fn the_room_is_a_share_of_the_lower_memory_limit() {
-        let room = |end: Option<&str>, limit: &str| {
+    fn the_cache_memory_is_a_share_of_the_lower_memory_limit() {
+        let cache_memory = |end: Option<&str>, limit: &str| {
             let args = ["--name=a", "--memory-share=50", "--memory-limit=1024000"];
             let cache = json!({"name": "cache", "args": args, "resources": {"limits": {"memory": limit}}});
             let containers = json!([{"name": "proxy", "args": ["--memory-limit=7"]}, cache]);
             let pod = json!({"metadata": {"deletionTimestamp": end}, "spec": {"containers": containers}});
             let now = "2026-01-01T00:10:00Z".parse().expect("a time");
-            facts(&serde_json::from_value(pod).expect("a pod"), "uid", now).room
+            facts(&serde_json::from_value(pod).expect("a pod"), "uid", now).cache_memory
         };
-        let ends = |end| room(Some(end), "1000Ki");
-        assert_eq!((room(None, "1000Ki"), ends("2026-01-01T00:10:30Z")), (Some(512_000), Some(512_000)));
+        let ends = |end| cache_memory(Some(end), "1000Ki");
+        assert_eq!(
+            (cache_memory(None, "1000Ki"), ends("2026-01-01T00:10:30Z")),
+            (Some(512_000), Some(512_000))
+        );
         assert_eq!(ends("2026-01-01T00:09:00Z"), None, "its machine may be lost");
-        assert_eq!(room(None, "500Ki"), Some(256_000), "an autoscaler has changed the limit, not the flags");
-        assert_eq!(room(None, "1Gi"), Some(512_000), "the flags have the lower limit");
+        assert_eq!(
+            cache_memory(None, "500Ki"),
+            Some(256_000),
+            "an autoscaler has changed the limit, not the flags"
+        );
+        assert_eq!(cache_memory(None, "1Gi"), Some(512_000), "the flags have the lower limit");
     }
 }

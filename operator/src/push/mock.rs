@@ -19,7 +19,7 @@ use tonic_prost::ProstCodec;
 use tower::service_fn;
 
 /// The timeout of a wait. It is reached only if a wakeup is lost.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The state of a node that is receiving a handoff.
 pub(super) const BUSY: u64 = 2;
 
@@ -29,7 +29,7 @@ pub(crate) struct Node {
     pub(super) name: String,
     pub(super) boot: u64,
     pub(super) applied: Mutex<Version>,
-    pub(super) refuses: AtomicBool,
+    pub(super) rejects: AtomicBool,
     pub(super) requests: AtomicU64,
     /// Its membership. Without one it never answers the operator's request for it, like a frozen node.
     pub(super) in_force: Option<cluster::SignedSnapshot>,
@@ -51,7 +51,7 @@ impl Node {
                 tokio::task::yield_now().await;
             }
         };
-        tokio::time::timeout(PATIENCE, reached).await.expect("the callers wait");
+        tokio::time::timeout(WAIT_TIMEOUT, reached).await.expect("the callers wait");
     }
 
     /// Answers a call. Unlike the generated server, this needs no method for the calls that the operator never makes.
@@ -87,7 +87,7 @@ impl Node {
         let version = convert::version(snapshot.version.as_ref());
         let mut applied = self.applied.lock();
         let outcome = match version.cmp(&applied) {
-            _ if self.refuses.load(Ordering::SeqCst) => cluster::ApplyOutcome::Refused,
+            _ if self.rejects.load(Ordering::SeqCst) => cluster::ApplyOutcome::Refused,
             std::cmp::Ordering::Less => cluster::ApplyOutcome::Older,
             std::cmp::Ordering::Equal => cluster::ApplyOutcome::Unchanged,
             std::cmp::Ordering::Greater => cluster::ApplyOutcome::Adopted,

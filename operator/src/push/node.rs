@@ -20,7 +20,7 @@ use crate::observe::pods::truncate;
 use crate::push::connect::connect;
 use crate::push::{Target, VersionedSnapshot};
 use crate::report::metrics::{Metrics, PushResult};
-use crate::wakes::WakeQueue;
+use crate::triggers::TriggerQueue;
 
 /// The timeout for a node's response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -32,11 +32,11 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum delay after a node reports a change, which rate-limits requests.
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 /// The initial backoff, jittered to between 50% and 100%. It doubles up to [`POLL_INTERVAL`].
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 /// The maximum response size: a version, error messages, Secret names, and the state of every group's loader.
 const MAX_ANSWER_BYTES: usize = 128 * 1024;
 /// The maximum number of errors to retain from a rejection.
-const MAX_FAULTS: usize = 8;
+const MAX_ERRORS: usize = 8;
 /// The maximum number of change feeds in a report, and of findings per feed.
 const MAX_FEEDS: usize = 8;
 /// The maximum number of loaders in a report: one per possible group.
@@ -47,7 +47,7 @@ pub(super) struct Task {
     pub(super) target: Target,
     pub(super) newest: watch::Receiver<Option<Arc<VersionedSnapshot>>>,
     pub(super) reports: Reports,
-    pub(super) wakes: WakeQueue,
+    pub(super) triggers: TriggerQueue,
     pub(super) metrics: Metrics,
 }
 
@@ -56,7 +56,7 @@ impl Task {
     pub(super) async fn run(mut self) {
         let Some(client) = connect(&self.target) else { return };
         let mut client = client.max_decoding_message_size(MAX_ANSWER_BYTES);
-        let mut backoff = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         // The version that the node acknowledged last, and the state in that answer.
         let mut known: Option<(Version, u64)> = None;
         loop {
@@ -77,12 +77,12 @@ impl Task {
                 };
                 pause = match outcome {
                     Outcome::Acknowledged { state } => {
-                        backoff = FIRST_PAUSE;
+                        backoff = INITIAL_BACKOFF;
                         known = (state != 0).then_some((snapshot.version, state));
                         next_pause(long_poll, state, began.elapsed())
                     }
                     Outcome::Older => {
-                        (backoff, known) = (FIRST_PAUSE, None);
+                        (backoff, known) = (INITIAL_BACKOFF, None);
                         POLL_INTERVAL
                     }
                     Outcome::Failed => {
@@ -134,7 +134,7 @@ impl Task {
         self.metrics.count_push(result);
         if self.reports.update(&self.target.pod_uid, |report| update_report(report, snapshot, answer)) {
             tracing::debug!(node = %self.target.name, version = %snapshot.version, ?result, "a node responded");
-            self.wakes.wake(&self.key);
+            self.triggers.trigger(&self.key);
         }
         outcome
     }
@@ -203,7 +203,7 @@ fn update_report(report: &mut Report, snapshot: &VersionedSnapshot, answer: Resu
     report.feeds = answer.feeds.iter().take(MAX_FEEDS).map(feed).collect();
     report.refusal = match answer.outcome() {
         ApplyOutcome::Refused | ApplyOutcome::Unspecified => {
-            let faults = answer.faults.iter().take(MAX_FAULTS).map(|fault| truncate(fault)).collect();
+            let faults = answer.faults.iter().take(MAX_ERRORS).map(|error| truncate(error)).collect();
             Some(Refusal { version: snapshot.version, faults })
         }
         _ => None,

@@ -9,7 +9,7 @@ use groupcache_proto::{cluster, convert};
 use groupcache_ring::{Member, Snapshot};
 use prometheus_client::registry::Registry;
 
-use super::mock::{BUSY, Node, PATIENCE, serve};
+use super::mock::{BUSY, Node, WAIT_TIMEOUT, serve};
 use super::*;
 
 fn any_port() -> SocketAddr {
@@ -30,14 +30,14 @@ fn target(name: &str, address: SocketAddr) -> Target {
 struct Harness {
     push: Push,
     key: Key,
-    wakes: WakeQueue,
+    triggers: TriggerQueue,
 }
 
 impl Harness {
     fn new() -> Self {
-        let wakes = WakeQueue::new();
-        let push = Push::new(wakes.clone(), Metrics::new(&mut Registry::default()));
-        Harness { push, key: Key::new("c").within("shop"), wakes }
+        let triggers = TriggerQueue::new();
+        let push = Push::new(triggers.clone(), Metrics::new(&mut Registry::default()));
+        Harness { push, key: Key::new("c").within("shop"), triggers }
     }
 
     /// Waits for wakes until the report of this pod satisfies `wanted`.
@@ -48,10 +48,10 @@ impl Harness {
                 if wanted(&report) {
                     return report;
                 }
-                self.wakes.next().await;
+                self.triggers.next().await;
             }
         };
-        tokio::time::timeout(PATIENCE, reached).await.expect("a report in time")
+        tokio::time::timeout(WAIT_TIMEOUT, reached).await.expect("a report in time")
     }
 }
 
@@ -75,7 +75,7 @@ async fn every_node_gets_the_snapshot_and_its_answer_is_stored() {
 }
 
 #[tokio::test]
-async fn a_newer_snapshot_is_sent_at_once_and_replaces_older_ones() {
+async fn a_newer_snapshot_is_sent_immediately_and_replaces_older_ones() {
     let mut harness = Harness::new();
     let node = Arc::new(Node { name: "c-0".into(), ..Node::default() });
     let (address, _server) = serve(Arc::clone(&node), any_port());
@@ -90,7 +90,7 @@ async fn a_newer_snapshot_is_sent_at_once_and_replaces_older_ones() {
 }
 
 #[tokio::test]
-async fn a_change_of_an_idle_node_arrives_at_once() {
+async fn a_change_of_an_idle_node_arrives_immediately() {
     let mut harness = Harness::new();
     let node = Arc::new(Node { name: "c-0".into(), state: watch::Sender::new(1), ..Node::default() });
     let (address, _server) = serve(Arc::clone(&node), any_port());
@@ -123,9 +123,9 @@ async fn a_newer_snapshot_is_sent_while_an_answer_is_delayed() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_stored_with_its_faults_and_removed_later() {
+async fn a_rejection_is_stored_with_its_errors_and_removed_later() {
     let mut harness = Harness::new();
-    let node = Arc::new(Node { name: "c-0".into(), refuses: AtomicBool::new(true), ..Node::default() });
+    let node = Arc::new(Node { name: "c-0".into(), rejects: AtomicBool::new(true), ..Node::default() });
     let (address, _server) = serve(Arc::clone(&node), any_port());
     let version = Version::new(1, 1);
     harness.push.publish(&harness.key, snapshot(version), vec![target("c-0", address)]);
@@ -134,13 +134,13 @@ async fn a_refusal_is_stored_with_its_faults_and_removed_later() {
     assert_eq!((refusal.version, refusal.faults), (version, vec!["too much".to_owned()]));
     assert!(!harness.push.reports(&harness.key).all()["c-0-uid"].has(version));
 
-    node.refuses.store(false, Ordering::SeqCst);
+    node.rejects.store(false, Ordering::SeqCst);
     let report = harness.until("c-0-uid", |report| report.has(version)).await;
     assert_eq!(report.refusal, None);
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_listen_yet_is_tried_again() {
+async fn a_node_that_does_not_listen_yet_is_retried() {
     let mut harness = Harness::new();
     let (address, server) = serve(Arc::new(Node::default()), any_port());
     drop(server);
@@ -181,7 +181,7 @@ async fn a_node_with_a_newer_version_is_reported() {
 }
 
 #[tokio::test]
-async fn another_pod_at_the_same_address_is_recognised() {
+async fn another_pod_at_the_same_address_is_recognized() {
     let mut harness = Harness::new();
     let node = Arc::new(Node { name: "other".into(), ..Node::default() });
     let (address, _server) = serve(node, any_port());
@@ -218,6 +218,6 @@ async fn nodes_are_asked_in_parallel_and_a_frozen_one_delays_no_other() {
         servers.push(server);
         targets.push(target(&name, address));
     }
-    let answers = tokio::time::timeout(PATIENCE / 4, ask::snapshots(&targets)).await;
+    let answers = tokio::time::timeout(WAIT_TIMEOUT / 4, ask::snapshots(&targets)).await;
     assert_eq!(answers.expect("an answer in time"), [signed]);
 }

@@ -36,7 +36,7 @@ fn is_done(world: &World) -> bool {
 /// Catches: larger budgets for nodes with the old memory limit, which reject them, and with them every change of the
 /// ring.
 #[tokio::test(start_paused = true)]
-async fn no_node_refuses_budgets_that_change_with_its_memory() {
+async fn no_node_rejects_budgets_that_change_with_its_memory() {
     let changes = [("1Gi", 70, "512Mi"), ("1Gi", 85, "800Mi"), ("512Mi", 50, "200Mi"), ("256Mi", 70, "64Mi")];
     for mode in ["Owned", "Replicated"] {
         let spec = |limit, percent, budget| {
@@ -124,14 +124,14 @@ async fn a_cluster_with_a_pod_that_is_not_ready_is_reconciled_again_soon() {
 
 /// Catches: a reconcile that succeeds and is followed by the next one only after five minutes.
 #[tokio::test(start_paused = true)]
-async fn a_rollout_goes_on_soon_after_the_lease_could_not_be_read_once() {
+async fn a_rollout_continues_soon_after_the_lease_could_not_be_read_once() {
     let mut world = World::new(&spec("256Mi", 70, "64Mi")).await;
     world.until("created", is_done).await;
     world.change(&spec("512Mi", 70, "64Mi"));
     world.step().await;
-    world.server.silence("leases");
+    world.server.hang("leases");
     assert!(world.reconcile().await.is_err());
-    world.server.silence("");
+    world.server.hang("");
     world.until("rolled out", is_done).await;
 }
 
@@ -168,7 +168,7 @@ async fn the_statefulset_is_scaled_down_although_another_step_fails() {
     let mut fewer = spec("256Mi", 70, "64Mi");
     fewer["replicas"] = json!(2);
     world.change(&fewer);
-    world.server.silence("poddisruptionbudgets");
+    world.server.hang("poddisruptionbudgets");
     let began = Instant::now();
     world.until("scaled down", |world| world.server.get("pods/c-2").is_none()).await;
     assert!(began.elapsed() < Duration::from_secs(60), "it did not wait until the node had handed over");
@@ -178,7 +178,7 @@ async fn the_statefulset_is_scaled_down_although_another_step_fails() {
 /// Catches: an operator that pushes an old ledger before it has asked a node. The nodes, too, would forget the
 /// memberships that it has lost.
 #[tokio::test(start_paused = true)]
-async fn a_restored_backup_of_the_cluster_makes_no_node_forget_a_membership_that_binds() {
+async fn a_restored_backup_of_the_cluster_makes_no_node_forget_a_membership_that_is_still_in_effect() {
     let mut world = World::new(&spec("256Mi", 70, "64Mi")).await;
     world.until("created", is_done).await;
     let settled = |world: &World| world.has_condition("RingConverged=True/Converged");

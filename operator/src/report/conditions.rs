@@ -112,7 +112,7 @@ pub mod reason {
     pub const NOT_AN_AUTHORITY: &str = "NotAnAuthority";
     /// CertificatesReady: no certificate could be issued.
     pub const NOT_ISSUED: &str = "NotIssued";
-    /// PromisesHold: Go processes own keys beside the nodes, or store values at them.
+    /// PromisesHold: Go processes own keys alongside the nodes, or store values on them.
     pub const GO_PEERS: &str = "GoPeers";
     /// Degraded: the operator repeatedly fails to reconcile this cluster, or cannot read the object.
     pub const RECONCILE_FAILED: &str = "ReconcileFailed";

@@ -9,7 +9,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-use crate::certificates::State;
+use crate::certificates::CertificateState;
 use crate::names::Key;
 
 /// The result of a reconcile.
@@ -160,16 +160,21 @@ impl Metrics {
     }
 
     /// Sets the expiry and the lifetimes of a cluster's certificates.
-    pub fn set_certificates(&self, key: &Key, state: &State, lifetimes: &[(&'static str, Duration)]) {
+    pub fn set_certificates(
+        &self,
+        key: &Key,
+        state: &CertificateState,
+        lifetimes: &[(&'static str, Duration)],
+    ) {
         let [namespace, cluster] = labels(key);
         match state {
-            State::Disabled => {
+            CertificateState::Disabled => {
                 self.expiry.end(&labels(key));
                 self.lifetime.end(&labels(key));
             }
             // The issued certificates are still in use, and their expiry matters most while no new ones can be issued.
-            State::Missing(_) => {}
-            State::Ready { leaf_until, authority_until, .. } => {
+            CertificateState::Missing(_) => {}
+            CertificateState::Ready { leaf_until, authority_until, .. } => {
                 for (certificate, until) in [("node", leaf_until), ("authority", authority_until)] {
                     let since = until.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
                     self.expiry.with([namespace, cluster, certificate]).set(seconds(since));
@@ -205,7 +210,7 @@ mod tests {
     use jiff::Timestamp;
 
     use super::*;
-    use crate::certificates::Fault;
+    use crate::certificates::CertificateError;
     use crate::certificates::rotation::Phase;
     use crate::report::conditions::{AVAILABLE, ConditionStatus, Finding, PAUSED};
 
@@ -229,9 +234,14 @@ mod tests {
             .collect()
     }
 
-    fn ready(left: Duration) -> State {
+    fn ready(left: Duration) -> CertificateState {
         let until = SystemTime::UNIX_EPOCH + left;
-        State::Ready { phase: Phase::Steady, leaf_until: until, authority_until: until, fault: None }
+        CertificateState::Ready {
+            phase: Phase::Steady,
+            leaf_until: until,
+            authority_until: until,
+            error: None,
+        }
     }
 
     fn condition(type_: &'static str, status: ConditionStatus, reason: &'static str) -> Condition {
@@ -272,7 +282,7 @@ mod tests {
         let mut registry = Registry::default();
         let metrics = Metrics::new(&mut registry);
         metrics.set_certificates(&key(), &ready(DAY), &[("node", DAY * 2)]);
-        let missing = State::Missing(Fault::SecretMissing("mine".into()));
+        let missing = CertificateState::Missing(CertificateError::SecretMissing("mine".into()));
         metrics.set_certificates(&key(), &missing, &[]);
         let expected = [
             r#"{namespace="n",cluster="c",certificate="authority"} 86400"#,
@@ -281,7 +291,7 @@ mod tests {
         assert_eq!(samples(&exported(&registry), METRIC), BTreeSet::from(expected));
         let expected = r#"{namespace="n",cluster="c",certificate="node"} 172800"#;
         assert_eq!(samples(&exported(&registry), LIFETIME), BTreeSet::from([expected]));
-        metrics.set_certificates(&key(), &State::Disabled, &[]);
+        metrics.set_certificates(&key(), &CertificateState::Disabled, &[]);
         let text = exported(&registry);
         assert_eq!((samples(&text, METRIC), samples(&text, LIFETIME)), Default::default());
         metrics.set_certificates(&key(), &ready(DAY), &[("node", DAY)]);

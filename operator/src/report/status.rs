@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
 
 use crate::certificates;
-use crate::decide::withheld::Withheld;
+use crate::decide::deferred::Deferral;
 use crate::names;
 use crate::observe::pods::{NAME_TAKEN, PodFacts, Problem};
 use crate::report::conditions::ConditionStatus::{False, True, Unknown};
@@ -54,13 +54,13 @@ pub struct Facts<'a> {
     /// Why children could not be applied.
     pub problems: &'a [Problem],
     /// The state of the certificates.
-    pub certificates: &'a certificates::State,
+    pub certificates: &'a certificates::CertificateState,
     /// Why the spec's configuration is deferred, if it is.
-    pub withheld: Option<&'a Withheld>,
+    pub deferred: Option<&'a Deferral>,
     /// The user's Secrets that are missing or invalid, as text.
     pub pending: &'a [String],
     /// Validation errors in the spec's groups and loaders.
-    pub faults: &'a [String],
+    pub spec_errors: &'a [String],
     /// The time of the reconcile.
     pub now: Timestamp,
 }
@@ -195,17 +195,17 @@ impl Facts<'_> {
 
     fn configuration_applied(&self) -> Finding {
         let finding = |status, reason, message| Finding::new(CONFIGURATION_APPLIED, status, reason, message);
-        if !self.faults.is_empty() {
+        if !self.spec_errors.is_empty() {
             let previous = if self.never_configured() {
                 "nodes have no configuration yet"
             } else {
                 "the previous configuration stays in effect"
             };
-            let message = format!("{}; {previous}", self.faults.join("; "));
+            let message = format!("{}; {previous}", self.spec_errors.join("; "));
             return finding(False, reason::INVALID, message);
         }
-        if let Some(withheld) = self.withheld_configuration() {
-            return withheld;
+        if let Some(deferred) = self.deferred_configuration() {
+            return deferred;
         }
         if !self.pending.is_empty() {
             let message = format!("{}; running pods are not changed", self.pending.join("; "));
@@ -340,6 +340,7 @@ fn count(number: usize) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
 
+mod deferred;
 mod degraded;
 mod feeds;
 mod loaders;
@@ -348,7 +349,6 @@ mod readiness;
 mod secured;
 mod served;
 mod shared;
-mod withheld;
 
 #[cfg(test)]
 mod tests;

@@ -60,7 +60,7 @@ impl World {
 }
 
 #[test]
-fn certificates_without_faults_do_not_change() {
+fn valid_certificates_do_not_change() {
     let mut world = World::new(3);
     let (signer, leaf) = (world.signer(), world.rotation.leaf.clone());
     for _ in 0..3 {
@@ -249,7 +249,7 @@ fn a_certificate_of_a_deleted_cluster_with_the_same_name_is_replaced_once() {
 
 /// Catches: a new lifetime that has an effect only at the next renewal, weeks later.
 #[test]
-fn a_certificate_is_replaced_at_once_if_the_lifetime_becomes_shorter() {
+fn a_certificate_is_replaced_immediately_if_the_lifetime_becomes_shorter() {
     let world = World::new(1);
     let week = Duration::from_secs(7 * 24 * 3600);
     let step = |rotation: Rotation, lifetime| {

@@ -27,11 +27,11 @@ pub fn read(cluster: &CacheCluster) -> Result<PodSpec, String> {
     let overrides = Value::Object(fields.clone());
     let pods: PodSpec = serde_json::from_value(overrides.clone())
         .map_err(|why| format!("spec.podOverrides is not a valid pod spec: {why}"))?;
-    let mut faults = Vec::new();
+    let mut errors = Vec::new();
     let known = serde_json::to_value(&pods).unwrap_or_default();
-    find_unknown_fields("spec.podOverrides", &overrides, &known, &mut faults);
-    faults.extend(forbidden_fields(fields));
-    if faults.is_empty() { Ok(pods) } else { Err(faults.join("; ")) }
+    find_unknown_fields("spec.podOverrides", &overrides, &known, &mut errors);
+    errors.extend(forbidden_fields(fields));
+    if errors.is_empty() { Ok(pods) } else { Err(errors.join("; ")) }
 }
 
 /// The pods with the user's fields merged into them.
@@ -41,20 +41,20 @@ pub(super) fn merge(mut pods: PodSpec, overrides: PodSpec) -> PodSpec {
 }
 
 /// Finds the fields that Kubernetes does not know, by comparing the overrides with the parsed ones.
-fn find_unknown_fields(path: &str, overrides: &Value, known: &Value, faults: &mut Vec<String>) {
+fn find_unknown_fields(path: &str, overrides: &Value, known: &Value, errors: &mut Vec<String>) {
     match overrides {
         Value::Object(fields) => {
             for (name, field) in fields.iter().filter(|(_, field)| !field.is_null()) {
                 let path = format!("{path}.{name}");
                 match known.get(name) {
-                    Some(known) => find_unknown_fields(&path, field, known, faults),
-                    None => faults.push(format!("{path} is not a field of a pod that this operator knows")),
+                    Some(known) => find_unknown_fields(&path, field, known, errors),
+                    None => errors.push(format!("{path} is not a field of a pod that this operator knows")),
                 }
             }
         }
         Value::Array(items) => {
             for (index, item) in items.iter().enumerate() {
-                find_unknown_fields(&format!("{path}[{index}]"), item, &known[index], faults);
+                find_unknown_fields(&format!("{path}[{index}]"), item, &known[index], errors);
             }
         }
         _ => {}
@@ -126,8 +126,8 @@ mod tests {
                 "must not set terminationGracePeriodSeconds: set spec.drainSeconds",
             ),
         ] {
-            let fault = parse(overrides).expect_err(overrides);
-            assert!(fault.contains(expected), "{overrides}: {fault}");
+            let error = parse(overrides).expect_err(overrides);
+            assert!(error.contains(expected), "{overrides}: {error}");
         }
         for valid in ["{}", "{ containers: [{ name: other, image: x, args: [a] }], hostNetwork: null }"] {
             assert_eq!(parse(valid).err(), None, "{valid}");

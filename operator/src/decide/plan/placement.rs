@@ -11,7 +11,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 /// The node label of the only operating system that the image supports.
 const SYSTEM: (&str, &str) = ("kubernetes.io/os", "linux");
 /// The host name label, which every Kubernetes node has.
-pub const MACHINE_LABEL: &str = "kubernetes.io/hostname";
+pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The zone label. On-premises clusters often lack it.
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The weight of the zone preference, out of 100, so that the user's preferences can outweigh it.
@@ -42,8 +42,8 @@ fn spread(scheduling: &Scheduling, selector: &LabelSelector) -> Option<Vec<Topol
     // If a Kubernetes node lacks the label of one soft constraint, the scheduler ignores all of them for that node. The
     // zone preference is therefore expressed as an affinity rule.
     let (when_unsatisfiable, labels): (_, &[&str]) = match scheduling.spread {
-        Spread::Preferred => ("ScheduleAnyway", &[MACHINE_LABEL]),
-        Spread::Required => ("DoNotSchedule", &[ZONE_LABEL, MACHINE_LABEL]),
+        Spread::Preferred => ("ScheduleAnyway", &[HOSTNAME_LABEL]),
+        Spread::Required => ("DoNotSchedule", &[ZONE_LABEL, HOSTNAME_LABEL]),
         Spread::Disabled => return None,
     };
     let constraint = |key: &str| TopologySpreadConstraint {

@@ -138,7 +138,7 @@ fn the_users_spread_constraints_replace_ours_and_get_a_selector_if_they_have_non
 /// Catches: a preferred constraint on a label that hosts may lack. The scheduler then ignores the others, too, and puts
 /// all nodes on one host.
 #[test]
-fn nodes_are_spread_over_machines_also_without_labels_for_zones() {
+fn nodes_are_spread_over_hosts_also_without_labels_for_zones() {
     let labels = |spec: &str| {
         let pods = template(spec).spec.expect("a spec");
         let constraints = pods.topology_spread_constraints.into_iter().flatten();
@@ -147,9 +147,9 @@ fn nodes_are_spread_over_machines_also_without_labels_for_zones() {
         let preferred = preferred.into_iter().flatten().map(|rule| rule.pod_affinity_term.topology_key);
         (constraints.map(|one| one.topology_key).collect::<Vec<_>>(), preferred.collect::<Vec<_>>())
     };
-    let (machine, zone) = ("kubernetes.io/hostname".to_owned(), "topology.kubernetes.io/zone".to_owned());
-    assert_eq!(labels("{}"), (vec![machine.clone()], vec![zone.clone()]));
-    assert_eq!(labels("scheduling: { spread: Required }"), (vec![zone, machine], vec![]));
+    let (host, zone) = ("kubernetes.io/hostname".to_owned(), "topology.kubernetes.io/zone".to_owned());
+    assert_eq!(labels("{}"), (vec![host.clone()], vec![zone.clone()]));
+    assert_eq!(labels("scheduling: { spread: Required }"), (vec![zone, host], vec![]));
     assert_eq!(labels("scheduling: { spread: Disabled }"), (vec![], vec![]));
     let own = "scheduling: { topologySpreadConstraints: [{ maxSkew: 1, topologyKey: rack, whenUnsatisfiable: DoNotSchedule }] }";
     assert_eq!(labels(own), (vec!["rack".to_owned()], vec![]));
@@ -201,7 +201,7 @@ fn the_cluster_autoscaler_may_delete_all_volumes_of_the_operator() {
 
 /// Catches: pods that a Windows host may get, although the image is for Linux.
 #[test]
-fn pods_run_only_on_linux_machines() {
+fn pods_run_only_on_linux_hosts() {
     for spec in ["{}", FULL, "scheduling: { nodeSelector: { disk: fast } }"] {
         let selector = template(spec).spec.expect("a spec").node_selector.unwrap_or_default();
         assert_eq!(selector.get("kubernetes.io/os").map(String::as_str), Some("linux"), "{spec}");
@@ -245,7 +245,7 @@ fn nodes_run_as_the_fixed_or_the_assigned_user() {
 
 /// Catches: a spread constraint in place of the rule; a rule that matches the pods of another cluster.
 #[test]
-fn the_example_for_production_has_at_most_one_node_per_machine() {
+fn the_example_for_production_has_at_most_one_node_per_host() {
     let example = include_str!("../../../../examples/cacheclusters/production.yaml");
     let example: CacheCluster = serde_yaml::from_str(example).expect("a CacheCluster");
     let template = children(&example, &defaults()).statefulset.expect("one").spec.expect("a spec").template;

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use crate::api_server::ApiServer;
 use crate::context::{Context, Error, ParsedCluster};
-use crate::guarded::reconcile_guarded;
+use crate::isolation::reconcile_isolated;
 use crate::lease::Elector;
 use crate::names::Key;
 
@@ -99,7 +99,7 @@ impl World {
 
     pub(super) async fn reconcile(&self) -> Result<Action, Error> {
         let watched: ParsedCluster = serde_json::from_value(self.watched.clone()).expect("metadata");
-        reconcile_guarded(Arc::new(watched), Arc::clone(&self.context)).await
+        reconcile_isolated(Arc::new(watched), Arc::clone(&self.context)).await
     }
 
     /// Reconciles and runs the controllers, kubelets and nodes, until `is_reached` returns true.
@@ -115,7 +115,7 @@ impl World {
 
     pub(super) async fn step(&mut self) {
         let result = self.reconcile().await;
-        assert!(result.is_ok() || self.server.is_silent(), "{result:?}");
+        assert!(result.is_ok() || self.server.is_hanging(), "{result:?}");
         self.replace_pods();
         self.update_nodes();
         self.update_watch();
@@ -196,12 +196,12 @@ impl World {
         let reports = self.context.push.reports(&Key::new("c").within("shop"));
         for ordinal in 0.. {
             let Some(pod) = self.server.get(&format!("pods/c-{ordinal}")) else { break };
-            let refuses = budgets > room(&pod);
-            if refuses {
+            let rejects = budgets > cache_memory(&pod);
+            if rejects {
                 self.refusals.push(format!("c-{ordinal} refuses {version}"));
             }
             let _ = reports.update(pod["metadata"]["uid"].as_str().expect("a uid"), |report| {
-                if refuses {
+                if rejects {
                     report.refusal = Some(Refusal { version, faults: vec!["no room".into()] });
                 } else {
                     report.applied = Some(Applied { version, ring_hash, boot: 1 });
@@ -216,7 +216,7 @@ impl World {
 }
 
 /// The bytes for groups, computed as in the node: a share of its memory limit.
-fn room(pod: &Value) -> u64 {
+fn cache_memory(pod: &Value) -> u64 {
     let args = pod["spec"]["containers"][0]["args"].as_array().expect("arguments");
     let value =
         |flag: &str| args.iter().find_map(|arg| arg.as_str()?.strip_prefix(flag)?.parse::<u64>().ok());

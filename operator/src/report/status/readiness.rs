@@ -12,7 +12,7 @@ use crate::report::conditions::{
 
 /// How long a failure must last before the cluster is stalled, like a Deployment's progress deadline. Tools give up at
 /// that point, so allow time for an image to be pushed or a Kubernetes node to be added.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
+const PROGRESS_DEADLINE: SignedDuration = SignedDuration::from_mins(10);
 
 /// The summary of these findings. `before` are the conditions of the previous status.
 pub(super) fn readiness(findings: &[Finding], before: &[Condition], now: Timestamp) -> Vec<Finding> {
@@ -22,7 +22,8 @@ pub(super) fn readiness(findings: &[Finding], before: &[Condition], now: Timesta
     };
     let is_degraded = findings.iter().any(|finding| finding.type_ == DEGRADED && finding.status == True);
     let since = before.iter().find(|old| old.type_ == DEGRADED && old.status == True.as_str());
-    let has_lasted = since.is_some_and(|old| now.duration_since(old.last_transition_time.0) >= PATIENCE);
+    let has_lasted =
+        since.is_some_and(|old| now.duration_since(old.last_transition_time.0) >= PROGRESS_DEADLINE);
     let (type_, reason) = if invalid.is_some() || (is_degraded && has_lasted) {
         (STALLED, reason::STALLED)
     } else {

@@ -5,33 +5,33 @@ use std::time::SystemTime;
 use jiff::Timestamp;
 
 use crate::certificates::rotation::Phase;
-use crate::certificates::{Fault, State};
+use crate::certificates::{CertificateError, CertificateState};
 use crate::observe::pods::NAME_TAKEN;
 use crate::report::conditions::ConditionStatus::{False, True};
 use crate::report::conditions::{CERTIFICATES_READY, Finding, reason};
 
 /// The condition for this state of the certificates.
-pub(super) fn certificates_ready(state: &State) -> Finding {
+pub(super) fn certificates_ready(state: &CertificateState) -> Finding {
     let finding = |status, reason, message| Finding::new(CERTIFICATES_READY, status, reason, message);
     match state {
-        State::Disabled => {
+        CertificateState::Disabled => {
             let message = "spec.tls.peer.mode is Disabled: any process that reaches the cluster port can change cached values";
             finding(True, reason::DISABLED, message.to_owned())
         }
-        State::Missing(fault) => finding(False, reason_of(fault), fault.to_string()),
-        State::Ready { fault: Some(fault), leaf_until, .. } => {
+        CertificateState::Missing(error) => finding(False, reason_of(error), error.to_string()),
+        CertificateState::Ready { error: Some(error), leaf_until, .. } => {
             let message = format!(
-                "{fault}; the current CA stays in use; its certificate is valid until {}",
+                "{error}; the current CA stays in use; its certificate is valid until {}",
                 day(*leaf_until)
             );
-            finding(False, reason_of(fault), message)
+            finding(False, reason_of(error), message)
         }
-        State::Ready { phase: Phase::Steady, leaf_until, authority_until, .. } => {
+        CertificateState::Ready { phase: Phase::Steady, leaf_until, authority_until, .. } => {
             let (leaf, authority) = (day(*leaf_until), day(*authority_until));
             let message = format!("the nodes' certificate is valid until {leaf}, its CA until {authority}");
             finding(True, reason::ISSUED, message)
         }
-        State::Ready { phase: Phase::Changing(behind), .. } => {
+        CertificateState::Ready { phase: Phase::Changing(behind), .. } => {
             let waits = if behind.is_empty() {
                 String::new()
             } else {
@@ -42,12 +42,12 @@ pub(super) fn certificates_ready(state: &State) -> Finding {
     }
 }
 
-fn reason_of(fault: &Fault) -> &'static str {
-    match fault {
-        Fault::SecretMissing(_) => reason::SECRET_MISSING,
-        Fault::NotAnAuthority { .. } => reason::NOT_AN_AUTHORITY,
-        Fault::NameTaken(_) => NAME_TAKEN,
-        Fault::SecretsUnavailable | Fault::NotIssued(_) => reason::NOT_ISSUED,
+fn reason_of(error: &CertificateError) -> &'static str {
+    match error {
+        CertificateError::SecretMissing(_) => reason::SECRET_MISSING,
+        CertificateError::NotAnAuthority { .. } => reason::NOT_AN_AUTHORITY,
+        CertificateError::NameTaken(_) => NAME_TAKEN,
+        CertificateError::SecretsUnavailable | CertificateError::NotIssued(_) => reason::NOT_ISSUED,
     }
 }
 
@@ -63,15 +63,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_message_has_the_state_and_the_fault() {
+    fn the_message_has_the_state_and_the_error() {
         let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-        let ready = |phase, fault| State::Ready {
+        let ready = |phase, error| CertificateState::Ready {
             phase,
             leaf_until: at(1_800_000_000),
             authority_until: at(1_900_000_000),
-            fault,
+            error,
         };
-        let missing = || Fault::SecretMissing("mine".into());
+        let missing = || CertificateError::SecretMissing("mine".into());
         let table = [
             (
                 ready(Phase::Steady, None),
@@ -82,7 +82,7 @@ mod tests {
                 "True Rotating CA rotation is in progress: waiting for c-0, c-2",
             ),
             (
-                State::Missing(missing()),
+                CertificateState::Missing(missing()),
                 "False SecretMissing the Secret mine in spec.tls.peer.secretName does not exist",
             ),
             (

@@ -21,8 +21,8 @@ pub(super) fn endpoints(cluster: &CacheCluster) -> Endpoints {
 impl Facts<'_> {
     /// True if the spec was invalid from the beginning, or its first valid configuration is not in effect yet.
     pub(super) fn never_configured(&self) -> bool {
-        let is_withheld = !self.faults.is_empty() || self.withheld.is_some();
-        is_withheld && self.ledger.is_configured_as(&ledger::empty_configuration())
+        let is_deferred = !self.spec_errors.is_empty() || self.deferred.is_some();
+        is_deferred && self.ledger.is_configured_as(&ledger::empty_configuration())
     }
 
     /// Why no node serves.

@@ -1,5 +1,6 @@
 //! Tests that each kind of failure is reported by the right conditions.
 
+mod deferred;
 mod feeds;
 mod loaders;
 mod pending;
@@ -8,7 +9,6 @@ mod readiness;
 mod served;
 mod settling;
 mod shared;
-mod withheld;
 
 use groupcache_control::ledger::settle::Wait;
 use groupcache_control::report::{Applied, Refusal};
@@ -36,8 +36,8 @@ struct World {
     guarded: Vec<String>,
     problems: Vec<Problem>,
     pending: Vec<String>,
-    faults: Vec<String>,
-    withheld: Option<Withheld>,
+    spec_errors: Vec<String>,
+    deferred: Option<Deferral>,
     settled: Version,
     previous_memberships: usize,
     waits: Option<Wait>,
@@ -73,8 +73,8 @@ impl World {
             guarded: Vec::new(),
             problems: Vec::new(),
             pending: Vec::new(),
-            faults: Vec::new(),
-            withheld: None,
+            spec_errors: Vec::new(),
+            deferred: None,
             settled: V,
             previous_memberships: 0,
             waits: None,
@@ -119,9 +119,9 @@ impl World {
             guarded: &self.guarded,
             problems: &self.problems,
             pending: &self.pending,
-            certificates: &certificates::State::Disabled,
-            withheld: self.withheld.as_ref(),
-            faults: &self.faults,
+            certificates: &certificates::CertificateState::Disabled,
+            deferred: self.deferred.as_ref(),
+            spec_errors: &self.spec_errors,
             now: self.now,
         })
     }
@@ -164,7 +164,7 @@ fn pod(name: &str) -> PodFacts {
         stuck: false,
         terminating: false,
         stray: false,
-        room: None,
+        cache_memory: None,
         problem: None,
     }
 }
@@ -181,7 +181,7 @@ fn endpoint(name: &str) -> Endpoint {
 }
 
 #[test]
-fn a_cluster_without_faults_has_good_conditions() {
+fn a_healthy_cluster_has_good_conditions() {
     let status = World::healthy().status();
     assert_eq!(
         conditions(&status),
@@ -250,11 +250,11 @@ fn a_node_with_an_old_version_changes_the_conditions_on_agreement() {
 }
 
 #[test]
-fn faulty_pods_change_the_conditions_about_pods() {
+fn failing_pods_change_the_conditions_about_pods() {
     check(vec![
         (
             "the spec is faulty",
-            World::healthy().with(|w| w.faults = vec!["x".into()]),
+            World::healthy().with(|w| w.spec_errors = vec!["x".into()]),
             &["ConfigurationApplied=False/Invalid"],
         ),
         (

@@ -5,7 +5,7 @@ use groupcache_control::report::FeedReport;
 use super::*;
 
 #[test]
-fn a_feed_that_is_not_whole_is_named_with_its_nodes_and_what_to_type() {
+fn a_feed_that_is_not_caught_up_is_named_with_its_nodes_and_the_fix() {
     let world = |at: &[(&str, bool, &[&str])]| {
         World::healthy().with(|w| {
             for (node, whole, findings) in at {

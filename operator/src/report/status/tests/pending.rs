@@ -9,12 +9,12 @@ fn a_missing_secret_is_reported_unless_the_spec_is_invalid() {
     assert_eq!(world.differs(), ["ConfigurationApplied=False/SecretPending"]);
     let expected = "the Secret a does not exist; b lacks c; running pods are not changed";
     assert_eq!(world.message("ConfigurationApplied"), expected);
-    let invalid = World::healthy().with(pending).with(|w| w.faults = vec!["no".into()]);
+    let invalid = World::healthy().with(pending).with(|w| w.spec_errors = vec!["no".into()]);
     assert_eq!(invalid.differs(), ["ConfigurationApplied=False/Invalid"]);
 }
 
 #[test]
-fn a_cluster_that_was_deleted_and_made_again_names_the_pods_that_it_waits_for() {
+fn a_cluster_that_was_deleted_and_recreated_names_the_pods_that_it_waits_for() {
     let world = World::healthy().with(|w| {
         (w.pods, w.endpoints, w.members) = Default::default();
         w.leftover = vec!["c-0".into(), "c-1".into()];

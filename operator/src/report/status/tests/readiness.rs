@@ -44,7 +44,7 @@ fn tools_see_when_a_cluster_matches_its_spec() {
         ("it is paused", World::healthy().with(paused), "Current"),
         (
             "it is paused, and its spec has changed",
-            World::healthy().with(paused).with(|w| w.withheld = Some(Withheld::Paused)),
+            World::healthy().with(paused).with(|w| w.deferred = Some(Deferral::Paused)),
             "InProgress",
         ),
         ("pods have the old template", World::healthy().with(|w| w.outdated = 1), "InProgress"),
@@ -58,7 +58,7 @@ fn tools_see_when_a_cluster_matches_its_spec() {
         ("an image is missing for 9 minutes", World::healthy().with(no_image).with(after(9)), "InProgress"),
         ("an image is missing for 10 minutes", World::healthy().with(no_image).with(after(10)), "Failed"),
         ("it was there after 10 minutes", World::healthy().with(after(10)), "Current"),
-        ("the spec cannot work", World::healthy().with(|w| w.faults = vec!["no".into()]), "Failed"),
+        ("the spec cannot work", World::healthy().with(|w| w.spec_errors = vec!["no".into()]), "Failed"),
     ];
     for (name, world, expected) in table {
         assert_eq!(kstatus(7, &world.status()), expected, "{name}");

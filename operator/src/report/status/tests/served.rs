@@ -58,11 +58,11 @@ fn a_cluster_without_a_valid_first_spec_is_not_available() {
     let ledger =
         ledger::next(None, wanted, ObservedVersions::default()).expect("sound").expect("something to write");
     let world = World::healthy().with(|w| w.configuration = ledger.configuration);
-    let invalid = world.with(|w| w.faults = vec!["x".into()]);
+    let invalid = world.with(|w| w.spec_errors = vec!["x".into()]);
     assert_eq!(invalid.differs(), ["Available=False/NeverConfigured", "ConfigurationApplied=False/Invalid"]);
     let corrected = invalid.with(|w| {
-        w.faults.clear();
-        w.withheld = Some(Withheld::PodsTooSmall(vec!["c-0".into()]));
+        w.spec_errors.clear();
+        w.deferred = Some(Deferral::PodsTooSmall(vec!["c-0".into()]));
     });
     assert_eq!(
         corrected.differs(),
@@ -71,7 +71,7 @@ fn a_cluster_without_a_valid_first_spec_is_not_available() {
 }
 
 #[test]
-fn a_refused_membership_is_the_cause_of_unavailability() {
+fn a_rejected_membership_is_the_cause_of_unavailability() {
     let world = World::healthy().with(|w| {
         w.endpoints.iter_mut().for_each(|endpoint| endpoint.serving = false);
         w.report("c-0").refusal = Some(Refusal { version: V, faults: vec!["no URL".into()] });

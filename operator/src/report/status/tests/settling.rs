@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_ring_has_not_converged_while_an_earlier_membership_binds() {
+fn the_ring_has_not_converged_while_a_previous_membership_is_in_effect() {
     let waits = |w: &mut World| {
         w.settled = Version::new(1, 1);
         w.previous_memberships = 2;

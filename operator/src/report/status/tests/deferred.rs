@@ -12,16 +12,16 @@ fn pause(world: &mut World) {
 fn a_pause_is_reported_with_its_effects() {
     let paused = World::healthy().with(pause);
     assert_eq!(paused.differs(), ["Progressing=False/Paused", "Paused=True/Paused"]);
-    let withheld = paused.with(|w| w.withheld = Some(Withheld::Paused));
+    let deferred = paused.with(|w| w.deferred = Some(Deferral::Paused));
     let expected = ["Progressing=False/Paused", "ConfigurationApplied=False/Paused", "Paused=True/Paused"];
-    assert_eq!(withheld.differs(), expected);
+    assert_eq!(deferred.differs(), expected);
 }
 
 #[test]
-fn the_faults_of_a_spec_are_reported_before_a_pause() {
+fn the_errors_of_a_spec_are_reported_before_a_pause() {
     let world = World::healthy().with(pause).with(|w| {
-        w.withheld = Some(Withheld::Paused);
-        w.faults = vec!["no URL".into()];
+        w.deferred = Some(Deferral::Paused);
+        w.spec_errors = vec!["no URL".into()];
     });
     assert!(world.differs().contains(&"ConfigurationApplied=False/Invalid".to_owned()));
 }
@@ -29,7 +29,7 @@ fn the_faults_of_a_spec_are_reported_before_a_pause() {
 #[test]
 fn pods_with_too_little_memory_for_the_budgets_are_named() {
     let world = World::healthy()
-        .with(|w| w.withheld = Some(Withheld::PodsTooSmall(vec!["c-0".into(), "c-1".into()])));
+        .with(|w| w.deferred = Some(Deferral::PodsTooSmall(vec!["c-0".into(), "c-1".into()])));
     assert_eq!(world.differs(), ["ConfigurationApplied=False/MemoryPending"]);
     assert!(
         world
@@ -40,7 +40,7 @@ fn pods_with_too_little_memory_for_the_budgets_are_named() {
 
 #[test]
 fn nodes_that_lack_a_secret_are_named() {
-    let world = World::healthy().with(|w| w.withheld = Some(Withheld::SecretsMissing(vec!["c-0".into()])));
+    let world = World::healthy().with(|w| w.deferred = Some(Deferral::SecretsMissing(vec!["c-0".into()])));
     assert_eq!(world.differs(), ["ConfigurationApplied=False/SecretPending"]);
     let expected = "the Secrets of databases and loaders have not reached c-0 yet; the previous";
     assert!(world.message(CONFIGURATION_APPLIED).starts_with(expected));

@@ -15,7 +15,7 @@ use crate::names;
 use crate::observe::pods::{self, OBJECT_REFUSED, Problem};
 
 /// How long pods must be missing before their events are read. In a rollout each pod is missing for a moment.
-const PATIENCE: Duration = Duration::from_secs(5);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// The reason of the StatefulSet's event for a pod that could not be created.
 const CREATE_FAILED: &str = "FailedCreate";
 /// The reason of the event for a created pod.
@@ -39,7 +39,7 @@ pub async fn find_cause(
         *since = None;
         return Ok(None);
     };
-    if since.get_or_insert_with(Instant::now).elapsed() < PATIENCE {
+    if since.get_or_insert_with(Instant::now).elapsed() < GRACE_PERIOD {
         return Ok(None);
     }
     let events = names::api::<Event>(client, cluster);

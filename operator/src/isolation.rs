@@ -30,8 +30,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Reconciles one cluster with a timeout.
 ///
 /// # Errors
-/// See [`Error`]; [`pause_after`] returns the delay before the next attempt.
-pub async fn reconcile_guarded(object: Arc<ParsedCluster>, context: Arc<Context>) -> Result<Action, Error> {
+/// See [`Error`]; [`backoff`] returns the delay before the next attempt.
+pub async fn reconcile_isolated(object: Arc<ParsedCluster>, context: Arc<Context>) -> Result<Action, Error> {
     let started = Instant::now();
     let cluster = match &object.0 {
         Ok(cluster) => cluster,
@@ -64,10 +64,10 @@ pub async fn reconcile_guarded(object: Arc<ParsedCluster>, context: Arc<Context>
 
 /// The backoff before retrying a failed reconcile.
 #[expect(clippy::needless_pass_by_value, reason = "the controller hands both over")]
-pub fn pause_after(object: Arc<ParsedCluster>, error: &Error, context: Arc<Context>) -> Action {
+pub fn backoff(object: Arc<ParsedCluster>, error: &Error, context: Arc<Context>) -> Action {
     let key: Key = ObjectRef::new(&object.name_any()).within(&object.namespace().unwrap_or_default());
     let failures = context.count_failure(key);
-    let pause = context.pause_after(error, failures);
+    let pause = context.backoff(error, failures);
     if error.is_conflict() {
         tracing::debug!(cluster = %object.name_any(), %error, "write conflict");
     } else {
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_and_a_missing_answer_are_counted_separately() {
+    fn a_rejection_and_a_missing_answer_are_counted_separately() {
         assert_eq!(metrics_result(&Err(api(403))), ReconcileResult::Refused);
         assert_eq!(metrics_result(&Err(api(409))), ReconcileResult::Conflict);
         for code in [429, 500, 503] {

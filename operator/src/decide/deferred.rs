@@ -23,12 +23,12 @@ use crate::observe::pods::PodFacts;
 #[derive(Clone, Debug)]
 pub struct SpecConfiguration {
     configuration: Result<Configuration, Vec<String>>,
-    withheld: Option<Withheld>,
+    deferred: Option<Deferral>,
 }
 
 /// Why a configuration is deferred.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Withheld {
+pub enum Deferral {
     /// The cluster is paused.
     Paused,
     /// These pods have too little memory.
@@ -43,14 +43,14 @@ impl SpecConfiguration {
     pub fn of(cluster: &CacheCluster, pods: &[PodFacts], reports: &HashMap<String, Report>) -> Self {
         let settings = cluster.spec.settings();
         let configuration = configuration(&settings);
-        let withheld = match &configuration {
-            _ if cluster.spec.is_paused() => Some(Withheld::Paused),
+        let deferred = match &configuration {
+            _ if cluster.spec.is_paused() => Some(Deferral::Paused),
             Ok(_) => {
                 small_pods(settings.budgets(), pods).or_else(|| without_secrets(&settings, pods, reports))
             }
             Err(_) => None,
         };
-        SpecConfiguration { configuration, withheld }
+        SpecConfiguration { configuration, deferred }
     }
 
     /// The configuration for the ledger, if it must change.
@@ -58,34 +58,34 @@ impl SpecConfiguration {
     /// The first configuration is never deferred, because nodes without groups reject every Get.
     #[must_use]
     pub fn for_ledger(&self, ledger: Option<&Ledger>) -> Option<&Configuration> {
-        self.configuration.as_ref().ok().filter(|_| ledger.is_none() || self.withheld.is_none())
+        self.configuration.as_ref().ok().filter(|_| ledger.is_none() || self.deferred.is_none())
     }
 
     /// Why this configuration is deferred, if another one is in effect.
     #[must_use]
-    pub fn withheld(&self, ledger: &Ledger) -> Option<&Withheld> {
+    pub fn deferred(&self, ledger: &Ledger) -> Option<&Deferral> {
         let differs = self.configuration.as_ref().is_ok_and(|wanted| !ledger.is_configured_as(wanted));
-        self.withheld.as_ref().filter(|_| differs)
+        self.deferred.as_ref().filter(|_| differs)
     }
 
     /// The configuration's validation errors.
     #[must_use]
-    pub fn faults(&self) -> &[String] {
+    pub fn errors(&self) -> &[String] {
         self.configuration.as_ref().err().map(Vec::as_slice).unwrap_or_default()
     }
 }
 
-fn small_pods(budgets: u64, pods: &[PodFacts]) -> Option<Withheld> {
-    let small = pods.iter().filter(|pod| pod.room.is_some_and(|room| room < budgets));
+fn small_pods(budgets: u64, pods: &[PodFacts]) -> Option<Deferral> {
+    let small = pods.iter().filter(|pod| pod.cache_memory.is_some_and(|cache_memory| cache_memory < budgets));
     let names: Vec<String> = small.map(|pod| pod.name.clone()).collect();
-    (!names.is_empty()).then_some(Withheld::PodsTooSmall(names))
+    (!names.is_empty()).then_some(Deferral::PodsTooSmall(names))
 }
 
 fn without_secrets(
     settings: &Settings,
     pods: &[PodFacts],
     reports: &HashMap<String, Report>,
-) -> Option<Withheld> {
+) -> Option<Deferral> {
     let needed: Vec<String> = settings.secrets().iter().flat_map(SecretUse::files).collect();
     let lacks = |pod: &&PodFacts| match reports.get(&pod.uid).filter(|report| report.applied.is_some()) {
         Some(report) => !needed.iter().all(|file| report.secrets.contains(file)),
@@ -94,5 +94,5 @@ fn without_secrets(
     };
     let pods = pods.iter().filter(|pod| !needed.is_empty() && !pod.terminating).filter(lacks);
     let names: Vec<String> = pods.map(|pod| pod.name.clone()).collect();
-    (!names.is_empty()).then_some(Withheld::SecretsMissing(names))
+    (!names.is_empty()).then_some(Deferral::SecretsMissing(names))
 }

@@ -7,13 +7,13 @@ const MAX_QUOTED_CHARS: usize = 63;
 
 /// The validation errors found so far.
 #[derive(Debug, Default)]
-pub(crate) struct Faults(pub(crate) Vec<String>);
+pub(crate) struct ValidationErrors(pub(crate) Vec<String>);
 
-impl Faults {
+impl ValidationErrors {
     /// Records an error unless `is_met`.
-    pub(crate) fn require(&mut self, is_met: bool, fault: impl FnOnce() -> String) {
+    pub(crate) fn require(&mut self, is_met: bool, message: impl FnOnce() -> String) {
         if !is_met {
-            self.0.push(fault());
+            self.0.push(message());
         }
     }
 

@@ -13,15 +13,15 @@ const CAUSED_BY_DEFAULTS: [&str; 5] =
     [IMAGE_PULL_FAILED, CRASHING, CONTAINER_FAILED, NOT_READY, OUT_OF_MEMORY];
 /// How long a canary without such a failure blocks the others. It may be large, or its disruption budgets may forbid
 /// all evictions. After this, another canary starts too.
-const PATIENCE: SignedDuration = SignedDuration::from_mins(10);
+const CANARY_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
 
 /// What a cluster does with the operator's new defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum CanaryDecision {
     /// It applies them.
     Follow,
     /// It applies them as the canary.
-    First,
+    Canary,
     /// It stays pinned to its current defaults until the described event.
     Wait(String),
 }
@@ -34,7 +34,7 @@ pub struct Candidate {
     /// The id of the defaults in its pod template.
     pub defaults: Option<String>,
     /// When it became the canary for these defaults. `None` if it is not a canary, or already serves with them.
-    pub first_since: Option<Timestamp>,
+    pub canary_since: Option<Timestamp>,
     /// The number of its pods.
     pub replicas: i32,
     /// Whether all of them are ready.
@@ -42,39 +42,40 @@ pub struct Candidate {
     /// Whether all of them have the current template.
     pub updated: bool,
     /// The reason of its condition Degraded, if that is True.
-    pub fault: Option<String>,
+    pub failure: Option<String>,
 }
 
 impl Candidate {
     fn blocks(&self, now: Timestamp) -> bool {
-        let has_fault = self.fault.as_deref().is_some_and(|fault| CAUSED_BY_DEFAULTS.contains(&fault));
-        self.first_since.is_some_and(|since| has_fault || now.duration_since(since) < PATIENCE)
+        let has_failure =
+            self.failure.as_deref().is_some_and(|failure| CAUSED_BY_DEFAULTS.contains(&failure));
+        self.canary_since.is_some_and(|since| has_failure || now.duration_since(since) < CANARY_TIMEOUT)
     }
 }
 
 /// Decides what the cluster `name`, which does not have these defaults yet, does with them.
 #[must_use]
-pub fn turn(name: &str, defaults: &str, clusters: &[Candidate], now: Timestamp) -> Turn {
+pub fn decide(name: &str, defaults: &str, clusters: &[Candidate], now: Timestamp) -> CanaryDecision {
     let (with, without): (Vec<&Candidate>, Vec<&Candidate>) =
         clusters.iter().partition(|cluster| cluster.defaults.as_deref() == Some(defaults));
     if with.iter().any(|cluster| cluster.ready && cluster.updated) {
-        return Turn::Follow;
+        return CanaryDecision::Follow;
     }
-    let wait = |cluster: &Candidate| Turn::Wait(format!("{} serves with them", cluster.name));
-    if let Some(first) = with.into_iter().find(|cluster| cluster.blocks(now)) {
-        return wait(first);
+    let wait = |cluster: &Candidate| CanaryDecision::Wait(format!("{} serves with them", cluster.name));
+    if let Some(canary) = with.into_iter().find(|cluster| cluster.blocks(now)) {
+        return wait(canary);
     }
     // Prefer a cluster that was the canary for broken defaults: it has nothing to lose. Otherwise pick a healthy one,
     // because an existing failure would block the others. Avoid single-node clusters, which would lose everything.
-    let able = without.into_iter().filter(|cluster| cluster.ready || cluster.first_since.is_some());
+    let able = without.into_iter().filter(|cluster| cluster.ready || cluster.canary_since.is_some());
     let order = |cluster: &&Candidate| {
-        (cluster.first_since.is_none(), cluster.replicas == 1, cluster.replicas, cluster.name.clone())
+        (cluster.canary_since.is_none(), cluster.replicas == 1, cluster.replicas, cluster.name.clone())
     };
     match able.min_by_key(order) {
-        Some(first) if first.name != name => wait(first),
-        Some(_) => Turn::First,
+        Some(canary) if canary.name != name => wait(canary),
+        Some(_) => CanaryDecision::Canary,
         // All clusters are already failing, and the new defaults may fix them.
-        None => Turn::Follow,
+        None => CanaryDecision::Follow,
     }
 }
 
@@ -101,78 +102,78 @@ mod tests {
     }
 
     /// A cluster that became the canary this many minutes ago.
-    fn first(name: &str, minutes: i64, fault: Option<&str>) -> Candidate {
+    fn canary(name: &str, minutes: i64, failure: Option<&str>) -> Candidate {
         Candidate {
             defaults: Some(NEW.into()),
-            first_since: Some(now() - SignedDuration::from_mins(minutes)),
-            ready: fault.is_none(),
+            canary_since: Some(now() - SignedDuration::from_mins(minutes)),
+            ready: failure.is_none(),
             updated: false,
-            fault: fault.map(str::to_owned),
+            failure: failure.map(str::to_owned),
             ..cluster(name)
         }
     }
 
     /// The clusters that may use the new defaults, or the one that all others wait for.
-    fn turns(clusters: &[Candidate]) -> Vec<String> {
+    fn decisions(clusters: &[Candidate]) -> Vec<String> {
         let waiting = clusters.iter().filter(|cluster| cluster.defaults.as_deref() != Some(NEW));
-        let text = |cluster: &Candidate| match turn(&cluster.name, NEW, clusters, now()) {
-            Turn::Wait(what) => format!("{}: {what}", cluster.name),
-            turn => format!("{}: {turn:?}", cluster.name),
+        let text = |cluster: &Candidate| match decide(&cluster.name, NEW, clusters, now()) {
+            CanaryDecision::Wait(what) => format!("{}: {what}", cluster.name),
+            decision => format!("{}: {decision:?}", cluster.name),
         };
         waiting.map(text).collect()
     }
 
     #[test]
-    fn one_cluster_is_the_first_and_the_others_follow_when_it_serves() {
+    fn one_cluster_is_the_canary_and_the_others_follow_when_it_serves() {
         let (a, b, c) = (cluster("a"), cluster("b"), cluster("c"));
         assert_eq!(
-            turns(&[b.clone(), a.clone(), c.clone()]),
-            ["b: a serves with them", "a: First", "c: a serves with them"]
+            decisions(&[b.clone(), a.clone(), c.clone()]),
+            ["b: a serves with them", "a: Canary", "c: a serves with them"]
         );
         assert_eq!(
-            turns(&[first("a", 1, None), b.clone(), c.clone()]),
+            decisions(&[canary("a", 1, None), b.clone(), c.clone()]),
             ["b: a serves with them", "c: a serves with them"]
         );
         let serves = Candidate { defaults: Some(NEW.into()), ..a };
-        assert_eq!(turns(&[serves, b, c]), ["b: Follow", "c: Follow"]);
+        assert_eq!(decisions(&[serves, b, c]), ["b: Follow", "c: Follow"]);
     }
 
     /// Catches: a wrong tag that every cluster tries in turn.
     #[test]
     fn defaults_that_do_not_run_stay_in_one_cluster() {
-        for fault in [IMAGE_PULL_FAILED, CRASHING, NOT_READY] {
-            let clusters = [first("a", 600, Some(fault)), cluster("b")];
-            assert_eq!(turns(&clusters), ["b: a serves with them"], "{fault}");
+        for failure in [IMAGE_PULL_FAILED, CRASHING, NOT_READY] {
+            let clusters = [canary("a", 600, Some(failure)), cluster("b")];
+            assert_eq!(decisions(&clusters), ["b: a serves with them"], "{failure}");
         }
         // The corrected defaults go to the broken cluster.
-        let broken = Candidate { defaults: Some("2 node:wrong".into()), ..first("z", 600, Some(CRASHING)) };
-        assert_eq!(turns(&[cluster("b"), broken]), ["b: z serves with them", "z: First"]);
+        let broken = Candidate { defaults: Some("2 node:wrong".into()), ..canary("z", 600, Some(CRASHING)) };
+        assert_eq!(decisions(&[cluster("b"), broken]), ["b: z serves with them", "z: Canary"]);
     }
 
     /// Catches: clusters that wait forever for one with an unrelated failure.
     #[test]
-    fn a_cluster_with_a_fault_of_its_own_does_not_block_the_others() {
-        let broken = Candidate { ready: false, fault: Some(CRASHING.into()), ..cluster("a") };
-        assert_eq!(turns(&[broken.clone(), cluster("b")]), ["a: b serves with them", "b: First"]);
+    fn a_cluster_with_an_unrelated_failure_does_not_block_the_others() {
+        let broken = Candidate { ready: false, failure: Some(CRASHING.into()), ..cluster("a") };
+        assert_eq!(decisions(&[broken.clone(), cluster("b")]), ["a: b serves with them", "b: Canary"]);
         let other = Candidate { name: "b".into(), ..broken.clone() };
         assert_eq!(
-            turns(&[broken.clone(), other]),
+            decisions(&[broken.clone(), other]),
             ["a: Follow", "b: Follow"],
             "all have lost nodes already"
         );
         // It got the new defaults when it was created, and has never served.
         let new = Candidate { defaults: Some(NEW.into()), ..broken };
-        assert_eq!(turns(&[new, cluster("b")]), ["b: First"]);
-        for fault in [None, Some("Unschedulable")] {
-            assert_eq!(turns(&[first("a", 9, fault), cluster("b")]), ["b: a serves with them"]);
-            assert_eq!(turns(&[first("a", 10, fault), cluster("b")]), ["b: First"]);
+        assert_eq!(decisions(&[new, cluster("b")]), ["b: Canary"]);
+        for failure in [None, Some("Unschedulable")] {
+            assert_eq!(decisions(&[canary("a", 9, failure), cluster("b")]), ["b: a serves with them"]);
+            assert_eq!(decisions(&[canary("a", 10, failure), cluster("b")]), ["b: Canary"]);
         }
     }
 
     #[test]
-    fn a_small_cluster_is_the_first_but_not_one_with_a_single_node() {
+    fn a_small_cluster_is_the_canary_but_not_one_with_a_single_node() {
         let with = |name: &str, replicas: i32| Candidate { replicas, ..cluster(name) };
-        let turns = turns(&[with("a", 1), with("b", 5), with("c", 2)]);
-        assert_eq!(turns, ["a: c serves with them", "b: c serves with them", "c: First"]);
+        let decisions = decisions(&[with("a", 1), with("b", 5), with("c", 2)]);
+        assert_eq!(decisions, ["a: c serves with them", "b: c serves with them", "c: Canary"]);
     }
 }

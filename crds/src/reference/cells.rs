@@ -40,8 +40,8 @@ fn plural(kind: &str) -> String {
 
 /// The values that a field can have. Patterns are listed below the table, because they are long.
 pub(crate) fn bounds(schema: &Value) -> String {
-    if let Some(words) = schema["enum"].as_array() {
-        return words.iter().map(|word| format!("`{}`", text(word))).collect::<Vec<_>>().join(", ");
+    if let Some(values) = schema["enum"].as_array() {
+        return values.iter().map(|value| format!("`{}`", text(value))).collect::<Vec<_>>().join(", ");
     }
     let number = |name: &str| schema[name].as_f64();
     let between = |low: Option<f64>, high: Option<f64>, unit: &str| match (low, high) {
@@ -79,7 +79,7 @@ pub(crate) fn default(schema: &Value) -> String {
         // The defaults of an object's fields are in its own section.
         Value::Object(_) => "see fields".to_owned(),
         Value::Array(_) => "`[]`".to_owned(),
-        Value::String(word) => format!("`{word}`"),
+        Value::String(value) => format!("`{value}`"),
         other => format!("`{other}`"),
     }
 }
@@ -88,11 +88,11 @@ pub(crate) fn default(schema: &Value) -> String {
 ///
 /// The CRD contains only the values, so the descriptions are looked up in the doc comments of the Rust variants.
 pub(crate) fn meanings(schema: &Value) -> String {
-    let Some(words) = schema["enum"].as_array() else { return String::new() };
-    let Some(meanings) = MEANINGS.get(&words.iter().map(text).collect::<Vec<_>>()) else {
+    let Some(values) = schema["enum"].as_array() else { return String::new() };
+    let Some(meanings) = MEANINGS.get(&values.iter().map(text).collect::<Vec<_>>()) else {
         return String::new();
     };
-    words.iter().zip(meanings).map(|(word, meaning)| format!(" `{}`: {meaning}", text(word))).collect()
+    values.iter().zip(meanings).map(|(value, meaning)| format!(" `{}`: {meaning}", text(value))).collect()
 }
 
 static MEANINGS: LazyLock<BTreeMap<Vec<String>, Vec<String>>> = LazyLock::new(|| {

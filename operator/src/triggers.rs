@@ -18,25 +18,25 @@ pub const MIN_GAP: Duration = Duration::from_millis(300);
 
 /// The waiting clusters. Cheap to clone; clones share the queue.
 #[derive(Clone, Debug, Default)]
-pub struct WakeQueue {
+pub struct TriggerQueue {
     shared: Arc<Shared>,
 }
 
 #[derive(Debug, Default)]
 struct Shared {
     /// Locked for single statements, never while waiting.
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     changed: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct QueueState {
     waiting: HashSet<Key>,
     /// The recently returned clusters, and when each may be returned again.
     blocked_until: HashMap<Key, Instant>,
 }
 
-impl WakeQueue {
+impl TriggerQueue {
     /// An empty queue.
     #[must_use]
     pub fn new() -> Self {
@@ -44,7 +44,7 @@ impl WakeQueue {
     }
 
     /// Adds a cluster. It is kept while no task reads the queue.
-    pub fn wake(&self, key: &Key) {
+    pub fn trigger(&self, key: &Key) {
         self.shared.state.lock().waiting.insert(key.clone());
         self.shared.changed.notify_one();
     }
@@ -68,7 +68,7 @@ impl WakeQueue {
     }
 }
 
-impl State {
+impl QueueState {
     /// Takes a cluster that is due. Otherwise returns when the next one will be, if any is queued.
     fn take(&mut self, now: Instant) -> Result<Key, Option<Instant>> {
         self.blocked_until.retain(|_, until| *until > now);
@@ -89,33 +89,34 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn repeated_wakes_of_a_cluster_are_one_entry_and_do_not_delay_others() {
-        let (wakes, a, b) = (WakeQueue::new(), Key::new("a"), Key::new("b"));
-        (0..5000).for_each(|_| wakes.wake(&a));
-        wakes.wake(&b);
+    async fn repeated_triggers_of_a_cluster_are_one_entry_and_do_not_delay_others() {
+        let (triggers, a, b) = (TriggerQueue::new(), Key::new("a"), Key::new("b"));
+        (0..5000).for_each(|_| triggers.trigger(&a));
+        triggers.trigger(&b);
         let began = Instant::now();
-        let mut first = [wakes.next().await, wakes.next().await];
+        let mut first = [triggers.next().await, triggers.next().await];
         first.sort_by(|x, y| x.name.cmp(&y.name));
         assert_eq!((first, began.elapsed()), ([a, b], Duration::ZERO));
-        assert!(timeout(MIN_GAP * 10, wakes.next()).await.is_err(), "nothing is left");
+        assert!(timeout(MIN_GAP * 10, triggers.next()).await.is_err(), "nothing is left");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_cluster_is_returned_again_only_after_the_gap() {
         assert!(MIN_GAP > crate::operator::DEBOUNCE);
-        let (wakes, key) = (WakeQueue::new(), Key::new("a"));
+        let (triggers, key) = (TriggerQueue::new(), Key::new("a"));
         let began = Instant::now();
         for round in 0..4 {
-            wakes.wake(&key);
-            assert_eq!(wakes.next().await, key);
+            triggers.trigger(&key);
+            assert_eq!(triggers.next().await, key);
             assert_eq!(began.elapsed(), MIN_GAP * round);
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_wake_is_returned_at_once_to_a_waiting_reader() {
-        let (wakes, key) = (WakeQueue::new(), Key::new("a"));
-        let (returned, ()) = tokio::join!(timeout(MIN_GAP, wakes.next()), async { wakes.wake(&key) });
+    async fn a_trigger_is_returned_immediately_to_a_waiting_reader() {
+        let (triggers, key) = (TriggerQueue::new(), Key::new("a"));
+        let (returned, ()) =
+            tokio::join!(timeout(MIN_GAP, triggers.next()), async { triggers.trigger(&key) });
         assert_eq!(returned, Ok(key));
     }
 }

@@ -1,7 +1,7 @@
 //! The conditions for a paused cluster and for deferred configuration.
 
 use super::Facts;
-use crate::decide::withheld::Withheld;
+use crate::decide::deferred::Deferral;
 use crate::report::conditions::ConditionStatus::{False, True};
 use crate::report::conditions::{CONFIGURATION_APPLIED, Finding, PAUSED, PROGRESSING, reason};
 
@@ -21,13 +21,13 @@ impl Facts<'_> {
         self.cluster.spec.is_paused().then(|| Finding::new(PROGRESSING, False, reason::PAUSED, message))
     }
 
-    pub(super) fn withheld_configuration(&self) -> Option<Finding> {
-        let (reason, message) = match self.withheld? {
-            Withheld::Paused => {
+    pub(super) fn deferred_configuration(&self) -> Option<Finding> {
+        let (reason, message) = match self.deferred? {
+            Deferral::Paused => {
                 let until = "the previous configuration stays in effect while spec.managementState is Paused";
                 (reason::PAUSED, format!("the spec has changed; {until}"))
             }
-            Withheld::PodsTooSmall(pods) => {
+            Deferral::PodsTooSmall(pods) => {
                 let until = "the previous configuration stays in effect until they are replaced";
                 let pods = pods.join(", ");
                 (
@@ -35,7 +35,7 @@ impl Facts<'_> {
                     format!("the groups' budgets need more memory than {pods} have; {until}"),
                 )
             }
-            Withheld::SecretsMissing(nodes) => {
+            Deferral::SecretsMissing(nodes) => {
                 let why = if self.pending.is_empty() {
                     let nodes = nodes.join(", ");
                     format!("the Secrets of databases and loaders have not reached {nodes} yet")
