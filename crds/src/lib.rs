@@ -34,5 +34,12 @@ pub mod service;
 pub mod status;
 pub mod tls;
 
+/// The former name of [`management`].
+#[deprecated(note = "renamed to `management`")]
+#[doc(hidden)]
+pub mod upkeep {
+    pub use crate::management::*;
+}
+
 pub use cluster::{CacheCluster, CacheClusterSpec};
 pub use status::CacheClusterStatus;

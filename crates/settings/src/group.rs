@@ -214,6 +214,14 @@ impl Group {
         self.loader.is_some() || (self.mode == Mode::Replicated && self.loader_name.is_none())
     }
 
+    /// The former name of [`Group::is_key_value`].
+    #[deprecated(note = "renamed to `is_key_value`")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_no_loader(&self) -> bool {
+        self.is_key_value()
+    }
+
     /// Validates the group settings.
     pub(crate) fn check(&self, errors: &mut ValidationErrors) {
         let path = &entry("groups", &self.name);
