@@ -1,6 +1,7 @@
 //! The tier `process`: the scenarios of `e2e/tests/process`, which run the binaries as local processes.
 
 use anyhow::{Context, Result};
+use groupcache_local_kubernetes::images::build::{self, IMAGES};
 use groupcache_local_kubernetes::tools::{self, go_fleet, host, previous_release};
 
 use crate::test::scenarios::Scenarios;
@@ -50,7 +51,14 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         let folder = previous_release::ensure_built(world.progress)?;
         scenarios.set("PREVIOUS_RELEASE_NODE", folder.join("groupcache-node"));
     }
-    for (name, path) in world.programs()? {
+    // `memory::mixed` needs a release build, as in the images. The code of a debug build adds about 16 MiB to a node's
+    // resident memory, which is more than the scenario's margin.
+    let binaries = if scenarios.has("memory::mixed") {
+        build::programs(&IMAGES, world.progress)?
+    } else {
+        world.programs()?
+    };
+    for (name, path) in binaries {
         scenarios.set(&name.to_uppercase().replace('-', "_"), path);
     }
     scenarios
