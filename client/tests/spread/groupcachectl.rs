@@ -5,6 +5,7 @@ use std::process::{Command, Output, Stdio};
 
 use groupcache_proto::cache::update_request::Action;
 use groupcache_proto::cache::{Condition, NoArguments};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tonic::Code;
 
@@ -250,8 +251,7 @@ fn a_load_until_a_signal_ends_with_its_summary() {
     while stub.calls() < 100 {
         std::thread::yield_now();
     }
-    let killed = Command::new("kill").args(["-TERM", &child.id().to_string()]).status().unwrap();
-    assert!(killed.success());
+    kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
     let output = child.wait_with_output().unwrap();
     let summary = json(&output);
     assert_eq!(output.status.code(), Some(0), "{summary}");

@@ -198,7 +198,7 @@ async fn nodes_must_not_push_snapshots_and_the_operator_must_not_read_values() {
 
     let pushed = tls_client(node, &peer).apply(tls_cluster.push_request()).await.unwrap_err();
     assert_eq!(pushed.code(), Code::PermissionDenied, "{pushed}");
-    assert!(pushed.message().contains("certificate says node"), "{pushed}");
+    assert!(pushed.message().contains("callers with the role node"), "{pushed}");
     let peek = || PeekRequest { group: "users".into(), key: "k".into(), ..Default::default() };
     let peeked = tls_client(node, &tls_cluster.operator).peek(peek()).await.unwrap_err();
     assert_eq!(peeked.code(), Code::PermissionDenied, "{peeked}");

@@ -20,6 +20,7 @@ use groupcache_proto::cache::stream_response::Answer;
 use groupcache_proto::cache::{StreamRequest, StreamResponse};
 use groupcache_proto::cluster::DescribeRequest;
 use groupcache_ring::{Member, Version};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -333,13 +334,13 @@ fn the_process_drains_on_sigterm_and_exits_with_zero() {
         .unwrap();
     let log = BufReader::new(child.stderr.take().unwrap());
     let mut child = Process(child);
-    let pid = child.0.id().to_string();
+    let pid = Pid::from_child(&child.0);
     let mut messages = Vec::new();
     for line in log.lines().map(Result::unwrap) {
         let event: serde_json::Value = serde_json::from_str(&line).unwrap();
         messages.push(event["message"].as_str().unwrap().to_owned());
         if messages.last().unwrap() == "serving" {
-            assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+            kill_process(pid, Signal::TERM).unwrap();
         }
     }
     assert_eq!(messages.last().unwrap(), "stopped", "{messages:?}");

@@ -1,8 +1,6 @@
 //! Fixed memberships: nodes with different lists of members reject each other's calls and report it.
 
-use std::iter;
-use std::net::{SocketAddr, TcpListener};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use groupcache_node::node::Node;
@@ -12,18 +10,10 @@ use groupcache_ring::{Member, Snapshot, Version};
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
+use crate::fixtures::free_port;
 use crate::support::{
     Cluster, Source, changed, client, cluster_client, failed_nodes, get, remove, start, users, value,
 };
-
-/// A free port. It is below the range from which the OS chooses ports for connections and for listeners on port 0, so
-/// that none of them takes it before the node listens.
-pub(crate) fn free_port() -> SocketAddr {
-    static NEXT: AtomicU16 = AtomicU16::new(21_000);
-    let mut ports =
-        iter::repeat_with(|| SocketAddr::from(([127, 0, 0, 1], NEXT.fetch_add(1, Ordering::Relaxed))));
-    ports.find(|port| TcpListener::bind(port).is_ok()).unwrap()
-}
 
 /// The snapshot that a node makes of its list of members.
 pub(crate) fn fixed_snapshot(members: &[(&str, SocketAddr)], configuration: Configuration) -> SignedSnapshot {

@@ -11,8 +11,8 @@ use groupcache_sources::loaders::budget::MemoryBudget;
 use groupcache_sources::loaders::metrics::LoadMetrics;
 use groupcache_sources::secrets::Secrets;
 
+use crate::fixtures::{CACHE_LIMITS, key, load, settings};
 use crate::frames::{Reaction, ScriptedLoader};
-use crate::loaders::{CACHE_LIMITS, key, load, settings};
 
 const DEADLINE_EXCEEDED: i32 = 4;
 const UNAVAILABLE: i32 = 14;

@@ -16,8 +16,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tempfile::TempDir;
 
+use crate::fixtures::{CACHE_LIMITS, key, load, settings};
 use crate::loader_tls::{Authority, Call, TlsLoader};
-use crate::loaders::{CACHE_LIMITS, key, load, settings};
 
 const UNAVAILABLE: i32 = 14;
 
@@ -104,7 +104,7 @@ async fn every_load_has_the_current_headers_and_no_message_has_a_secret() {
     fixture.write("keys_api", "two\nlines");
     for loader in &loaders {
         let (code, message) = failure(loader, "ada").await;
-        let expected = "the api of the Secret keys must have only visible ASCII characters";
+        let expected = "the api of the Secret keys must be printable ASCII";
         assert!(code == UNAVAILABLE && message.contains(expected) && !message.contains("lines"), "{message}");
     }
     fs::remove_file(fixture.folder.path().join("keys_api")).unwrap();

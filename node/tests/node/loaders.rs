@@ -6,34 +6,28 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use groupcache_group::loader::{LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
-use groupcache_group::value::{Key, Outcome};
+use groupcache_group::loader::{LoadError, LoadManyRequest, Loaded, Loader};
+use groupcache_group::value::Outcome;
 use groupcache_member::configuration::UrlTemplate;
-use groupcache_member::configuration::{BreakerSettings, LoaderKind, LoaderSettings};
+use groupcache_member::configuration::{LoaderKind, LoaderSettings};
 use groupcache_proto::loader::load_response::Outcome as LoadOutcome;
 use groupcache_proto::loader::load_result::Result as KeyResult;
 use groupcache_proto::loader::loader_service_server::{LoaderService, LoaderServiceServer};
 use groupcache_proto::loader::{self, LoadManyResponse, LoadResponse, LoadResult};
-use groupcache_settings::credentials::Credentials;
+use groupcache_sources::loaders::Loaders;
 use groupcache_sources::loaders::budget::MemoryBudget;
 use groupcache_sources::loaders::metrics::LoadMetrics;
-use groupcache_sources::loaders::{CacheLimits, Loaders};
 use groupcache_sources::secrets::Secrets;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use tower::util::MapRequestLayer;
 
+use crate::fixtures::{CACHE_LIMITS, LONG, deadline, key, load, settings};
+
 const MIB: usize = 1 << 20;
-
-/// Longer than a busy host needs for all loads of a test.
-const LONG: Duration = Duration::from_secs(300);
-
-/// The limits of the groups that load.
-pub(crate) const CACHE_LIMITS: CacheLimits =
-    CacheLimits { max_value_bytes: MIB, ttl: None, negative_ttl: None };
 
 /// A loader whose behavior depends on the group: `single` has no LoadMany, and `short` returns one result too few. The
 /// value of a key that is a number has this many bytes.
@@ -114,26 +108,6 @@ impl LoaderService for Source {
     }
 }
 
-pub(crate) fn settings(kind: LoaderKind) -> LoaderSettings {
-    let breaker = BreakerSettings {
-        failure_percent: 50,
-        window: Duration::from_secs(10),
-        open: Duration::from_secs(5),
-    };
-    LoaderSettings {
-        name: "source".into(),
-        kind,
-        tls: None,
-        credentials: Credentials::default(),
-        timeout: Duration::from_secs(20),
-        max_in_flight: 64,
-        max_queued: 64,
-        queue_timeout: Duration::from_secs(20),
-        max_attempts: 1,
-        breaker,
-    }
-}
-
 /// The loader of each group. They share this memory.
 fn loaders(budget: &MemoryBudget, groups: &[(&str, &LoaderKind)]) -> Vec<Arc<dyn Loader>> {
     let configured: Vec<_> = groups
@@ -141,20 +115,6 @@ fn loaders(budget: &MemoryBudget, groups: &[(&str, &LoaderKind)]) -> Vec<Arc<dyn
         .map(|(group, kind)| (Arc::from(*group), CACHE_LIMITS, settings((*kind).clone())))
         .collect();
     Loaders::new(budget.clone(), LoadMetrics::default(), Secrets::new(PathBuf::new())).make(&configured)
-}
-
-pub(crate) fn key(key: &impl ToString) -> Key {
-    Key::new(key.to_string(), 100).unwrap()
-}
-
-fn deadline() -> Instant {
-    Instant::now() + LONG
-}
-
-pub(crate) async fn load(loader: &Arc<dyn Loader>, group: &str, key: Key) -> Result<Loaded, LoadError> {
-    let request = LoadRequest { group: group.into(), key, deadline: deadline() };
-    let _admission = loader.admit(&request).await?;
-    loader.load(request).await
 }
 
 async fn load_many<K: ToString>(

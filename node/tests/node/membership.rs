@@ -33,7 +33,7 @@ async fn a_snapshot_with_many_errors_gets_a_short_response() {
     wrong.members[0].name = "x".repeat(1 << 20);
     let refused = apply(&node, wrong).await;
     assert_eq!(refused.outcome(), ApplyOutcome::Refused);
-    assert!(refused.faults.last().unwrap().ends_with("more faults"), "{:?}", refused.faults.last());
+    assert!(refused.faults.last().unwrap().ends_with("more errors"), "{:?}", refused.faults.last());
     assert!(refused.encoded_len() < 64 << 10, "{} bytes", refused.encoded_len());
     assert!(node.membership().in_force().is_none());
 }

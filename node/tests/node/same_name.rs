@@ -8,7 +8,8 @@ use groupcache_ring::{Member, Version};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::fixed::{fixed_snapshot, free_port, start_fixed};
+use crate::fixed::{fixed_snapshot, start_fixed};
+use crate::fixtures::free_port;
 use crate::support::{
     Cluster, Source, apply, client, cluster_client, config, metric, remove, snapshot, start, users, value,
     wait_until_serving,

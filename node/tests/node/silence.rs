@@ -31,7 +31,7 @@ async fn an_unresponsive_node_delays_only_the_first_fetches() {
     for round in 0..3 {
         for answer in join_all((0..64).map(|_| peers.ask(&a, fetch_request("k")))).await {
             // On a busy host the calls of one round fail at different times, so that the breaker opens sooner.
-            let is_silence = |why: &str| why.contains("no sign of life") || round > 0;
+            let is_silence = |why: &str| why.contains("peer timed out") || round > 0;
             assert!(matches!(&answer, Err(PeerError::Unreachable(why)) if is_silence(why)), "{answer:?}");
         }
     }

@@ -9,7 +9,7 @@ use groupcache_member::configuration::LoaderKind;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::loaders::settings;
+use crate::fixtures::settings;
 use crate::postgres_server::{LoadResult, NAME, PASSWORD, Postgres, SqlLoader, value};
 
 const INVALID_ARGUMENT: i32 = 3;

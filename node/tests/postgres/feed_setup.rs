@@ -56,7 +56,7 @@ async fn findings(server: &Postgres, tables: &Value) -> Findings {
 
 /// Runs the statements at the end of the advice.
 fn follow(server: &Postgres, advice: &str) {
-    let statements = advice.rsplit_once("type: ").unwrap_or_else(|| panic!("nothing to type in {advice}")).1;
+    let statements = advice.rsplit_once("run: ").unwrap_or_else(|| panic!("nothing to type in {advice}")).1;
     for statement in statements.split("; ") {
         server.run(statement.trim_end_matches(", and restart the server"));
     }
@@ -85,7 +85,7 @@ async fn the_advice_leads_from_a_new_server_to_a_feed() {
     found.faults.iter().for_each(|fault| follow(&server, fault));
     server.process.restart().unwrap();
     let found = findings(&server, &tables("{id}")).await;
-    assert!(found.faults.is_empty() && found.advice[0].starts_with("the log of changes"), "{found:?}");
+    assert!(found.faults.is_empty() && found.advice[0].starts_with("WAL that no node reads"), "{found:?}");
     follow(&server, &found.advice[0]);
     while findings(&server, &tables("{id}")).await != Findings::default() {}
     // Without its first part, the advice about publishing would have stopped the application.
@@ -119,7 +119,7 @@ async fn the_advice_repairs_a_publication() {
         (
             "alter table events replica identity nothing",
             "{id}",
-            "the database refuses updates and deletes of events",
+            "the database rejects updates and deletes of events",
         ),
         ("select 1", "{name}", "each update and delete of users empties its groups"),
     ] {
@@ -225,7 +225,7 @@ async fn standbys_forgotten_slots_and_missing_privileges_are_named() {
     let login = Local::new(&server, "cache");
     let refused = NewSlot::create(&login, "groupcache_own_2").await.err().unwrap().to_string();
     let statement = "alter role \"cache\" replication";
-    assert!(refused.contains(&format!("type: {statement}")), "{refused}");
+    assert!(refused.contains(&format!("run: {statement}")), "{refused}");
     server.run(statement);
     assert!(NewSlot::create(&login, "groupcache_own_2").await.is_ok());
 }

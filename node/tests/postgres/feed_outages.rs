@@ -112,7 +112,7 @@ async fn without_a_publication_values_are_kept_for_seconds_and_the_node_says_wha
             sleep(Duration::from_millis(50)).await;
         }
     };
-    wait_for_advice("changes of users are not published: type: create publication cache for table users")
+    wait_for_advice("changes of users are not published: run: create publication cache for table users")
         .await;
     server.run("create publication cache for table users");
     fed.wait_for_metric(0, "groupcache_feed_whole", 1).await;
@@ -122,8 +122,7 @@ async fn without_a_publication_values_are_kept_for_seconds_and_the_node_says_wha
     server.run("alter publication cache drop table users");
     server.run("update users set name = 'new' where id = 2");
     fed.wait_for("2", "new").await;
-    wait_for_advice("changes of users are not published: type: alter publication cache add table users")
-        .await;
+    wait_for_advice("changes of users are not published: run: alter publication cache add table users").await;
 }
 
 /// Catches: slots that nothing reads any more, and that fill the disk of the database.

@@ -18,8 +18,7 @@ use groupcache_tls::expected::ServerRequirements;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::fixed::free_port;
-use crate::loaders::{CACHE_LIMITS, settings};
+use crate::fixtures::{CACHE_LIMITS, free_port, settings};
 
 /// The password of the first login.
 pub(crate) const PASSWORD: &str = "the first password";
@@ -117,7 +116,7 @@ impl SqlLoader {
     /// Loads one key.
     pub(crate) async fn get(&self, key: impl AsRef<[u8]>) -> LoadResult {
         let key = Key::new(Bytes::copy_from_slice(key.as_ref()), 100).unwrap();
-        answer(crate::loaders::load(&self.loader, "users", key).await)
+        answer(crate::fixtures::load(&self.loader, "users", key).await)
     }
 
     /// Loads several keys in one call.

@@ -226,7 +226,7 @@ async fn keys_that_differ_between_query_and_feed_are_named() {
         feed.findings.into_iter().find(|finding| finding.contains("stay in the group"))
     };
     let fed = FedCluster::start(1, &settings(&server, &by_name, &by_id())).await;
-    let expected = r#"changed rows of users stay in the group users, because its query has the column name as key, and the feed removes {id}: in changeFeeds, type: key: "{name}""#;
+    let expected = r#"changed rows of users stay in the group users, because its query has the column name as key, and the feed removes {id}: in changeFeeds, set key: "{name}""#;
     assert_eq!(advice(&fed).await.as_deref(), Some(expected));
 
     let both = json!([by_id()[0], {"name": "users", "groups": ["users"], "key": "{name}"}]);

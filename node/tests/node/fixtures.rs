@@ -1,0 +1,64 @@
+//! Ports and loader settings for tests, and direct calls of a loader.
+
+use std::iter;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
+
+use groupcache_group::loader::{LoadError, LoadRequest, Loaded, Loader};
+use groupcache_group::value::Key;
+use groupcache_member::configuration::{BreakerSettings, LoaderKind, LoaderSettings};
+use groupcache_settings::credentials::Credentials;
+use groupcache_sources::loaders::CacheLimits;
+use tokio::time::Instant;
+
+/// Longer than a busy host needs for all loads of a test.
+pub(crate) const LONG: Duration = Duration::from_secs(300);
+
+/// The limits of the groups that load.
+pub(crate) const CACHE_LIMITS: CacheLimits =
+    CacheLimits { max_value_bytes: 1 << 20, ttl: None, negative_ttl: None };
+
+/// A free port. It is below the range from which the OS chooses ports for connections and for listeners on port 0, so
+/// that none of them takes it before the node listens.
+pub(crate) fn free_port() -> SocketAddr {
+    static NEXT: AtomicU16 = AtomicU16::new(21_000);
+    let mut ports =
+        iter::repeat_with(|| SocketAddr::from(([127, 0, 0, 1], NEXT.fetch_add(1, Ordering::Relaxed))));
+    ports.find(|port| TcpListener::bind(port).is_ok()).unwrap()
+}
+
+pub(crate) fn settings(kind: LoaderKind) -> LoaderSettings {
+    let breaker = BreakerSettings {
+        failure_percent: 50,
+        window: Duration::from_secs(10),
+        open: Duration::from_secs(5),
+    };
+    LoaderSettings {
+        name: "source".into(),
+        kind,
+        tls: None,
+        credentials: Credentials::default(),
+        timeout: Duration::from_secs(20),
+        max_in_flight: 64,
+        max_queued: 64,
+        queue_timeout: Duration::from_secs(20),
+        max_attempts: 1,
+        breaker,
+    }
+}
+
+pub(crate) fn key(key: &impl ToString) -> Key {
+    Key::new(key.to_string(), 100).unwrap()
+}
+
+pub(crate) fn deadline() -> Instant {
+    Instant::now() + LONG
+}
+
+pub(crate) async fn load(loader: &Arc<dyn Loader>, group: &str, key: Key) -> Result<Loaded, LoadError> {
+    let request = LoadRequest { group: group.into(), key, deadline: deadline() };
+    let _admission = loader.admit(&request).await?;
+    loader.load(request).await
+}

@@ -1,0 +1,16 @@
+//! SQL loaders and change feeds, with a real PostgreSQL. It must be installed, so plain `cargo test` leaves these out:
+//! run `cargo xtask test services`, which installs it.
+
+#![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
+
+mod fed_cluster;
+mod feed_outages;
+mod feed_setup;
+mod feeds;
+#[path = "../node/fixtures.rs"]
+mod fixtures;
+mod postgres_server;
+mod queries;
+#[expect(dead_code, reason = "the node's other tests use the rest")]
+#[path = "../node/support.rs"]
+mod support;
