@@ -2,13 +2,13 @@
 //!
 //! The seed determines everything: the number of nodes, the fate of every message, every fault and every call. The same
 //! seed reproduces a run event for event. There are two networks: [`messages`] is fast and can inspect the nodes, while
-//! [`wire`] runs their real transport.
+//! `wire` (behind the feature of that name) runs their real transport.
 //!
 //! Start reading at [`world::run`]. [`network`] is the interface to both networks, [`operator`] publishes memberships,
 //! [`faults`] and [`workload`] generate the faults and the calls, [`calls`] runs a call and checks its result, and
 //! [`checker`] tracks the guarantees.
 //!
-//! P1 to P8 are the guarantees in `docs/reliability.md`. K4, G5 and the like are rules in `crates/group/src/rules.rs`.
+//! P1 to P8 are the guarantees in `docs/reliability.md`. K4, G5 and the like are rules in `docs/design/invalidation.md`.
 
 pub mod calls;
 pub mod cancellation;
@@ -26,7 +26,9 @@ pub mod reasons;
 pub mod registers;
 pub mod rng;
 pub mod shared;
+pub mod snapshot;
 pub mod stats;
+#[cfg(feature = "wire")]
 pub mod wire;
 pub mod workload;
 pub mod world;

@@ -7,10 +7,10 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use groupcache_sim::messages;
 use groupcache_sim::mutations::{self, MutationResult, OWNED_RULES, REPLICATED_RULES, RULES};
 use groupcache_sim::stats::RunStats;
 use groupcache_sim::world::{Options, Outcome, RunSeed};
-use groupcache_sim::{messages, wire};
 
 /// Simulates clusters of real nodes in virtual time, injects faults, and checks the guarantees
 #[derive(Parser)]
@@ -62,7 +62,13 @@ fn main() -> ExitCode {
     let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let jobs = arguments.jobs.unwrap_or_else(cores).max(1);
     let run: RunSeed = match (arguments.wire, arguments.replicated) {
-        (true, _) => wire::run,
+        #[cfg(feature = "wire")]
+        (true, _) => groupcache_sim::wire::run,
+        #[cfg(not(feature = "wire"))]
+        (true, _) => {
+            eprintln!("--wire needs a build with the feature `wire`, as by `cargo xtask sim --wire`");
+            return ExitCode::FAILURE;
+        }
         (false, true) => messages::run_replicated,
         (false, false) if arguments.owned => messages::run_owned,
         (false, false) => messages::run,

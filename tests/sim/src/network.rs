@@ -12,6 +12,9 @@ use crate::faults::Faults;
 use crate::plan::{GROUP, Plan};
 use crate::shared::Shared;
 
+/// The cluster port of every node, also in the operator's memberships.
+pub const CLUSTER_PORT: u16 = 1;
+
 /// Nodes and the network between them. `MessageNetwork` is the fast one; `WireNetwork` uses the real transport.
 pub trait Network {
     /// The plan of a seed, no larger than this network can run within seconds.

@@ -15,12 +15,12 @@ use groupcache_proto::cluster::Configuration;
 use groupcache_ring::{Member, Snapshot, Version};
 use tokio::time::Instant;
 
+use crate::network::CLUSTER_PORT;
 use crate::network::{Pod, Push, PushAck};
 use crate::plan::{OPERATOR, Plan};
 use crate::rng::SeededRng;
 use crate::shared::{Shared, name};
-use crate::wire::ports::CLUSTER_PORT;
-use crate::wire::snapshot::{configuration, to_wire};
+use crate::snapshot::{configuration, to_wire};
 
 /// The uid of the cluster.
 const CLUSTER: &str = "uid";

@@ -16,9 +16,9 @@ use crate::faults::Faults;
 use crate::network::{Network, Pod, ProcessState, Push, PushAck};
 use crate::plan::Plan;
 use crate::shared::{Shared, name};
+use crate::snapshot::TRAVEL_TIME;
 use crate::wire::links::{Links, NORMAL_LATENCY, OPERATOR_HOST};
 use crate::wire::process::WireHost;
-use crate::wire::snapshot::TRAVEL_TIME;
 use crate::world::{self, Options, Outcome};
 
 pub mod apply;
@@ -27,7 +27,6 @@ pub mod connection;
 pub mod links;
 pub mod ports;
 pub mod process;
-pub mod snapshot;
 
 /// Slots for nodes that join later.
 const SPARE_SLOTS: usize = 1;

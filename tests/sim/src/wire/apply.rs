@@ -10,11 +10,11 @@ use http::Uri;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::network::CLUSTER_PORT;
 use crate::network::{Push, PushAck};
 use crate::shared::{Shared, name};
+use crate::snapshot::to_wire;
 use crate::wire::connection;
-use crate::wire::ports::CLUSTER_PORT;
-use crate::wire::snapshot::to_wire;
 
 /// The timeout of a push.
 const PUSH: Duration = Duration::from_millis(800);

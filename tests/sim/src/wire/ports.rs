@@ -8,9 +8,6 @@ use groupcache_member::ports::dialing::Dialer;
 use groupcache_member::ports::io::BoxedIo;
 use turmoil::net::{TcpListener, TcpStream};
 
-/// The cluster port of every node, also in the operator's memberships.
-pub const CLUSTER_PORT: u16 = 1;
-
 /// The data port of every node.
 pub const DATA_PORT: u16 = 2;
 

@@ -28,10 +28,11 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use crate::loader::SourceLoader;
+use crate::network::CLUSTER_PORT;
 use crate::network::{Pod, ProcessState};
 use crate::shared::{Shared, name};
-use crate::wire::ports::{CLUSTER_PORT, DATA_PORT, Port, dialer};
-use crate::wire::snapshot::to_wire;
+use crate::snapshot::to_wire;
+use crate::wire::ports::{DATA_PORT, Port, dialer};
 
 /// The number of announced versions that may wait to be fetched, as in the real node.
 const ANNOUNCEMENTS: usize = 16;
