@@ -16,7 +16,6 @@
 //! * `inspect`: node status and key introspection.
 //! * [`traces`]: spans for application calls, and their export to a collector.
 //! * [`heap`]: makes the allocator return large freed blocks to the operating system.
-//! * [`runtime`]: the async runtime.
 //!
 //! The node has no dependency on Kubernetes: the operator pushes the ring's membership to it.
 
@@ -36,6 +35,5 @@ pub mod node;
 mod owner_headers;
 mod program;
 pub mod redis;
-pub mod runtime;
 pub mod start;
 pub mod traces;

@@ -8,7 +8,6 @@ use groupcache_node::dev;
 use groupcache_node::exporter;
 use groupcache_node::heap;
 use groupcache_node::node::Node;
-use groupcache_node::runtime;
 use groupcache_node::start::flags::{Args, Command};
 use groupcache_node::traces::export::Export;
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};
@@ -16,9 +15,10 @@ use groupcache_process::telemetry;
 
 fn main() -> anyhow::Result<ExitCode> {
     heap::set_up();
-    runtime::build()?.block_on(run())
+    run()
 }
 
+#[tokio::main]
 async fn run() -> anyhow::Result<ExitCode> {
     let mut args = Args::parse();
     if let Some(Command::Dev(dev)) = args.command.take() {

@@ -18,7 +18,6 @@ use groupcache_member::config as member;
 use groupcache_member::peers::IdleTimeout;
 use groupcache_member::program::OwnGroups;
 use groupcache_node::node::Node;
-use groupcache_node::runtime;
 use groupcache_node::start::config::Config;
 use groupcache_node::start::members::snapshot;
 use groupcache_node::traces::export::Export;
@@ -68,7 +67,7 @@ pub(super) fn run(
     members: &[SocketAddr],
     traces: &TraceArgs,
 ) -> anyhow::Result<()> {
-    let runtime = runtime::build()?;
+    let runtime = tokio::runtime::Runtime::new()?;
     let _traces = runtime.block_on(async { Export::start(traces, "bench") });
     let (loader, ring) = (BenchLoader::default(), ring(members));
     let nodes: Vec<Node> =
@@ -99,7 +98,7 @@ pub(super) fn run(
 
 /// Runs all members with a key-value group: Owned if `copies` is set, else Replicated. Other processes make the calls.
 pub(super) fn run_key_value(copies: Option<usize>, members: &[SocketAddr]) -> anyhow::Result<()> {
-    let runtime = runtime::build()?;
+    let runtime = tokio::runtime::Runtime::new()?;
     let group = match copies {
         Some(copies) => json!({"name": keys::GROUP, "loader": "None", "copies": copies, "maxBytes": "64Mi"}),
         None => json!({"name": keys::GROUP, "mode": "Replicated", "maxBytes": "64Mi"}),
