@@ -1,5 +1,6 @@
 //! `cargo xtask sim`: builds the simulation with optimisations and runs it.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
@@ -10,7 +11,7 @@ use groupcache_local_kubernetes::tools::{cargo, run};
 /// The simulation's flag to run over the node's real transport.
 pub(crate) const WIRE: &str = "--wire";
 
-/// The simulation's flag to run with a group that has no loader.
+/// The simulation's flag to run with a Replicated key-value group.
 pub(crate) const REPLICATED: &str = "--replicated";
 
 /// The same for an Owned group.
@@ -27,47 +28,31 @@ pub(crate) struct SimCommand {
 /// Runs the simulation.
 ///
 /// # Errors
-/// When the simulation does not build, a promise was broken, or a rule was switched off and nothing was noticed.
+/// When the simulation does not build, a guarantee was violated, or a disabled rule went unnoticed.
 pub(crate) fn run(command: &SimCommand) -> Result<()> {
     run::inherit_output(&mut build()?)?;
-    run::inherit_terminal(simulation()?.args(&command.options))
+    run::inherit_terminal(Command::new(program()?).args(&command.options))
 }
 
-/// The cargo command that builds the simulation.
+/// The cargo command that builds the simulation, with the real transport.
 ///
 /// # Errors
 /// When cargo does not report the target of this machine.
 pub(crate) fn build() -> Result<Command> {
-    let mut command = packages("build")?;
-    command.args(["--bin", "sim"]);
-    Ok(command)
-}
-
-/// The cargo command that runs the tests of the simulation.
-///
-/// # Errors
-/// As [`build`].
-pub(crate) fn tests() -> Result<Command> {
-    let mut command = packages("test")?;
-    command.args(["--test", "runs"]);
-    Ok(command)
-}
-
-/// Cargo selects the features of shared crates by the packages on the command line. Naming the packages of the images,
-/// too, although none of their programs is built here, lets cargo reuse what it has compiled for them.
-fn packages(subcommand: &str) -> Result<Command> {
-    let mut command = cargo::optimised(subcommand)?;
-    let images = IMAGES.iter().map(|definition| definition.package);
-    for package in ["groupcache-sim"].into_iter().chain(images) {
-        command.args(["--package", package]);
+    let mut command = cargo::optimised("build")?;
+    command.args(["--bin", "sim", "--features", "groupcache-sim/wire", "--package", "groupcache-sim"]);
+    // Cargo selects the features of shared crates by the packages on the command line. Naming those of the images
+    // lets it reuse what it has compiled for them.
+    for definition in IMAGES {
+        command.args(["--package", definition.package]);
     }
     Ok(command)
 }
 
-/// The command that runs the simulation, after [`build`].
+/// The path of the binary, after [`build`].
 ///
 /// # Errors
 /// When cargo does not report its target folder.
-pub(crate) fn simulation() -> Result<Command> {
-    Ok(Command::new(cargo::programs_folder()?.join("sim")))
+pub(crate) fn program() -> Result<PathBuf> {
+    Ok(cargo::programs_folder()?.join("sim"))
 }

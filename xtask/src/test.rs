@@ -1,8 +1,9 @@
-//! `cargo xtask test`: runs the tests in tiers, the quickest first. `--all` adds the long tests.
+//! `cargo xtask test`: runs the tests in tiers. `--system` runs the rest of CI, and `--all` adds the long tests.
 
 mod batch;
 mod chart;
 mod checks;
+mod compatibility;
 pub(crate) mod compiled;
 mod examples;
 mod instructions;
@@ -20,26 +21,31 @@ mod rust;
 mod scenario_list;
 mod scenarios;
 mod simulation;
+mod tier;
 mod world;
 
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
-use clap::{Args, ValueEnum};
+use clap::Args;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 
 use crate::test::repeat::Repeat;
 use crate::test::report::{Outcome, Row};
+use crate::test::tier::{Level, Tier};
 use crate::test::world::World;
 
 /// The options of `cargo xtask test`.
 #[derive(Args)]
 pub(crate) struct TestCommand {
-    /// The tiers to run [default: all]
+    /// The tiers to run [default: unit, docs and simulation, which need only Rust and a C compiler]
     #[arg(value_enum)]
     tiers: Vec<Tier>,
-    /// Also run the long tests: more seeds, every scenario, and the optimised programs of a release
+    /// Run the rest of CI instead. Needs Debian, root and Go, and installs the other tools
+    #[arg(long, conflicts_with_all = ["tiers", "all"])]
+    system: bool,
+    /// Run every tier, and the long tests: more seeds and every scenario, with release binaries
     #[arg(long)]
     all: bool,
     /// Continue with the next tier after a failure
@@ -48,79 +54,28 @@ pub(crate) struct TestCommand {
     /// Keep the Kubernetes of the tests running; `cargo xtask cluster down --name groupcache-test` removes it
     #[arg(long)]
     keep: bool,
-    /// In the tiers unit, process and kubernetes, run only tests whose name contains this word, also those of --all
+    /// Run only the tests whose name contains this word, including those of --all
     #[arg(long, value_name = "WORD")]
     only: Option<String>,
     #[command(flatten)]
     repeat: Repeat,
 }
 
-/// Tests that need the same environment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub(crate) enum Tier {
-    /// Format, lints, house rules, dependencies, stale generated files; also compiles the other tiers' tests
-    Checks,
-    /// Tests beside the code, and whole groups in one process
-    Unit,
-    /// Whole clusters in virtual time, with faults
-    Simulation,
-    /// The examples in the documentation
-    Docs,
-    /// Scenarios with real processes on loopback
-    Process,
-    /// The Helm chart and the examples, checked by a real API server
-    Chart,
-    /// Scenarios on a real Kubernetes
-    Kubernetes,
-}
-
-impl Tier {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Checks => "checks",
-            Self::Unit => "unit",
-            Self::Simulation => "simulation",
-            Self::Docs => "docs",
-            Self::Process => "process",
-            Self::Chart => "chart",
-            Self::Kubernetes => "kubernetes",
-        }
-    }
-
-    /// Describes what `--all` adds to this tier; empty if it adds nothing.
-    fn added_by_all(self) -> String {
-        match self {
-            Self::Checks | Self::Chart => String::new(),
-            Self::Unit => "the search of `tests/model/` through all states of the protocol".to_owned(),
-            Self::Simulation => {
-                "200 seeds, 10 over the real transport, every rule switched off in turn".to_owned()
-            }
-            Self::Docs => "a build of the crates' documentation".to_owned(),
-            Self::Process => scenario_list::added_by_all("process"),
-            Self::Kubernetes => {
-                format!(
-                    "the package of a release, upgrades of the operator, a registry, unused rights, {}",
-                    scenario_list::added_by_all("kubernetes")
-                )
-            }
-        }
-    }
-
-    /// Whether the tier consists of tests with names, which can be selected and repeated.
-    fn has_single_tests(self) -> bool {
-        matches!(self, Self::Unit | Self::Process | Self::Kubernetes)
-    }
-
-    fn run(self, world: &mut World<'_>) -> Result<()> {
-        match self {
-            Self::Checks => checks::run(world),
-            Self::Unit => rust::unit(world),
-            Self::Simulation => simulation::run(world),
-            Self::Docs => rust::docs(world),
-            Self::Process => process::run(world),
-            Self::Chart => chart::run(world),
-            Self::Kubernetes => kubernetes::run(world),
-        }
+fn run_tier(tier: Tier, world: &mut World<'_>) -> Result<()> {
+    match tier {
+        Tier::Unit => rust::unit(world),
+        Tier::Docs => rust::docs(world),
+        Tier::Simulation => simulation::run(world),
+        Tier::Checks => checks::run(world),
+        Tier::Services => rust::services(world),
+        Tier::Schedules => rust::schedules(world),
+        Tier::Transport => simulation::transport(world),
+        Tier::Instructions => instructions::run(world),
+        Tier::Process => process::run(world),
+        Tier::Chart => chart::run(world),
+        Tier::Kubernetes => kubernetes::run(world),
+        Tier::Model => rust::model(world),
+        Tier::Compatibility => compatibility::run(world),
     }
 }
 
@@ -129,16 +84,22 @@ impl Tier {
 /// # Errors
 /// When a tier failed or did not run.
 pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
-    let tiers = selected(&command.tiers);
+    let level = match command {
+        TestCommand { all: true, .. } => Level::All,
+        TestCommand { system: true, .. } => Level::System,
+        _ => Level::Quick,
+    };
+    let tiers = Tier::selected(&command.tiers, level);
     ensure!(
-        !command.repeat.is_wanted() || tiers.iter().all(|tier| tier.has_single_tests()),
-        "only the tiers unit, process and kubernetes can be repeated: name one of them"
+        !command.repeat.is_wanted() || tiers.iter().all(|tier| tier.has_named_tests()),
+        "only the tiers unit, services, schedules, model, process and kubernetes can be repeated: name one of them"
     );
     let interrupt = Interrupt::listen()?;
-    let mut world = World::new(progress, interrupt.clone(), command)?;
+    let lints = tiers.iter().any(|tier| tier.level() != Level::Quick);
+    let mut world = World::new(progress, interrupt.clone(), command, lints)?;
     let rows = run_tiers(&tiers, command.keep_going, |tier| {
         interrupt.check()?;
-        progress.step(&format!("tier {}", tier.name()), || tier.run(&mut world))
+        progress.step(&format!("tier {}", tier.name()), || run_tier(tier, &mut world))
     });
     // Runs also after a failure or an interrupt, so that no cluster of the tests is left behind.
     let cleaned = if command.keep { Ok(()) } else { world.clean_up() };
@@ -147,20 +108,15 @@ pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
         let added = rows.iter().map(|row| (row.tier.name(), row.tier.added_by_all()));
         print!("{}", report::added_by_all(added));
     }
+    if level == Level::Quick && command.tiers.is_empty() {
+        println!("\nCI also runs `cargo xtask test --system`, which needs root and installs more tools.");
+    }
     print!("{}", report::unsteady(&world.unsteady));
     cleaned?;
     match report::failures(&rows) {
         None => Ok(()),
         Some(text) => bail!("{text}"),
     }
-}
-
-/// The named tiers, or all if none is named, each once and in the order of [`Tier`].
-fn selected(named: &[Tier]) -> Vec<Tier> {
-    let mut tiers = if named.is_empty() { Tier::value_variants().to_vec() } else { named.to_vec() };
-    tiers.sort();
-    tiers.dedup();
-    tiers
 }
 
 fn run_tiers(tiers: &[Tier], keep_going: bool, mut run: impl FnMut(Tier) -> Result<()>) -> Vec<Row> {
@@ -197,11 +153,5 @@ mod tests {
     fn after_a_failure_the_next_tiers_run_only_with_keep_going() {
         assert_eq!(outcomes(false), ["passed", "FAILED", "did not run"]);
         assert_eq!(outcomes(true), ["passed", "FAILED", "passed"]);
-    }
-
-    #[test]
-    fn tiers_run_once_in_their_order_and_all_run_if_none_is_named() {
-        assert_eq!(selected(&[]).len(), Tier::value_variants().len());
-        assert_eq!(selected(&[Tier::Unit, Tier::Checks, Tier::Unit]), [Tier::Checks, Tier::Unit]);
     }
 }

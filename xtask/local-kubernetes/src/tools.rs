@@ -78,10 +78,10 @@ const LANGUAGE_PACKAGES: &[Package] = &[
 ];
 
 /// The additional packages of Redis clients.
-const REDIS_PACKAGES: &[Package] = &[
-    Package { name: "redis-tools", probe: "redis-cli", why: "has redis-cli, a client of Redis" },
-    Package { name: "npm", probe: "npm", why: "installs Node.js and its client of Redis" },
-];
+const REDIS_PACKAGES: &[Package] =
+    &[Package { name: "redis-tools", probe: "redis-cli", why: "has redis-cli, a client of Redis" }, NPM];
+
+const NPM: Package = Package { name: "npm", probe: "npm", why: "installs Node.js packages" };
 
 /// Rails' and Laravel's cache. Their libraries have no program, so the probes are files that every release has.
 const RAILS_AND_LARAVEL_PACKAGES: &[Package] = &[
@@ -150,6 +150,14 @@ pub fn ensure_test_tools(progress: &Progress) -> Result<()> {
 pub fn ensure_postgres(progress: &Progress) -> Result<()> {
     // Only Debian keeps this program outside of PATH.
     if host::find_program("initdb").is_some() { Ok(()) } else { apt::ensure(&[POSTGRES], progress) }
+}
+
+/// Installs npm, unless it is installed.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn ensure_npm(progress: &Progress) -> Result<()> {
+    apt::ensure(&[NPM], progress)
 }
 
 /// Installs valgrind, which counts instructions, unless it is installed.

@@ -1,25 +1,21 @@
-//! The tier `checks`: format, lints, house rules, dependencies, stale generated files.
+//! The tier `checks`: format, lints, tidy, dependencies and generated files.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
-use groupcache_local_kubernetes::tools::cargo;
-use groupcache_local_kubernetes::tools::host;
+use anyhow::{Context, Result, bail, ensure};
+use groupcache_local_kubernetes::tools::{cargo, host, run};
 
-use crate::test::compiled::{Build, Compiled};
+use crate::test::compiled::{Build, MAIN_PACKAGES};
 use crate::test::world::World;
 use crate::{deny, tidy};
 
-/// Runs every check, also after a failure, so that a developer sees all faults of a change at once.
+/// Runs every check, also after a failure, so that a developer sees all problems of a change in one run.
 ///
 /// # Errors
 /// When a check failed; the message names all that did.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
-    let (progress, is_pinned_compiler) = (world.progress, world.is_pinned_compiler);
-    let refuse_warnings = |compiled: &Compiled| match compiled.warnings {
-        warnings if warnings > 0 && is_pinned_compiler => bail!("{warnings} warnings"),
-        _ => Ok(()),
-    };
+    let progress = world.progress;
     let mut failed = Vec::new();
     let mut check = |name: &'static str, result: Result<()>| {
         if let Err(error) = result {
@@ -28,17 +24,14 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         }
     };
     check("format", world.run(cargo::command().args(["fmt", "--all", "--check"])));
-    check("house rules", progress.step("house rules", || tidy::run(host::workspace())));
+    check("tidy", progress.step("tidy", || tidy::run(host::workspace())));
     check("dependencies", deny::run(progress));
-    let main_build = world.compiled(Build::Main);
-    if let Ok(compiled) = &main_build {
-        for (name, generator) in [("generated protocol", "protogen"), ("generated CRD", "crdgen")] {
-            check(name, progress.step(name, || check_generated(world, compiled, generator)));
-        }
+    check("features", check_features());
+    for build in Build::ALL {
+        check(build.name(), check_lints(world, build));
     }
-    check("lints", main_build.and_then(|compiled| refuse_warnings(&compiled)));
-    for build in [Build::Simulations, Build::Schedules] {
-        check(build.name(), world.compiled(build).and_then(|compiled| refuse_warnings(&compiled)));
+    for (name, generator) in [("generated protocol", "protogen"), ("generated CRD", "crdgen")] {
+        check(name, progress.step(name, || check_generated(world, generator)));
     }
     world.interrupt.check()?;
     match failed.as_slice() {
@@ -47,8 +40,34 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
 }
 
+fn check_lints(world: &mut World<'_>, build: Build) -> Result<()> {
+    let warnings = world.compiled(build)?.warnings;
+    ensure!(warnings == 0 || !world.is_pinned_compiler, "{warnings} warnings");
+    Ok(())
+}
+
 /// Runs a generator, which compares the committed files with what it would write.
-fn check_generated(world: &World<'_>, compiled: &Compiled, generator: &str) -> Result<()> {
-    let mut command = Command::new(compiled.program(generator)?);
+fn check_generated(world: &mut World<'_>, generator: &str) -> Result<()> {
+    let mut command = Command::new(world.compiled(Build::Main)?.program(generator)?);
     world.run(command.current_dir(host::workspace()).arg("--check")).context("the committed files are stale")
+}
+
+/// Checks that the other crates enable no further feature in the dependencies of the default members. If they did, CI
+/// would compile most of the workspace twice.
+fn check_features() -> Result<()> {
+    let (default, main) = (dependencies("")?, dependencies(MAIN_PACKAGES)?);
+    let differing: Vec<&str> = default.difference(&main).map(String::as_str).collect();
+    ensure!(
+        differing.is_empty(),
+        "these have more features in the whole workspace; enable them in the dev-dependencies of xtask:\n{}",
+        differing.join("\n")
+    );
+    Ok(())
+}
+
+/// The dependencies of the selected packages, each with its features.
+fn dependencies(packages: &str) -> Result<BTreeSet<String>> {
+    let mut tree = cargo::command();
+    tree.args(["tree", "--locked", "--prefix=none", "--format={p} {f}"]).args(packages.split_whitespace());
+    Ok(run::output(&mut tree)?.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
 }

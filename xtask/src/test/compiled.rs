@@ -1,4 +1,4 @@
-//! Compiles and lints the tests and programs, once for all tiers.
+//! Compiles the tests and binaries, with or without lints, once for all tiers.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,59 +13,72 @@ use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{cargo, run};
 
 /// Compiles the workspace's own crates with clippy-driver, which is rustc with lints. `cargo clippy` would compile
-/// every dependency a second time. The programs of a release are compiled without it, because it leaves out some of
-/// rustc's optimisations.
+/// every dependency a second time. Release binaries are compiled without it, because it skips some optimisations.
 const LINTER: (&str, &str) = ("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
 
-/// One call of cargo. Crates that need different features are built in different calls, because cargo gives a crate the
-/// same features everywhere in one call.
+/// One call of cargo. Crates that need different features are built in different calls, because cargo unifies features
+/// within a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Build {
-    /// Tests and programs of all crates except the simulation.
+    /// The tests of the default members: what `cargo test` builds.
+    Unit,
+    /// The simulation, which needs the cache with test hooks that no other binary may have.
+    Simulation,
+    /// The tests and binaries of all crates except the simulation. It reuses the output of [`Build::Unit`].
     Main,
-    /// The simulation, which needs the cache with features that no other program may have.
-    Simulations,
-    /// The tests named `schedules`. Their locks and tasks are those of a checker, and do not work in other tests.
+    /// The node's tests with PostgreSQL, which cargo builds only by name.
+    Postgres,
+    /// The simulation with the node's real transport, and its tests.
+    Transport,
+    /// The tests named `schedules`. They use the locks and tasks of a model checker, which work in no other test.
     Schedules,
 }
 
-/// The features of the scenarios and of the examples in the documentation. The crates' other features are for
-/// simulations and schedules.
-const FEATURES: [&str; 2] = ["--features", "groupcache-e2e/process,groupcache-e2e/kubernetes"];
+/// Selects all crates except the simulation, and the scenarios.
+pub(crate) const MAIN_PACKAGES: &str =
+    "--workspace --exclude groupcache-sim --features groupcache-e2e/process,groupcache-e2e/kubernetes";
+
+/// Targets that other builds have already compiled. Naming them makes cargo configure third-party crates as it did
+/// there, instead of compiling them again.
+const COMMON_TARGETS: &str =
+    "--example protogen --bin groupcache-xtask --bin groupcache-operator --bin crdgen";
 
 impl Build {
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Unit, Self::Simulation, Self::Main, Self::Postgres, Self::Transport, Self::Schedules];
+
     pub(crate) fn name(self) -> &'static str {
         match self {
+            Self::Unit => "the unit and integration tests",
+            Self::Simulation => "the simulation",
             Self::Main => "all crates",
-            Self::Simulations => "the simulation",
+            Self::Postgres => "the tests with PostgreSQL",
+            Self::Transport => "the simulation with the real transport",
             Self::Schedules => "the schedules",
         }
     }
 
     /// The arguments of cargo.
-    fn arguments(self) -> Vec<&'static str> {
+    fn arguments(self) -> String {
         match self {
-            Self::Main => [["build", "--keep-going"].as_slice(), &["--all-targets"], &FEATURES].concat(),
-            Self::Simulations => {
-                let mut arguments = vec!["build", "--workspace", "--test", "runs", "--example", "protogen"];
-                // Only `sim` is needed, and the others are already compiled. Naming them makes cargo select the same
-                // features of third-party crates, which it would otherwise compile again.
-                for program in ["sim", "groupcache-xtask", "groupcache-operator", "crdgen"] {
-                    arguments.extend(["--bin", program]);
-                }
-                arguments
+            Self::Unit => "build --keep-going --tests".to_owned(),
+            Self::Simulation => format!("build --workspace --bin sim {COMMON_TARGETS}"),
+            Self::Main => format!("build --keep-going --all-targets {MAIN_PACKAGES}"),
+            Self::Postgres => format!("build {MAIN_PACKAGES} --test postgres {COMMON_TARGETS}"),
+            Self::Transport => {
+                format!(
+                    "build --workspace --features groupcache-sim/wire --bin sim --test runs {COMMON_TARGETS}"
+                )
             }
-            Self::Schedules => {
-                vec!["test", "--no-run", "--lib", "--package", "groupcache-group", "--features", "shuttle"]
-            }
+            Self::Schedules => "test --no-run --lib --package groupcache-group --features shuttle".to_owned(),
         }
     }
 }
 
-/// The cargo command that runs the tests of one kind, such as `--doc`, and reuses the files of [`Build::Main`].
-pub(crate) fn cargo_test(kind: &str) -> Command {
+/// A cargo command whose build output is shared with every [`Build`] that has the same value of `lints`.
+pub(crate) fn cargo_command(lints: bool) -> Command {
     let mut command = cargo::command();
-    command.args(["test", "--locked", kind]).args(FEATURES).env(LINTER.0, LINTER.1);
+    command.envs(lints.then_some(LINTER));
     command
 }
 
@@ -90,13 +103,12 @@ pub(crate) struct TestProgram {
 }
 
 impl Compiled {
-    /// Runs a build with lints.
+    /// Runs a build.
     ///
     /// # Errors
     /// When something does not compile; the compiler's messages are printed.
-    pub(crate) fn build(build: Build, interrupt: &Interrupt) -> Result<Self> {
-        let mut command = cargo::command();
-        Self::run(command.args(build.arguments()).env(LINTER.0, LINTER.1), interrupt)
+    pub(crate) fn build(build: Build, lints: bool, interrupt: &Interrupt) -> Result<Self> {
+        Self::run(cargo_command(lints).args(build.arguments().split(' ')), interrupt)
     }
 
     /// Runs a build command of cargo, and collects the programs that it reports.

@@ -1,5 +1,5 @@
-//! Counts the instructions of a Get of a cached key, so that no change makes it slower unnoticed: in the process, and
-//! over each protocol.
+//! The tier `instructions`: counts the instructions of a cache hit, in process and over each protocol, to catch
+//! performance regressions.
 //!
 //! Unlike time, instructions are the same on a busy machine. Valgrind counts them in two runs of different length. The
 //! difference between the runs does not include the start and the end of the program.
@@ -44,7 +44,7 @@ const TOLERANCE_PERCENT: u64 = 5;
 ///
 /// # Errors
 /// When a number differs from the expected one, in either direction.
-pub(crate) fn check(world: &mut World<'_>) -> Result<()> {
+pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if !cfg!(target_arch = "x86_64") {
         world
             .progress

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Error;
 
-use crate::test::Tier;
+use crate::test::tier::Tier;
 
 /// The result of one tier.
 pub(crate) struct Row {
@@ -38,10 +38,10 @@ pub(crate) fn table(rows: &[Row]) -> String {
     let mut text = String::from("\ntier         minutes  result\n");
     let mut line = |name: &str, elapsed: Duration, outcome: &str| {
         // Writing to a string cannot fail.
-        writeln!(text, "{name:<12} {:>7.1}  {outcome}", elapsed.as_secs_f64() / 60.0).ok();
+        writeln!(text, "{name:<13}{:>7.1}  {outcome}", elapsed.as_secs_f64() / 60.0).ok();
     };
     for row in rows {
-        line(row.tier.name(), row.elapsed, row.outcome.name());
+        line(&row.tier.name(), row.elapsed, row.outcome.name());
     }
     line(
         "all",
@@ -52,7 +52,7 @@ pub(crate) fn table(rows: &[Row]) -> String {
 }
 
 /// The lines below the table that describe what `--all` would add; empty if it adds nothing to these tiers.
-pub(crate) fn added_by_all(tiers: impl Iterator<Item = (&'static str, String)>) -> String {
+pub(crate) fn added_by_all(tiers: impl Iterator<Item = (String, String)>) -> String {
     let mut text = String::new();
     for (tier, added) in tiers.filter(|(_, added)| !added.is_empty()) {
         if text.is_empty() {
@@ -71,7 +71,7 @@ pub(crate) fn unsteady(scenarios: &[(String, PathBuf)]) -> String {
         // Writing to a string cannot fail.
         writeln!(
             text,
-            "\nUNSTEADY: {name} failed, and passed when it ran once more. The first run: {}",
+            "\nFLAKY: {name} failed, and passed on a retry. Output of the first run: {}",
             output.display()
         )
         .ok();
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsteady_scenario_is_named_with_its_first_output() {
+    fn a_flaky_scenario_is_named_with_its_first_output() {
         let text = unsteady(&[("drain::sigterm".to_owned(), "logs/together.txt".into())]);
 
         assert!(text.contains("drain::sigterm failed") && text.contains("logs/together.txt"), "{text}");
@@ -122,10 +122,11 @@ mod tests {
 
     #[test]
     fn tiers_to_which_all_adds_nothing_are_left_out() {
-        let tiers = [("unit", ""), ("docs", "pages")].map(|(tier, added)| (tier, added.to_owned()));
+        let tiers =
+            [("unit", ""), ("docs", "pages")].map(|(tier, added)| (tier.to_owned(), added.to_owned()));
 
         assert_eq!(added_by_all(tiers.into_iter()), "\n--all would add\ndocs         pages\n");
-        assert_eq!(added_by_all([("unit", String::new())].into_iter()), "");
+        assert_eq!(added_by_all([("unit".to_owned(), String::new())].into_iter()), "");
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub(crate) struct World<'a> {
     pub(crate) unsteady: Vec<(String, PathBuf)>,
     /// Run the long tests, too, with the optimised programs of a release.
     pub(crate) all: bool,
+    /// Whether builds run the lints. The quick tiers by themselves do not, so that they need no clippy.
+    pub(crate) lints: bool,
     /// Whether Rust has the version of the Dockerfile. Only then does a warning fail the run, and is the number of
     /// instructions of a hit checked.
     pub(crate) is_pinned_compiler: bool,
@@ -49,9 +51,14 @@ pub(crate) struct World<'a> {
 impl<'a> World<'a> {
     /// # Errors
     /// When the path of this program or the version of the compiler cannot be read.
-    pub(crate) fn new(progress: &'a Progress, interrupt: Interrupt, command: &TestCommand) -> Result<Self> {
+    pub(crate) fn new(
+        progress: &'a Progress,
+        interrupt: Interrupt,
+        command: &TestCommand,
+        lints: bool,
+    ) -> Result<Self> {
         let other_compiler = cargo::other_compiler()?;
-        if let Some((installed, pinned)) = &other_compiler {
+        if lints && let Some((installed, pinned)) = &other_compiler {
             progress.say(&format!(
                 "this is Rust {installed}, the Dockerfile has {pinned}: warnings and the instructions of a hit are shown, but do not fail the run"
             ));
@@ -62,6 +69,7 @@ impl<'a> World<'a> {
             interrupt,
             only: command.only.clone(),
             all: command.all,
+            lints,
             repeat: command.repeat.clone(),
             unsteady: Vec::new(),
             xtask: env::current_exe().context("reading the path of this program")?,
@@ -88,8 +96,9 @@ impl<'a> World<'a> {
         if let Some(compiled) = self.compiled.get(&build) {
             return Ok(Rc::clone(compiled));
         }
-        let title = format!("compiling and linting {}", build.name());
-        let compiled = Rc::new(self.progress.step(&title, || Compiled::build(build, &self.interrupt))?);
+        let title = format!("compiling {}", build.name());
+        let compiled =
+            Rc::new(self.progress.step(&title, || Compiled::build(build, self.lints, &self.interrupt))?);
         self.compiled.insert(build, Rc::clone(&compiled));
         Ok(compiled)
     }

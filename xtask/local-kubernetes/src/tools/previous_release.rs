@@ -1,4 +1,4 @@
-//! Builds the previous release from the git history, for the upgrade tests.
+//! The previous release from the git history, for the upgrade and compatibility tests.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +10,7 @@ use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{cargo, host, run};
 
 /// The commit of the previous release. Update it after each release.
-const COMMIT: &str = "d1707d0902288d51781d02b7701640a482ad225e";
+pub const COMMIT: &str = "d1707d0902288d51781d02b7701640a482ad225e";
 const PROGRAMS: [&str; 2] = ["groupcache-node", "groupcache-operator"];
 /// Settings for a quick build whose binaries are fast enough for the scenarios.
 const PROFILE: [(&str, &str); 2] =
@@ -26,16 +26,24 @@ pub fn ensure_built(progress: &Progress) -> Result<PathBuf> {
     CachedBuild { name: "release", version: &version, title }.ensure(progress, build)
 }
 
+/// Writes the sources of the release into a folder, which is created if necessary.
+///
+/// # Errors
+/// When the git history does not contain the commit.
+pub fn extract(into: &Path) -> Result<()> {
+    std::fs::create_dir_all(into)?;
+    let archive = tempfile::NamedTempFile::new()?;
+    let mut git = Command::new("git");
+    git.current_dir(host::workspace()).args(["archive", "--output"]).arg(archive.path()).arg(COMMIT);
+    run::output(&mut git)
+        .context("the git history does not contain the previous release: run `git fetch --unshallow`")?;
+    run::output(Command::new("tar").arg("xf").arg(archive.path()).arg("-C").arg(into)).map(drop)
+}
+
 fn build(into: &Path) -> Result<()> {
     let folder = tempfile::tempdir_in(cargo::target_folder()?)?;
     let sources = folder.path().join("sources");
-    std::fs::create_dir(&sources)?;
-    let archive = folder.path().join("sources.tar");
-    let mut git = Command::new("git");
-    git.current_dir(host::workspace()).args(["archive", "--output"]).arg(&archive).arg(COMMIT);
-    run::output(&mut git)
-        .context("the git history does not contain the previous release: run `git fetch --unshallow`")?;
-    run::output(Command::new("tar").arg("xf").arg(&archive).arg("-C").arg(&sources))?;
+    extract(&sources)?;
     let mut command = cargo::command();
     command.current_dir(&sources).args(["build", "--locked"]).envs(PROFILE);
     command.env("CARGO_TARGET_DIR", folder.path().join("target"));

@@ -1,0 +1,82 @@
+//! The tier `compatibility`: compares the public Rust API and the `.proto` files with the previous release.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, bail};
+use groupcache_local_kubernetes::tools::{self, cargo, host, previous_release};
+
+use crate::test::world::World;
+
+/// Pinned, because each version of cargo-semver-checks reads only some versions of rustdoc's output.
+const SEMVER_CHECKS: &str = "0.51.0";
+const BUF: &str = "@bufbuild/buf@1.76.0";
+
+/// The public crates, and those whose types appear in their API.
+const CRATES: [&str; 5] =
+    ["groupcache-client", "groupcache-embedded", "groupcache-group", "groupcache-ring", "groupcache-store"];
+
+/// buf's strictest rules: they also protect code that applications have generated from the files.
+const BUF_CONFIG: &str = r#"{"version": "v2", "breaking": {"use": ["FILE"]}}"#;
+
+/// Runs both comparisons, also after a failure.
+///
+/// # Errors
+/// When a change breaks a program that was written against the previous release. The tools print each such change.
+pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
+    let folder = cargo::target_folder()?.join("compatibility");
+    let previous = folder.join(previous_release::COMMIT);
+    previous_release::extract(&previous)?;
+    let protocol = world.progress.step("the .proto files", || check_protocol(&previous, world));
+    let api = world.progress.step("the Rust API", || check_api(&previous, &folder, world));
+    protocol.and(api)
+}
+
+fn check_protocol(previous: &Path, world: &World<'_>) -> Result<()> {
+    tools::ensure_npm(world.progress)?;
+    let mut buf = Command::new("npx");
+    buf.args(["--yes", BUF, "breaking", "--config", BUF_CONFIG, "--against-config", BUF_CONFIG]);
+    buf.current_dir(host::workspace().join("proto/proto")).arg("--against").arg(previous.join("proto/proto"));
+    world.run(&mut buf).context("the .proto files are incompatible with the previous release")
+}
+
+fn check_api(previous: &Path, folder: &Path, world: &World<'_>) -> Result<()> {
+    let checker = cargo::ensure_installed("cargo-semver-checks", SEMVER_CHECKS, world.progress)?;
+    // Separate target folders: in a shared one, cargo could mistake the crates of one tree for those of the other.
+    let baseline = rustdoc_json(previous, &previous.join("target"), world)?;
+    let current = rustdoc_json(host::workspace(), &folder.join("current"), world)?;
+    let mut broken = Vec::new();
+    for name in CRATES {
+        let file = format!("{}.json", name.replace('-', "_"));
+        let mut command = Command::new(&checker);
+        // A minor release may add to the API, but not break it.
+        command.args(["semver-checks", "--release-type", "minor"]);
+        command.arg("--baseline-rustdoc").arg(baseline.join(&file));
+        if world.run(command.arg("--current-rustdoc").arg(current.join(&file))).is_err() {
+            world.interrupt.check()?;
+            broken.push(name);
+        }
+    }
+    match broken.as_slice() {
+        [] => Ok(()),
+        names => bail!("breaking changes in {}: keep the old names as deprecated aliases", names.join(", ")),
+    }
+}
+
+/// Describes the API of [`CRATES`] in JSON, and returns the folder of the files. cargo-semver-checks could do that
+/// itself, but it would compile the dependencies again for each crate, and ignore `Cargo.lock`.
+fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<PathBuf> {
+    let mut command = cargo::command();
+    command
+        .current_dir(workspace)
+        .args(["doc", "--locked", "--lib", "--no-deps", "--target-dir"])
+        .arg(target);
+    command.args(CRATES.iter().flat_map(|name| ["--package", name]));
+    // The JSON format is unstable. This is how cargo-semver-checks gets it from a stable compiler, too.
+    command.env("RUSTC_BOOTSTRAP", "1").env(
+        "RUSTDOCFLAGS",
+        "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow",
+    );
+    world.run(&mut command)?;
+    Ok(target.join("doc"))
+}

@@ -1,0 +1,114 @@
+//! The tiers of tests, and which of them each level of `cargo xtask test` runs.
+
+use clap::ValueEnum;
+
+use crate::test::scenario_list;
+
+/// How much a run covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Level {
+    /// Without a flag: the tests that need only Rust and a C compiler.
+    Quick,
+    /// `--system`: the rest of CI, which needs root and installs its tools.
+    System,
+    /// `--all`: both, and the long tests.
+    All,
+}
+
+/// Tests that need the same environment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum Tier {
+    /// Unit and integration tests, as in `cargo test`
+    Unit,
+    /// Doc tests
+    Docs,
+    /// Whole clusters in virtual time, with injected faults
+    Simulation,
+    /// Format, lints, tidy, dependencies, generated files (--system)
+    Checks,
+    /// Tests with PostgreSQL, and those of the examples, benchmarks and test tools (--system)
+    Services,
+    /// The cache under thousands of thread interleavings (--system)
+    Schedules,
+    /// The simulation over the node's real transport, and the simulation's own tests (--system)
+    Transport,
+    /// The instruction count of a cache hit (--system)
+    Instructions,
+    /// Scenarios with real processes on loopback (--system)
+    Process,
+    /// The Helm chart and the examples, validated by a real API server (--system)
+    Chart,
+    /// Scenarios on a real Kubernetes (--system)
+    Kubernetes,
+    /// Model checking of the invalidation protocol (--all)
+    Model,
+    /// The Rust API and the .proto files, compared with the previous release (--all)
+    Compatibility,
+}
+
+impl Tier {
+    /// The named tiers, or those of the level if none is named, each once and in the order of [`Tier`].
+    pub(crate) fn selected(named: &[Self], level: Level) -> Vec<Self> {
+        let is_selected = |tier: &Self| match named {
+            [] => level == Level::All || tier.level() == level,
+            _ => named.contains(tier),
+        };
+        Self::value_variants().iter().copied().filter(is_selected).collect()
+    }
+
+    pub(crate) fn name(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+
+    /// The lowest level that runs this tier.
+    pub(crate) fn level(self) -> Level {
+        match self {
+            Self::Unit | Self::Docs | Self::Simulation => Level::Quick,
+            Self::Model | Self::Compatibility => Level::All,
+            _ => Level::System,
+        }
+    }
+
+    /// Describes what `--all` adds to this tier; empty if it adds nothing.
+    pub(crate) fn added_by_all(self) -> String {
+        match self {
+            Self::Docs => "a build of the API documentation".to_owned(),
+            Self::Simulation => "200 seeds, and a run with each rule disabled".to_owned(),
+            Self::Transport => "10 seeds".to_owned(),
+            Self::Process => scenario_list::added_by_all("process"),
+            Self::Kubernetes => format!(
+                "the release package, operator upgrades, a registry, unused permissions, {}",
+                scenario_list::added_by_all("kubernetes")
+            ),
+            _ => String::new(),
+        }
+    }
+
+    /// Whether the tier consists of named tests, which can be selected and repeated.
+    pub(crate) fn has_named_tests(self) -> bool {
+        use Tier::{Kubernetes, Model, Process, Schedules, Services, Unit};
+        matches!(self, Unit | Services | Schedules | Model | Process | Kubernetes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn named_tiers_run_once_and_in_order_at_any_level() {
+        let named = [Tier::Checks, Tier::Unit, Tier::Checks];
+        assert_eq!(Tier::selected(&named, Level::Quick), [Tier::Unit, Tier::Checks]);
+    }
+
+    /// Catches: a tier that drops out of CI, or runs twice there.
+    #[test]
+    fn the_two_commands_of_ci_run_every_tier_except_the_long_ones() {
+        let [quick, system, all] =
+            [Level::Quick, Level::System, Level::All].map(|level| Tier::selected(&[], level));
+
+        assert_eq!(quick, [Tier::Unit, Tier::Docs, Tier::Simulation]);
+        assert_eq!([quick, system, vec![Tier::Model, Tier::Compatibility]].concat(), all);
+        assert_eq!(all, Tier::value_variants());
+    }
+}
