@@ -271,6 +271,3 @@ pub async fn update_membership_readiness(condition: Condition, membership: Arc<M
         }
     }
 }
-
-// The name that `tests/scale` uses.
-pub use update_membership_readiness as tend;

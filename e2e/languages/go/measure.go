@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// measureGRPC is a contestant of the benchmark: tests/bench/src/contestant.rs describes its input and output.
+// measureGRPC is a driver of the benchmark: tests/bench/src/driver.rs describes its input and output.
 func measureGRPC(address string) error {
 	get, err := connectGRPC(address)
 	if err != nil {

@@ -148,7 +148,7 @@ final class Languages {
         call(key -> values.apply("counters", key));
     }
 
-    /** Runs rounds of Gets: tests/bench/src/contestant.rs describes the input and output. */
+    /** Runs rounds of Gets: tests/bench/src/driver.rs describes the input and output. */
     private static void measureGrpc(String address) throws Exception {
         BiFunction<String, String, ByteString> values = connectGrpc(address);
         byte[] file = Files.readAllBytes(Path.of(System.getenv("ORDER")));

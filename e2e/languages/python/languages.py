@@ -113,7 +113,7 @@ def call_grpc(addresses: str) -> None:
 
 
 def measure_grpc(address: str) -> None:
-    """Runs rounds of Gets: tests/bench/src/contestant.rs describes the input and output."""
+    """Runs rounds of Gets: tests/bench/src/driver.rs describes the input and output."""
     get_value, order = connect_grpc(address), array.array("I", Path(os.environ["ORDER"]).read_bytes())
 
     def work(first: int, end: float) -> int:

@@ -137,7 +137,7 @@ fn the_page_shows_a_node_and_for_a_token_its_keys() {
     );
 
     browser.enter_token("a-token-that-is-not-known").unwrap();
-    browser.wait_for("the token is not known here").unwrap();
+    browser.wait_for("unknown token").unwrap();
     get_markup();
     browser.enter_token(TOKEN).unwrap();
     browser.wait_for(r"<img/id=injected/src=x>\u{1b}</script>").unwrap();

@@ -176,7 +176,7 @@ fn lose_the_majority(ring: &mut Ring<'_>) -> Result<String> {
     ring.kill(1)?;
     wait::until("/readyz to name the missing node", LIMIT, || {
         let response = http::send("GET", ring.nodes.nodes[2].addresses()[2], "/readyz")?;
-        ensure!(response.body.contains("before more of these members respond"), "{response:?}");
+        ensure!(response.body.contains("until more of these members respond"), "{response:?}");
         Ok(())
     })?;
     ensure!(

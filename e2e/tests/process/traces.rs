@@ -204,7 +204,7 @@ fn calls_succeed_whatever_the_collector_does() {
     assert_eq!(run("invalid", &["--otlp-endpoint", "collector:4317"], "must be a URL such as"), "none");
     let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", frozen.local_addr().unwrap());
-    run("frozen", &["--otlp-endpoint", &url], "the collector took no spans");
+    run("frozen", &["--otlp-endpoint", &url], "failed to export spans");
 
     let folder = tempfile::tempdir().unwrap();
     let (certificate, key) = (folder.path().join("tls.crt"), folder.path().join("tls.key"));

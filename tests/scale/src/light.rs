@@ -107,7 +107,7 @@ impl LightNode {
         let member = self.readiness.condition("membership", "no snapshot has been applied yet");
         tokio::select! {
             // The condition stops holding when it is no longer updated.
-            () = member::tend(member, self.membership) => {}
+            () = member::update_membership_readiness(member, self.membership) => {}
             () = self.shutdown.draining() => {}
         }
         self.control.drain();

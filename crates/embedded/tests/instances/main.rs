@@ -188,7 +188,7 @@ async fn an_instance_that_cannot_join_says_what_it_waits_for() {
     let cache = Cache::new("app").listen(addresses[0].parse().unwrap()).join(addresses, KEY);
     let running = cache.start().await.unwrap();
     let error = running.ready().await.unwrap_err().to_string();
-    assert!(error.contains("processes answer at 1 of the 3 addresses to join from"), "{error}");
+    assert!(error.contains("processes answer at 1 of the 3 seed addresses"), "{error}");
 }
 
 /// Fails if a previously ready instance does not report that it has lost quorum.
@@ -206,7 +206,7 @@ async fn an_instance_whose_ring_has_lost_its_majority_names_the_missing_one() {
     tokio::time::pause();
     tokio::time::sleep(Duration::from_secs(60)).await;
     let error = other.ready().await.unwrap_err().to_string();
-    assert!(error.contains("before more of these members respond: app-0"), "{error}");
+    assert!(error.contains("until more of these members respond: app-0"), "{error}");
 }
 
 /// Fails if an instance stays a member after the application has dropped it.

@@ -102,7 +102,7 @@ async fn without_enough_voters_a_remove_fails_and_names_the_unreachable_nodes() 
     let started = Instant::now();
     let nodes = failed_nodes(cluster.group(0).remove(vec![key], None, long_deadline()).await);
     assert_eq!(nodes.iter().map(|(node, _)| &**node).collect::<Vec<_>>(), ["n1", "n2"]);
-    assert!(nodes[0].1.contains("n1 is cut off") && nodes[0].1.contains("too few grantors"), "{nodes:?}");
+    assert!(nodes[0].1.contains("n1 is cut off") && nodes[0].1.contains("too few voters"), "{nodes:?}");
     assert!(nodes[1].1.contains("no answer before the deadline"), "{nodes:?}");
     assert!(started.elapsed() <= WINDOW * 2 + Duration::from_millis(20));
     assert_eq!(cluster.group(0).stats().removes_partial, 1);
@@ -117,7 +117,7 @@ async fn a_remove_ends_by_its_deadline_and_asks_for_more_time() {
     assert_eq!(failed_nodes(cluster.group(0).remove(vec![key("k")], None, after(100)).await)[0].0, "n2");
     assert!(started.elapsed() <= Duration::from_millis(102));
     let nodes = failed_nodes(cluster.group(0).remove(vec![key("k")], None, after(1_500)).await);
-    assert!(nodes[0].1.contains("beyond the deadline: allow more time"), "{nodes:?}");
+    assert!(nodes[0].1.contains("past the deadline: use a longer timeout"), "{nodes:?}");
 }
 
 #[tokio::test(start_paused = true)]

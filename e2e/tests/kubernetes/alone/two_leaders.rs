@@ -111,7 +111,7 @@ fn wait_ended((former, restarts): (&str, u64), log: &ChildProcess, successor: &s
     let started = Instant::now();
     Operator::wait_restarted(former, restarts)?;
     let (noticed, log) = (started.elapsed(), log.log_text());
-    ensure!(log.contains("no longer leads"), "{former} did not exit because it lost the Lease: {log}");
+    ensure!(log.contains("no longer the leader"), "{former} did not exit because it lost the Lease: {log}");
     ensure!(Operator::leader()? == successor, "{successor} led and does not any more");
     Ok(noticed)
 }

@@ -143,8 +143,8 @@ fn check_permissions(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<()
     let forward = PortForward::open(kubectl, pod, 8080)?;
     ensure!(get(&forward, Some(files), Some(FIRST))?.stdout == "CRAB", "the reader is not answered");
     for (token, call, reason) in [
-        (None, &["get", "unicode", "U+1F980"][..], "asks for a token"),
-        (Some(SECOND), &["get", "unicode", "U+1F980"], "not known here"),
+        (None, &["get", "unicode", "U+1F980"][..], "requires a token"),
+        (Some(SECOND), &["get", "unicode", "U+1F980"], "unknown token"),
         (Some(FIRST), &["remove", "unicode", "U+1F980"], "does not allow Remove"),
         (Some(FIRST), &["get", "other", "U+1F980"], "does not allow Get"),
     ] {
@@ -170,10 +170,7 @@ fn replace_token(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<Durati
     })?;
     let took = started.elapsed();
     let old = get(&forward, Some(files), Some(FIRST))?;
-    ensure!(
-        !old.success && old.stderr.contains("not known here"),
-        "the old token is still accepted: {old:?}"
-    );
+    ensure!(!old.success && old.stderr.contains("unknown token"), "the old token is still accepted: {old:?}");
     Ok(took)
 }
 

@@ -62,7 +62,7 @@ const INVALID_OBJECTS: &[InvalidObject] = &[
         spec: "groups: [], loaders: [{name: names, http: {url: \"http://names/{key}\"}, tls: {}}]",
         message: &[
             "spec.loaders[0].tls",
-            "must stand beside grpc, or beside an http.url that begins with https://",
+            "must be used with grpc, or with an http.url that begins with https://",
         ],
     },
     InvalidObject {
