@@ -21,15 +21,15 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Available")].status
       name: Available
       type: string
-    - description: Nodes that the spec asks for
+    - description: Desired number of nodes
       jsonPath: .spec.replicas
       name: Desired
       type: integer
-    - description: Nodes that are ready
+    - description: Number of ready nodes
       jsonPath: .status.readyReplicas
       name: Ready
       type: integer
-    - description: Nodes that own keys
+    - description: Number of nodes that own keys
       jsonPath: .status.membership.active
       name: Ring
       type: integer
@@ -37,11 +37,11 @@ spec:
       jsonPath: .status.conditions[?(@.type=="RingConverged")].status
       name: Converged
       type: string
-    - description: Whether there is a fault that needs an action
+    - description: Whether there is a failure that needs attention
       jsonPath: .status.conditions[?(@.type=="Degraded")].status
       name: Degraded
       type: string
-    - description: Whether the loaders answer
+    - description: Whether the loaders are healthy
       jsonPath: .status.conditions[?(@.type=="LoadersReachable")].status
       name: Loaders
       type: string
@@ -49,27 +49,27 @@ spec:
       jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
-    - description: Nodes that run the current template
+    - description: Number of nodes that run the current pod template
       jsonPath: .status.updatedReplicas
       name: Updated
       priority: 1
       type: integer
-    - description: Increases when another operator takes over
+    - description: Increases when the operator's leader changes
       jsonPath: .status.membership.epoch
       name: Epoch
       priority: 1
       type: integer
-    - description: Increases with every change of members or configuration
+    - description: Increases with every membership or configuration change
       jsonPath: .status.membership.sequence
       name: Seq
       priority: 1
       type: integer
-    - description: The image that the nodes should run
+    - description: Desired image of the nodes
       jsonPath: .status.image
       name: Image
       priority: 1
       type: string
-    - description: The reason for the value of Available
+    - description: Message of the Available condition
       jsonPath: .status.conditions[?(@.type=="Available")].message
       name: Message
       priority: 1
@@ -77,32 +77,32 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: A read-through cache. Its nodes divide the keys among themselves and load each missing value once.
+        description: A distributed read-through cache. Keys are partitioned across its nodes, and concurrent misses are coalesced into one load.
         properties:
           spec:
-            description: The desired state of a cluster.
+            description: Specification of the desired state of the cluster.
             properties:
               access:
-                description: 'Tokens for the data port. Unset: every client that reaches the port may call it.'
+                description: Bearer token authentication for the data port. If unset, any client that can reach the port has full access.
                 nullable: true
                 properties:
                   secretName:
                     description: |-
-                      A Secret in this namespace. Its keys are the names of tokens, and its values are the tokens: 16 to 4096 letters,
-                      digits and characters of `-._~+/`. Nodes read the Secret again when its content changes; no pod is restarted.
-                      Setting, removing or changing this name rolls the pods, and each requires tokens once it is replaced.
+                      Name of a Secret in the same namespace that maps token names to tokens. A token is 16 to 4096 characters:
+                      letters, digits and `-._~+/`. Changes to the Secret's content are reloaded without a restart. Setting, removing
+                      or changing this field triggers a rolling update, and takes effect on each pod when it is replaced.
                     maxLength: 253
                     minLength: 1
                     type: string
                   tokens:
                     description: |-
-                      The rights of each token. Changes apply to running nodes; no pod is restarted. Keys of the Secret that are not
-                      listed here give no access.
+                      Permissions of each token. Secret keys that are not listed here have no access. Changes are applied without a
+                      restart.
                     items:
-                      description: The rights of one token.
+                      description: Permissions of one token.
                       properties:
                         groups:
-                          description: 'The names of the groups that the token is for. Unset: all groups.'
+                          description: Groups that the token can access. Defaults to all groups.
                           items:
                             maxLength: 63
                             minLength: 1
@@ -113,15 +113,15 @@ spec:
                           type: array
                           x-kubernetes-list-type: set
                         name:
-                          description: The key of the Secret that holds the token. If the Secret has no such key, the entry gives no access.
+                          description: Key in the Secret that holds the token. If the key does not exist, this entry has no effect.
                           maxLength: 63
                           minLength: 1
                           pattern: ^[A-Za-z0-9._-]+$
                           type: string
                         verbs:
-                          description: The calls that the token allows in these groups.
+                          description: Operations that the token may perform on these groups.
                           items:
-                            description: A kind of call that a token can allow.
+                            description: A class of operations that a token can be allowed to perform.
                             enum:
                             - Get
                             - Set
@@ -152,10 +152,10 @@ spec:
               balancedService:
                 default:
                   type: ClusterIP
-                description: The Service `<name>-lb`, one address for clients that cannot balance over the nodes themselves.
+                description: Configuration of the `<name>-lb` Service, a single address for clients without client-side load balancing.
                 properties:
                   trafficDistribution:
-                    description: The nodes to which a client is connected.
+                    description: Topology preference for routing client connections.
                     enum:
                     - PreferClose
                     - PreferSameZone
@@ -165,8 +165,8 @@ spec:
                   type:
                     default: ClusterIP
                     description: |-
-                      From where the Service can be reached. Before you open it beyond the Kubernetes cluster, protect the data port
-                      with `tls.data` and `access`.
+                      Type of the Service. Before exposing it outside the Kubernetes cluster, secure the data port with `tls.data` and
+                      `access`.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -175,32 +175,36 @@ spec:
                 type: object
               changeFeeds:
                 description: |-
-                  Tables of these databases whose changes remove entries from groups, so that applications need not call Remove.
-                  Changes apply to running nodes; no pod is restarted.
+                  Change feeds, which invalidate entries when database rows change, so that applications do not have to call
+                  Remove. Changes are applied without a restart.
                 items:
-                  description: Tables of a PostgreSQL database whose committed changes remove entries from groups, whichever program made them.
+                  description: |-
+                    Change data capture for a PostgreSQL database: committed changes to the listed tables invalidate cache entries,
+                    regardless of which client made them.
                   properties:
                     database:
                       description: |-
-                        The name of the entry of `databases`. Its address must lead to the primary server, and its login must have the
-                        attribute REPLICATION. A database has at most one change feed.
+                        Name of an entry in `databases`. Its address must point to the primary, and its role must have the REPLICATION
+                        attribute. Each database can have at most one change feed.
                       maxLength: 63
                       minLength: 1
                       type: string
                     publication:
-                      description: The publication that has these tables, for example made with `create publication groupcache for table users`.
+                      description: |-
+                        Name of the publication that includes these tables, for example one created with `create publication groupcache
+                        for table users`.
                       maxLength: 63
                       minLength: 1
                       type: string
                     tables:
                       description: |-
-                        The tables, and the groups that hold values made from their rows. When this list changes, these groups are
-                        emptied once. A table may be listed several times.
+                        Maps tables to the groups that cache their rows. A table may be listed more than once. Changing this list
+                        flushes these groups once.
                       items:
-                        description: A table, and the entries that its rows are part of.
+                        description: Maps the rows of a table to cache keys.
                         properties:
                           groups:
-                            description: The names of the groups.
+                            description: Groups to invalidate when the table changes.
                             items:
                               maxLength: 63
                               minLength: 1
@@ -211,16 +215,16 @@ spec:
                             x-kubernetes-list-type: set
                           key:
                             description: |-
-                              How the key of an entry is made from the columns of a row, for example `{id}` or `{tenant}/{id}`. A column has
-                              the form of `column::text`. When a row is added, changed or deleted, the keys of the old and of the new row are
-                              removed. Unset: each change of the table empties the groups.
+                              Template that builds the cache key from a row's columns, for example `{id}` or `{tenant}/{id}`. Columns are
+                              formatted as by `column::text`. An insert, update or delete invalidates the keys of both the old and the new
+                              row. If unset, every change to the table flushes the groups.
                             maxLength: 512
                             minLength: 3
                             nullable: true
                             pattern: ^([^{}]*\{[^{}]+\})+[^{}]*$
                             type: string
                           name:
-                            description: The name of the table, such as `users`, or `sales.users` in another schema than `public`.
+                            description: Table name, such as `users`, or a schema-qualified name, such as `sales.users`. The default schema is `public`.
                             maxLength: 127
                             minLength: 1
                             pattern: ^([^.]+\.)?[^.]+$
@@ -244,11 +248,9 @@ spec:
                 - database
                 x-kubernetes-list-type: map
               databases:
-                description: |-
-                  The databases that loaders of the kind `sql` query, and `changeFeeds` follow. Changes apply to running nodes; no
-                  pod is restarted.
+                description: PostgreSQL databases used by `sql` loaders and `changeFeeds`. Changes are applied without a restart.
                 items:
-                  description: A PostgreSQL database.
+                  description: Connection settings of a PostgreSQL database.
                   properties:
                     address:
                       description: Host and port of the server, for example `postgres.default.svc:5432`.
@@ -256,51 +258,52 @@ spec:
                       minLength: 3
                       type: string
                     database:
-                      description: 'The name of the database at this server. Unset: `name`.'
+                      description: Name of the database on the server. Defaults to `name`.
                       maxLength: 63
                       minLength: 1
                       nullable: true
                       type: string
                     maxConnections:
                       default: 8
-                      description: Most connections of each node to this database, for all loaders together. They are opened when they are needed.
+                      description: |-
+                        Maximum size of each node's connection pool for this database, shared by all loaders. Connections are opened on
+                        demand.
                       format: int32
                       maximum: 100.0
                       minimum: 1.0
                       type: integer
                     name:
-                      description: 'The name that loaders give as `sql.database`: 1 to 63 lower case letters, digits and `-`.'
+                      description: 'Name by which `sql.database` refers to this entry: 1 to 63 lowercase letters, digits and `-`.'
                       maxLength: 63
                       minLength: 1
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                       type: string
                     secretName:
                       description: |-
-                        A Secret in this namespace with the keys `username` and `password`. Nodes use a changed password for every new
-                        connection. No pod is restarted, also if this name changes.
+                        Name of a Secret in the same namespace with the keys `username` and `password`. A rotated password is used for
+                        all new connections. Neither rotation nor changing this field restarts pods.
                       maxLength: 189
                       minLength: 1
                       pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                       type: string
                     tls:
                       description: |-
-                        How nodes check the server's certificate. If this is set, even to `{}`, connections use TLS. Unset: they are not
-                        encrypted.
+                        How nodes verify the server's certificate. Setting this field, even to `{}`, enables TLS. If unset, connections
+                        are not encrypted.
                       nullable: true
                       properties:
                         caBundle:
                           description: |-
-                            The authorities that may have signed the certificate: one or more certificates as PEM text, up to 16
-                            KiB. They are not secret, so no Secret is needed. Unset: the public authorities that are built into the node
-                            (Mozilla's list).
+                            PEM-encoded CA certificates to trust, up to 16 KiB. They are public, so they are given inline instead of in a
+                            Secret. Defaults to the Mozilla root certificates built into the node.
                           maxLength: 16384
                           minLength: 1
                           nullable: true
                           type: string
                         serverName:
                           description: |-
-                            The name that the certificate must have, a DNS name or an IP address, for example `users.example`. Unset: the
-                            host of `http.url`, of `grpc.authority` or else `grpc.target`, or of a database's `address`.
+                            DNS name or IP address that the certificate must be valid for, for example `users.example`. Defaults to the host
+                            of `http.url`, of `grpc.authority` (or else `grpc.target`), or of the database's `address`.
                           maxLength: 253
                           minLength: 1
                           nullable: true
@@ -312,7 +315,7 @@ spec:
                         message: caBundle must be PEM text with at least one certificate (-----BEGIN CERTIFICATE-----)
                         rule: '!has(self.caBundle) || self.caBundle.contains(''-----BEGIN CERTIFICATE-----'')'
                       - fieldPath: .caBundle
-                        message: 'caBundle must not hold a private key: every reader of the object could read it'
+                        message: 'caBundle must not hold a private key: anyone who can read the object would see it'
                         rule: '!has(self.caBundle) || !self.caBundle.contains(''PRIVATE KEY-----'')'
                   required:
                   - address
@@ -331,20 +334,20 @@ spec:
               drainSeconds:
                 default: 35
                 description: |-
-                  Seconds for which a stopping node continues to serve, so that clients have time to move to other nodes. Changing
-                  it rolls the pods.
+                  How long a terminating node keeps serving so that clients can move to other nodes, in seconds. Changing it
+                  triggers a rolling update.
                 format: int32
                 maximum: 600.0
                 minimum: 0.0
                 type: integer
               goPeers:
                 description: |-
-                  Go processes of the groupcache family that use the data port as peers, and may own keys beside the nodes. Unset:
-                  the data port does not speak their protocols.
+                  Interoperability with Go processes that use a groupcache library, either as clients or as peers that own keys.
+                  If unset, the data port does not serve their protocols.
                 nullable: true
                 properties:
                   library:
-                    description: The library of the Go processes.
+                    description: Library that the Go processes use.
                     enum:
                     - Golang
                     - Mailgun
@@ -354,18 +357,18 @@ spec:
                   nodeUrl:
                     default: http://{host}:8080
                     description: |-
-                      The URL by which the Go processes list a node. `{host}` is the host of the node's address, which is the pod's IP
-                      in Kubernetes, and `{name}` the node's name. It must be the same text as in the processes' lists, because the
-                      owner of a key is computed from it.
+                      Template for a node's URL in the peer lists of the Go processes. `{host}` expands to the node's host (the pod IP
+                      on Kubernetes) and `{name}` to its name. The result must match those lists exactly, because key ownership is
+                      computed from it.
                     maxLength: 270
                     pattern: ^https?://[^/?#@\s]+$
                     type: string
                   processes:
                     description: |-
-                      The URLs of the Go processes that own keys beside the nodes, as the processes list them: `http://host:port`
-                      without a path, also for groupcache-go. The list may also have the URLs of nodes, so that nodes and Go processes
-                      can use the same list. While Go processes own keys, Removes, Sets and one load per key are not promised; the
-                      condition `PromisesHold` has the details. Unset: Go processes ask nodes and own no keys.
+                      URLs of the Go processes that own keys alongside the nodes, exactly as in their own peer lists:
+                      `http://host:port` without a path, even for groupcache-go. The list may include node URLs, so that both sides
+                      can share one list. While Go processes own keys, the guarantees for Remove, Set and request coalescing do not
+                      hold; see the `PromisesHold` condition. If unset, Go processes are clients only and own no keys.
                     items:
                       maxLength: 270
                       pattern: ^http://[^/?#@{}\s]+$
@@ -379,26 +382,26 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .nodeUrl
-                  message: 'goPeers.nodeUrl must contain {host} or {name}: otherwise all nodes have the same URL, and Go processes take them for one node'
+                  message: 'goPeers.nodeUrl must contain {host} or {name}: otherwise all nodes have the same URL, and Go processes treat them as one node'
                   rule: self.nodeUrl.contains('{host}') || self.nodeUrl.contains('{name}')
                 - fieldPath: .processes
-                  message: 'goPeers.processes must be left out where library is Galaxycache: nodes answer processes of this library and do not ask them'
+                  message: 'goPeers.processes must be omitted when library is Galaxycache: its processes can only be clients of the nodes'
                   rule: self.library != 'Galaxycache' || !has(self.processes)
               groups:
                 default: []
-                description: The key spaces. Changes apply to running nodes; no pod is restarted.
+                description: Groups (keyspaces) that the cluster serves. Changes are applied without a restart.
                 items:
-                  description: A key space with its own loader, memory and expiry.
+                  description: A named keyspace with its own loader, memory budget and TTL.
                   properties:
                     abandonedLoads:
                       default: Finish
-                      description: Whether a load continues after its last caller has stopped waiting.
+                      description: What happens to a load when all of its callers have canceled or timed out.
                       enum:
                       - Finish
                       - Cancel
                       type: string
                     aliases:
-                      description: Other names that applications can use for the group; any text.
+                      description: Alternative names by which clients can address the group. Any characters are allowed.
                       items:
                         maxLength: 253
                         minLength: 1
@@ -408,8 +411,8 @@ spec:
                       x-kubernetes-list-type: set
                     copies:
                       description: |-
-                        How many nodes hold each entry of an Owned group with `loader: None`. With 2 a value survives the loss of one
-                        node, and takes twice the memory. It cannot be changed later. Unset: 1.
+                        Replication factor of an Owned key-value group (`loader: None`). With 2, entries survive the loss of one node
+                        and use twice the memory. Defaults to 1. Immutable.
                       format: int32
                       maximum: 2.0
                       minimum: 1.0
@@ -418,9 +421,9 @@ spec:
                     earlyRefreshPercent:
                       default: 0
                       description: |-
-                        The last part of a value's ttl, in percent, in which a Get also refreshes the value in the background. Gets of
-                        keys in use then never wait for the loader, and the number of loads grows by about this percentage. 0: no value
-                        is refreshed before it expires.
+                        Refresh-ahead window, as a percentage of the TTL. A Get in this final part of a value's TTL triggers a
+                        background refresh, so frequently read keys do not wait for the loader. Loads increase by about the same
+                        percentage. 0 disables early refresh.
                       format: int32
                       maximum: 50.0
                       minimum: 0.0
@@ -428,30 +431,30 @@ spec:
                     hotCachePercent:
                       default: 11
                       description: |-
-                        Share of `maxBytes` for copies of keys that other nodes own; 0 turns the hot cache off. A Replicated group does
-                        not use it.
+                        Percentage of `maxBytes` for the hot cache, which holds copies of popular keys that other nodes own. 0 disables
+                        the hot cache. Ignored for Replicated groups.
                       format: int32
                       maximum: 50.0
                       minimum: 0.0
                       type: integer
                     loader:
-                      description: Set for a group without a loader. It cannot be changed later.
+                      description: Set to `None` to declare a key-value group, which has no loader. Immutable.
                       enum:
                       - None
                       nullable: true
                       type: string
                     loaderName:
                       description: |-
-                        The name of the entry of `loaders` that loads this group's values. It may be left out if there is exactly one
-                        loader. A Replicated group without it has no loader.
+                        Name of the entry in `loaders` that loads this group's values. Optional if there is exactly one loader. A
+                        Replicated group that omits it is a key-value group.
                       maxLength: 63
                       minLength: 1
                       nullable: true
                       type: string
                     maxBytes:
                       description: |-
-                        Memory for this group on each node, main and hot cache together, for example `64Mi`. All groups together must
-                        fit into `memory.cachePercent` of `resources.limits.memory`.
+                        Memory budget of the group on each node, covering both the main and the hot cache, for example `64Mi`. The sum
+                        over all groups must not exceed `memory.cachePercent` of `resources.limits.memory`.
                       maxLength: 16
                       maximum: 999999999999999.0
                       minimum: 0.0
@@ -459,15 +462,15 @@ spec:
                       x-kubernetes-int-or-string: true
                     maxKeyBytes:
                       default: 1024
-                      description: Longest key, in bytes.
+                      description: Maximum key length, in bytes.
                       format: int32
                       maximum: 8192.0
                       minimum: 1.0
                       type: integer
                     maxKeys:
                       description: |-
-                        Most entries of this group on each node. When this limit or `maxBytes` is reached, expired entries are evicted
-                        first, then those that are used least. Unset: only `maxBytes` limits them.
+                        Maximum number of entries on each node. When this limit or `maxBytes` is reached, expired entries are evicted
+                        first, then the least used ones. If unset, only `maxBytes` applies.
                       format: int64
                       maximum: 1099511627776.0
                       minimum: 1.0
@@ -475,7 +478,7 @@ spec:
                       type: integer
                     maxValueBytes:
                       default: 1Mi
-                      description: Largest value that is kept. Larger values are returned but not kept. At most `8Mi`.
+                      description: Maximum size of a cached value, up to `8Mi`. Larger loaded values are returned but not cached.
                       maxLength: 16
                       maximum: 999999999999999.0
                       minimum: 0.0
@@ -484,19 +487,19 @@ spec:
                       x-kubernetes-int-or-string: true
                     mode:
                       default: Owned
-                      description: Which nodes hold an entry. It cannot be changed later.
+                      description: How entries are distributed across the nodes. Immutable.
                       enum:
                       - Owned
                       - Replicated
                       type: string
                     name:
-                      description: 'The name that applications use: 1 to 63 letters, digits, `.`, `_` and `-`.'
+                      description: 'Name by which clients address the group: 1 to 63 letters, digits, `.`, `_` and `-`.'
                       maxLength: 63
                       minLength: 1
                       pattern: ^[A-Za-z0-9._-]+$
                       type: string
                     negativeTtlSeconds:
-                      description: 'Seconds for which "no such key" is kept. Unset: it is not kept.'
+                      description: How long a "not found" result is cached, in seconds. If unset, negative caching is disabled.
                       format: int32
                       maximum: 3600.0
                       minimum: 1.0
@@ -504,22 +507,24 @@ spec:
                       type: integer
                     onQuorumLoss:
                       default: PassThrough
-                      description: How a node answers while it is cut off from the others, so that Removes cannot reach it.
+                      description: |-
+                        How a node behaves when it is partitioned from the quorum and loses its read lease, so that invalidations cannot
+                        reach it.
                       enum:
                       - PassThrough
                       - ServeStale
                       type: string
                     sourceLagSeconds:
                       description: |-
-                        Seconds after a Remove, and after a node's start, in which loaded values are returned but not kept. Set it if
-                        the loader reads from replicas that lag behind. Unset: 0.
+                        Maximum replication lag of the data source, in seconds. For this long after a Remove or a node's start, loaded
+                        values are returned but not cached. Set it if the loader reads from read replicas. Defaults to 0.
                       format: int32
                       maximum: 300.0
                       minimum: 1.0
                       nullable: true
                       type: integer
                     staleIfErrorSeconds:
-                      description: 'Seconds after its expiry in which a value is still returned if the loader fails. Unset: the Get fails.'
+                      description: How long after expiry a stale value is still served if the loader fails, in seconds. If unset, the Get fails.
                       format: int32
                       maximum: 86400.0
                       minimum: 1.0
@@ -527,17 +532,15 @@ spec:
                       type: integer
                     staleWhileRevalidateSeconds:
                       description: |-
-                        Seconds after its expiry in which a value is still returned at once, while its owner refreshes it. Unset:
-                        Gets of an expired value wait for the loader.
+                        How long after expiry a stale value is still served while its owner refreshes it in the background, in seconds.
+                        If unset, a Get of an expired value waits for the loader.
                       format: int32
                       maximum: 86400.0
                       minimum: 1.0
                       nullable: true
                       type: integer
                     ttlSeconds:
-                      description: |-
-                        Seconds for which a value may be used. The loader can set a shorter time for each value. Unset: values do not
-                        expire.
+                      description: Time to live (TTL) of a value, in seconds. The loader can shorten it per value. If unset, values do not expire.
                       format: int32
                       maximum: 31536000.0
                       minimum: 1.0
@@ -549,13 +552,13 @@ spec:
                   type: object
                   x-kubernetes-validations:
                   - fieldPath: .maxBytes
-                    message: 'maxBytes must be greater than 0: a group with no memory keeps nothing'
+                    message: 'maxBytes must be greater than 0: a group with no memory caches nothing'
                     rule: quantity(string(self.maxBytes)).isGreaterThan(quantity('0'))
                   - fieldPath: .maxValueBytes
                     message: maxValueBytes must be greater than 0 and at most 8Mi
                     rule: quantity(string(self.maxValueBytes)).isGreaterThan(quantity('0')) && !quantity(string(self.maxValueBytes)).isGreaterThan(quantity('8Mi'))
                   - fieldPath: .maxValueBytes
-                    message: 'maxValueBytes must not be greater than maxBytes: such a value could never be kept (maxValueBytes is 1Mi unless set)'
+                    message: 'maxValueBytes must not be greater than maxBytes: such a value could never be cached (maxValueBytes defaults to 1Mi)'
                     rule: '!quantity(string(self.maxBytes)).isGreaterThan(quantity(''0'')) || !quantity(string(self.maxValueBytes)).isGreaterThan(quantity(string(self.maxBytes)))'
                   - fieldPath: .mode
                     message: 'mode must not change, nor whether a Replicated group has a loaderName: its nodes would misread each other''s entries; remove the group, or add one with another name'
@@ -567,10 +570,10 @@ spec:
                     message: 'a group with loader: None must have no loaderName'
                     rule: '!has(self.loader) || !has(self.loaderName)'
                   - fieldPath: .copies
-                    message: 'copies must be set only with mode: Owned and loader: None: other groups load a lost value again, or have it at every node'
+                    message: 'copies must be set only with mode: Owned and loader: None: other groups reload lost values or replicate them to every node'
                     rule: '!has(self.copies) || (has(self.loader) && self.mode == ''Owned'')'
                   - fieldPath: .mode
-                    message: 'a group without a loader must have none of negativeTtlSeconds, staleWhileRevalidateSeconds, staleIfErrorSeconds, earlyRefreshPercent and sourceLagSeconds: they only affect loads'
+                    message: 'a key-value group must have none of negativeTtlSeconds, staleWhileRevalidateSeconds, staleIfErrorSeconds, earlyRefreshPercent and sourceLagSeconds: they only affect loads'
                     rule: (self.mode != 'Replicated' && !has(self.loader)) || has(self.loaderName) || (!has(self.staleWhileRevalidateSeconds) && !has(self.staleIfErrorSeconds) && !has(self.sourceLagSeconds) && !has(self.negativeTtlSeconds) && self.earlyRefreshPercent == 0)
                   - fieldPath: .negativeTtlSeconds
                     message: 'negativeTtlSeconds must not be greater than ttlSeconds: "no such key" must not outlive values'
@@ -590,13 +593,13 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               image:
-                description: 'The image of the nodes. Unset: the image of the operator''s release, which `status.image` shows.'
+                description: Container image of the nodes. Defaults to the image of the operator's release, shown in `status.image`.
                 maxLength: 512
                 minLength: 1
                 nullable: true
                 type: string
               imagePullPolicy:
-                description: When the image is pulled.
+                description: Pull policy for the node image.
                 enum:
                 - Always
                 - IfNotPresent
@@ -604,12 +607,12 @@ spec:
                 nullable: true
                 type: string
               imagePullSecrets:
-                description: Secrets of this namespace with the credentials of the image's registry. Changing it rolls the pods.
+                description: Secrets in the same namespace with credentials for the image registry. Changing them triggers a rolling update.
                 items:
-                  description: A Secret of this namespace.
+                  description: Reference to a Secret in the same namespace.
                   properties:
                     name:
-                      description: The Secret's name.
+                      description: Name of the Secret.
                       maxLength: 253
                       minLength: 1
                       type: string
@@ -625,13 +628,13 @@ spec:
                 default:
                   purgeTimeoutMilliseconds: 1000
                   stalenessBoundSeconds: 5
-                description: How long a Remove may take if nodes cannot be reached.
+                description: Invalidation timing, which determines how long a Remove takes when nodes are unreachable.
                 properties:
                   purgeTimeoutMilliseconds:
                     default: 1000
                     description: |-
-                      Milliseconds that a purge may take at one node. A Remove treats a node that has not answered by then as cut off.
-                      For the same time after a purge, values fetched from other nodes are returned but not kept.
+                      Timeout for a node to acknowledge a purge, in milliseconds. A node that misses it is treated as unreachable and
+                      fenced. For the same time after a purge, values fetched from other nodes are returned but not cached.
                     format: int32
                     maximum: 60000.0
                     minimum: 10.0
@@ -639,9 +642,9 @@ spec:
                   stalenessBoundSeconds:
                     default: 5
                     description: |-
-                      Seconds after which a node that is cut off from the others serves no copies any more. A Remove that cannot reach
-                      a node waits for this time, and so does every change of the ring. A shorter bound shortens these waits, but with
-                      a slow machine or network, nodes more often count as cut off, load every key and keep nothing.
+                      Duration of a read lease in seconds: the longest time for which a partitioned node keeps serving from its cache.
+                      An invalidation that cannot reach a node waits this long, as does every membership change. A lower value
+                      shortens these waits, but on a slow host or network, nodes lose their lease more often and bypass the cache.
                     format: int32
                     maximum: 60.0
                     minimum: 1.0
@@ -653,20 +656,20 @@ spec:
                   rule: self.stalenessBoundSeconds * 1000 >= self.purgeTimeoutMilliseconds
               loaders:
                 default: []
-                description: The services and queries that load the groups' values. Changes apply to running nodes; no pod is restarted.
+                description: Services and SQL queries that load values on a cache miss. Changes are applied without a restart.
                 items:
-                  description: A service or a query that loads values. The owner of a missing key calls it.
+                  description: A service or SQL query that a key's owner calls on a cache miss.
                   properties:
                     circuitBreaker:
                       default:
                         failurePercent: 50
                         openSeconds: 5
                         windowSeconds: 10
-                      description: When nodes stop calling a failing loader for a while. Each node decides for each group by itself.
+                      description: Circuit breaker that suspends calls to a failing loader. Its state is tracked per node and group.
                       properties:
                         failurePercent:
                           default: 50
-                          description: Percentage of the loads within the window that must fail. "No such key" does not count as a failure.
+                          description: Failure rate within the window at which the breaker opens, in percent. "Not found" is not a failure.
                           format: int32
                           maximum: 100.0
                           minimum: 1.0
@@ -674,8 +677,8 @@ spec:
                         openSeconds:
                           default: 5
                           description: |-
-                            Most seconds between two trial loads. The first trial is made after 250 milliseconds. Each failed trial doubles
-                            the time, up to this limit.
+                            Maximum interval between probe loads, in seconds. The interval starts at 250 milliseconds and doubles after each
+                            failed probe.
                           format: int32
                           maximum: 300.0
                           minimum: 1.0
@@ -693,46 +696,48 @@ spec:
                         maxInFlightPerNode: 64
                         maxQueued: 256
                         queueTimeoutMilliseconds: 250
-                      description: How many loads may run and wait at the same time, on each node and for each group.
+                      description: Limits on concurrent and queued loads, per node and group.
                       properties:
                         maxInFlightPerNode:
                           default: 64
-                          description: Most loads that run at the same time.
+                          description: Maximum number of concurrent loads.
                           format: int32
                           maximum: 10000.0
                           minimum: 1.0
                           type: integer
                         maxQueued:
                           default: 256
-                          description: Most loads that wait until another has finished. Further loads fail at once.
+                          description: Maximum number of loads waiting in the queue. Further loads fail immediately.
                           format: int32
                           maximum: 100000.0
                           minimum: 1.0
                           type: integer
                         queueTimeoutMilliseconds:
                           default: 250
-                          description: Milliseconds after which a waiting load fails.
+                          description: Maximum time that a load waits in the queue before it fails, in milliseconds.
                           format: int32
                           maximum: 60000.0
                           minimum: 1.0
                           type: integer
                       type: object
                     credentials:
-                      description: 'What nodes present to a loader that wants to know its callers: headers, a token or a certificate.'
+                      description: 'Credentials that nodes use to authenticate to the loader: headers, a bearer token or a client certificate.'
                       nullable: true
                       properties:
                         bearerToken:
-                          description: 'A token that every request has as `Authorization: Bearer TOKEN`. Without TLS it is sent unencrypted.'
+                          description: |-
+                            Token sent with every request as `Authorization: Bearer TOKEN`. It is sent in plaintext unless the loader uses
+                            TLS.
                           nullable: true
                           properties:
                             key:
-                              description: The key of the Secret that holds the value. A line break at the end of the value is ignored.
+                              description: Key in the Secret that holds the value. A trailing newline in the value is ignored.
                               maxLength: 63
                               minLength: 1
                               pattern: ^[A-Za-z0-9._-]+$
                               type: string
                             secretName:
-                              description: A Secret in this namespace.
+                              description: Name of a Secret in the same namespace.
                               maxLength: 189
                               minLength: 1
                               pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
@@ -742,13 +747,13 @@ spec:
                           - secretName
                           type: object
                         clientCertificate:
-                          description: The certificate that nodes present to a loader with TLS (mutual TLS).
+                          description: Client certificate that nodes present to the loader (mutual TLS).
                           nullable: true
                           properties:
                             secretName:
                               description: |-
-                                A Secret in this namespace with `tls.crt` and `tls.key`, as a `Certificate` of cert-manager creates it. After a
-                                renewal, loads use new connections with the new certificate.
+                                Name of a Secret in the same namespace with `tls.crt` and `tls.key`, such as one created by a cert-manager
+                                `Certificate`. After a renewal, loads use new connections with the new certificate.
                               maxLength: 189
                               minLength: 1
                               pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
@@ -757,35 +762,35 @@ spec:
                           - secretName
                           type: object
                         headers:
-                          description: Headers of every request; for a gRPC loader, metadata of every call.
+                          description: Headers added to every request. A gRPC loader receives them as metadata.
                           items:
-                            description: A header with its value, or with the place of its value in a Secret.
+                            description: A request header, with either a literal value or a reference to a Secret.
                             properties:
                               name:
-                                description: The name, for example `X-Api-Key`.
+                                description: Header name, for example `X-Api-Key`.
                                 maxLength: 100
                                 minLength: 1
                                 pattern: ^[A-Za-z0-9._-]+$
                                 type: string
                               value:
-                                description: 'The value, if it is not secret: visible ASCII characters, and spaces between them.'
+                                description: Literal value, for headers that are not sensitive. Must be printable ASCII without leading or trailing spaces.
                                 maxLength: 1024
                                 minLength: 1
                                 nullable: true
                                 pattern: ^[!-~]([ -~]*[!-~])?$
                                 type: string
                               valueFrom:
-                                description: The place of a secret value.
+                                description: Reference to the Secret key that holds the value.
                                 nullable: true
                                 properties:
                                   key:
-                                    description: The key of the Secret that holds the value. A line break at the end of the value is ignored.
+                                    description: Key in the Secret that holds the value. A trailing newline in the value is ignored.
                                     maxLength: 63
                                     minLength: 1
                                     pattern: ^[A-Za-z0-9._-]+$
                                     type: string
                                   secretName:
-                                    description: A Secret in this namespace.
+                                    description: Name of a Secret in the same namespace.
                                     maxLength: 189
                                     minLength: 1
                                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
@@ -802,10 +807,10 @@ spec:
                               message: exactly one of value and valueFrom must be set
                               rule: has(self.value) != has(self.valueFrom)
                             - fieldPath: .name
-                              message: name must not be a header that nodes set themselves, such as Host or User-Agent, or that changes the form of the answer, such as Range
+                              message: name must not be a header that nodes set themselves, such as Host or User-Agent, or that changes the response format, such as Range
                               rule: '!self.name.matches(''(?i)^((grpc|if)-.*|accept-encoding|cache-control|connection|content-length|content-type|expect|groupcache-timeout-ms|host|http2-settings|keep-alive|proxy-connection|range|te|trailer|transfer-encoding|upgrade|user-agent)$'')'
                             - fieldPath: .value
-                              message: 'value must not be set for this header, because every reader of the object could read it: use valueFrom'
+                              message: 'value must not be set for this header, because anyone who can read the object would see it: use valueFrom'
                               rule: '!has(self.value) || !self.name.matches(''(?i)^(authorization|cookie|proxy-authorization)$'')'
                           maxItems: 8
                           type: array
@@ -815,16 +820,16 @@ spec:
                       type: object
                       x-kubernetes-validations:
                       - fieldPath: .headers
-                        message: headers must not have Authorization beside bearerToken, which sets it
+                        message: headers must not include Authorization when bearerToken is set
                         rule: '!has(self.bearerToken) || !has(self.headers) || !self.headers.exists(h, h.name.matches(''(?i)^authorization$''))'
                     grpc:
-                      description: A service that implements `groupcache.loader.v1.LoaderService`.
+                      description: Loads values from a gRPC service that implements `groupcache.loader.v1.LoaderService`.
                       nullable: true
                       properties:
                         authority:
                           description: |-
-                            The `:authority` of calls, for example `users.example`. Set it if `target` is a proxy that selects the service
-                            by this name. Unset: `target`.
+                            Overrides the `:authority` header, for example `users.example`. Set it if `target` is a proxy that routes by
+                            this name. Defaults to `target`.
                           maxLength: 259
                           minLength: 1
                           nullable: true
@@ -845,14 +850,14 @@ spec:
                         message: 'authority must name a port of 1 to 65535, or none: users.example:443 or users.example'
                         rule: '!has(self.authority) || (self.authority.matches(''^([A-Za-z0-9._-]+|\\[[0-9A-Fa-f:.]+\\])(:[0-9]{1,5})?$'') && !self.authority.matches('':(0+|6553[6-9]|655[4-9][0-9]|65[6-9][0-9]{2}|6[6-9][0-9]{3}|[7-9][0-9]{4})$''))'
                     http:
-                      description: A service that answers an HTTP GET with the value.
+                      description: Loads values from a service with HTTP GET requests.
                       nullable: true
                       properties:
                         url:
                           description: |-
-                            For example `http://users.default.svc/users/{key}`. `{key}` is replaced by the key, percent-encoded as one path
-                            segment, and `{group}`, which is optional, by the group's name. After status 200 the body is the value; 404
-                            means that there is no such key.
+                            URL template, for example `http://users.default.svc/users/{key}`. `{key}` expands to the key, percent-encoded as
+                            a single path segment, and the optional `{group}` to the group name. The body of a 200 response is the value;
+                            404 means that the key does not exist.
                           maxLength: 2048
                           minLength: 10
                           type: string
@@ -870,7 +875,7 @@ spec:
                         message: url must name a port of 1 to 65535, or none
                         rule: '!self.url.matches(''^https?://[^/]*:(0+|6553[6-9]|655[4-9][0-9]|65[6-9][0-9]{2}|6[6-9][0-9]{3}|[7-9][0-9]{4}|[0-9]{6,})/'')'
                     name:
-                      description: 'The name that groups give as `loaderName`: 1 to 63 lower case letters, digits and `-`.'
+                      description: 'Name by which a group''s `loaderName` refers to this loader: 1 to 63 lowercase letters, digits and `-`.'
                       maxLength: 63
                       minLength: 1
                       pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -878,32 +883,32 @@ spec:
                     retry:
                       default:
                         maxAttempts: 1
-                      description: Retries of failed loads.
+                      description: Retry policy for failed loads.
                       properties:
                         maxAttempts:
                           default: 1
                           description: |-
-                            Attempts of one load, including the first. A load is retried only if the loader could not be reached or was
-                            unavailable, within the load's time limit, and at most one load in five is retried.
+                            Maximum attempts per load, including the first. A load is retried only if the loader was unreachable or
+                            unavailable, and only within the load's timeout. A retry budget limits retries to 20% of loads.
                           format: int32
                           maximum: 5.0
                           minimum: 1.0
                           type: integer
                       type: object
                     sql:
-                      description: A query of a PostgreSQL database. It needs no service.
+                      description: Loads values with a PostgreSQL query that the nodes run themselves.
                       nullable: true
                       properties:
                         database:
-                          description: The name of the entry of `databases` that is queried.
+                          description: Name of the entry in `databases` to query.
                           maxLength: 63
                           minLength: 1
                           type: string
                         query:
                           description: |-
-                            For example `select id as key, name, email from users where id = any($1)`. `$1` stands for the keys. The column
-                            `key` says which key a row is for. The value is a JSON object of the other columns. If there is only one, it is
-                            the value itself. A key without a row, or with a single column that is NULL, does not exist.
+                            Query text, for example `select id as key, name, email from users where id = any($1)`. `$1` is the array of
+                            keys, and the `key` column identifies each row's key. The value is a JSON object of the remaining columns or, if
+                            only one remains, that column itself. A key is not found if it has no row or its single value column is NULL.
                           maxLength: 8192
                           minLength: 10
                           type: string
@@ -917,31 +922,30 @@ spec:
                         rule: self.query.contains('$1')
                     timeoutMilliseconds:
                       default: 1000
-                      description: Time limit of one load in milliseconds, all attempts together.
+                      description: Timeout of a load in milliseconds, including all retries.
                       format: int32
                       maximum: 60000.0
                       minimum: 10.0
                       type: integer
                     tls:
                       description: |-
-                        How nodes check the loader's certificate. If this is set, even to `{}`, a gRPC loader is called over TLS. Unset:
-                        a gRPC loader is called without encryption, and the certificate for an https URL must be from a public
-                        authority. Changes apply to running nodes; no pod is restarted.
+                        How nodes verify the loader's certificate. Setting this field, even to `{}`, enables TLS for a gRPC loader. If
+                        unset, gRPC loaders are called in plaintext, and https URLs are verified against public CAs. Changes are applied
+                        without a restart.
                       nullable: true
                       properties:
                         caBundle:
                           description: |-
-                            The authorities that may have signed the certificate: one or more certificates as PEM text, up to 16
-                            KiB. They are not secret, so no Secret is needed. Unset: the public authorities that are built into the node
-                            (Mozilla's list).
+                            PEM-encoded CA certificates to trust, up to 16 KiB. They are public, so they are given inline instead of in a
+                            Secret. Defaults to the Mozilla root certificates built into the node.
                           maxLength: 16384
                           minLength: 1
                           nullable: true
                           type: string
                         serverName:
                           description: |-
-                            The name that the certificate must have, a DNS name or an IP address, for example `users.example`. Unset: the
-                            host of `http.url`, of `grpc.authority` or else `grpc.target`, or of a database's `address`.
+                            DNS name or IP address that the certificate must be valid for, for example `users.example`. Defaults to the host
+                            of `http.url`, of `grpc.authority` (or else `grpc.target`), or of the database's `address`.
                           maxLength: 253
                           minLength: 1
                           nullable: true
@@ -953,7 +957,7 @@ spec:
                         message: caBundle must be PEM text with at least one certificate (-----BEGIN CERTIFICATE-----)
                         rule: '!has(self.caBundle) || self.caBundle.contains(''-----BEGIN CERTIFICATE-----'')'
                       - fieldPath: .caBundle
-                        message: 'caBundle must not hold a private key: every reader of the object could read it'
+                        message: 'caBundle must not hold a private key: anyone who can read the object would see it'
                         rule: '!has(self.caBundle) || !self.caBundle.contains(''PRIVATE KEY-----'')'
                   required:
                   - name
@@ -963,16 +967,16 @@ spec:
                     message: 'exactly one of grpc, http and sql must be set: a loader is of one kind'
                     rule: '[has(self.grpc), has(self.http), has(self.sql)].exists_one(kind, kind)'
                   - fieldPath: .tls
-                    message: tls must stand beside grpc, or beside an http.url that begins with https://
+                    message: tls must be used with grpc, or with an http.url that begins with https://
                     rule: '!has(self.tls) || !has(self.http) || self.http.url.startsWith(''https://'')'
                   - fieldPath: .tls
-                    message: 'tls must not stand beside sql: set it in the entry of databases'
+                    message: 'tls must not be used with sql: set it on the entry in databases'
                     rule: '!has(self.tls) || !has(self.sql)'
                   - fieldPath: .credentials
-                    message: 'credentials must not stand beside sql: the entry of databases names the Secret with the login'
+                    message: 'credentials must not be used with sql: set secretName on the entry in databases'
                     rule: '!has(self.credentials) || !has(self.sql)'
                   - fieldPath: .credentials.clientCertificate
-                    message: clientCertificate must stand beside tls, or an http.url that begins with https://
+                    message: clientCertificate must be used with tls, or with an http.url that begins with https://
                     rule: '!has(self.credentials) || !has(self.credentials.clientCertificate) || has(self.tls) || (has(self.http) && self.http.url.startsWith(''https://''))'
                 maxItems: 16
                 type: array
@@ -989,13 +993,13 @@ spec:
               memory:
                 default:
                   cachePercent: 70
-                description: The share of the memory limit that groups may use.
+                description: How much of the memory limit is available to the groups.
                 properties:
                   cachePercent:
                     default: 70
                     description: |-
-                      The percentage of `resources.limits.memory` that `maxBytes` of all groups together may take. The rest is for
-                      requests in progress, connections and the process itself. Changing it rolls the pods.
+                      Percentage of `resources.limits.memory` available for the sum of all groups' `maxBytes`. The remainder is
+                      headroom for in-flight requests, connections and the process itself. Changing it triggers a rolling update.
                     format: int32
                     maximum: 85.0
                     minimum: 10.0
@@ -1006,7 +1010,7 @@ spec:
                   podMonitor:
                     intervalSeconds: 30
                     mode: Disabled
-                description: How Prometheus finds the nodes' metrics.
+                description: Configuration of Prometheus scraping.
                 properties:
                   podMonitor:
                     default:
@@ -1016,7 +1020,7 @@ spec:
                     properties:
                       intervalSeconds:
                         default: 30
-                        description: Seconds between two scrapes.
+                        description: Scrape interval, in seconds.
                         format: int32
                         maximum: 3600.0
                         minimum: 1.0
@@ -1026,7 +1030,7 @@ spec:
                           description: The value of a label.
                           maxLength: 63
                           type: string
-                        description: Labels by which your Prometheus selects PodMonitors.
+                        description: Labels to add to the PodMonitor, so that your Prometheus selects it.
                         maxProperties: 16
                         type: object
                       mode:
@@ -1041,13 +1045,13 @@ spec:
               networkPolicy:
                 default:
                   mode: Managed
-                description: Which connections to the nodes are allowed.
+                description: Configuration of the NetworkPolicy, which restricts ingress to the nodes.
                 properties:
                   mode:
                     default: Managed
                     description: |-
-                      Whether the operator creates a NetworkPolicy. To allow fewer connections, choose `Disabled` and create your own
-                      policy: a connection is allowed if any policy allows it.
+                      Whether the operator creates a NetworkPolicy. Policies are additive, so to restrict access further, choose
+                      `Disabled` and create your own.
                     enum:
                     - Managed
                     - Disabled
@@ -1057,11 +1061,11 @@ spec:
                 default:
                   maxUnavailable: 1
                   mode: Managed
-                description: How many nodes may be evicted at the same time.
+                description: Configuration of the PodDisruptionBudget, which limits concurrent evictions.
                 properties:
                   maxUnavailable:
                     default: 1
-                    description: Most nodes that may be unavailable at the same time. Nodes that are not ready may always be evicted.
+                    description: Maximum number of pods that may be unavailable at the same time. Pods that are not ready can always be evicted.
                     format: int32
                     maximum: 255.0
                     minimum: 1.0
@@ -1076,14 +1080,14 @@ spec:
                 type: object
               podMetadata:
                 default: {}
-                description: Labels and annotations of the pods. Changing them rolls the pods.
+                description: Additional labels and annotations for the pods. Changing them triggers a rolling update.
                 properties:
                   annotations:
                     additionalProperties:
                       description: The value of an annotation.
                       maxLength: 8192
                       type: string
-                    description: Annotations in addition to the operator's.
+                    description: Annotations to add to those that the operator sets.
                     maxProperties: 32
                     type: object
                   labels:
@@ -1091,7 +1095,7 @@ spec:
                       description: The value of a label.
                       maxLength: 63
                       type: string
-                    description: Labels in addition to the operator's.
+                    description: Labels to add to those that the operator sets.
                     maxProperties: 16
                     type: object
                 type: object
@@ -1104,16 +1108,16 @@ spec:
                   rule: '!has(self.annotations) || self.annotations.all(k, !k.startsWith(''groupcache.dev/''))'
               podOverrides:
                 description: |-
-                  Fields of a pod's `spec` that a CacheCluster does not have, such as further containers, volumes or
-                  `runtimeClassName`. They are merged into the pods that the operator makes. Containers, volumes and variables
-                  with the same name are merged, too. The nodes' container is `cache`. Changing it rolls the pods.
+                  Partial pod `spec` that is merged into the generated pods, for settings that a CacheCluster does not expose,
+                  such as sidecars, volumes or `runtimeClassName`. Containers, volumes and environment variables are merged by
+                  name; the main container is named `cache`. Changing it triggers a rolling update.
                 maxProperties: 64
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               podUser:
                 description: |-
-                  The user and group under which the nodes run. Unset: the default with which the operator was installed. Changing it
-                  rolls the pods.
+                  User and group that the pods run as. Defaults to the value that the operator was installed with. Changing it
+                  triggers a rolling update.
                 enum:
                 - Fixed
                 - Assigned
@@ -1121,24 +1125,24 @@ spec:
                 type: string
               redis:
                 description: |-
-                  `redis: {}` opens port 6379 for clients of Redis, with the TLS settings and tokens of the data port. Unset: the
-                  port is closed. Opening or closing it rolls the pods.
+                  Set `redis: {}` to serve the Redis protocol on port 6379, with the same TLS settings and tokens as the data
+                  port. Disabled by default. Enabling or disabling it triggers a rolling update.
                 nullable: true
                 properties:
                   databases:
                     description: |-
-                      The databases beside 0 that clients may choose, with `SELECT 1` or an address such as `redis://cache:6379/1`.
-                      `group` must be set, too: it is database 0. A change applies to running nodes.
+                      Additional Redis databases that clients can select, with `SELECT 1` or a URL such as `redis://cache:6379/1`.
+                      Requires `group`, which is database 0. Changes are applied without a restart.
                     items:
-                      description: A database of Redis, and the group that has its keys.
+                      description: Maps a Redis database number to a group.
                       properties:
                         group:
-                          description: The group of all its keys, also of those that begin with the name of another group.
+                          description: Group that holds all keys of this database, even those prefixed with the name of another group.
                           maxLength: 63
                           minLength: 1
                           type: string
                         number:
-                          description: The number that clients select.
+                          description: Database number that clients select.
                           format: int32
                           maximum: 255.0
                           minimum: 1.0
@@ -1154,8 +1158,8 @@ spec:
                     x-kubernetes-list-type: map
                   group:
                     description: |-
-                      The group of keys without the name of a group. Unset: the only group; if there are several, each key must begin
-                      with the name of its group, as in `users:ada`. A change applies to running nodes.
+                      Default group, for keys without a group prefix. If unset and there is only one group, that group is used; with
+                      several, every key must be prefixed with its group, as in `users:ada`. Changes are applied without a restart.
                     maxLength: 63
                     minLength: 1
                     nullable: true
@@ -1163,13 +1167,13 @@ spec:
                 type: object
               replicas:
                 default: 3
-                description: The number of nodes. `kubectl scale` and autoscalers change it. 0 stops all nodes.
+                description: Number of cache nodes. Can be set by `kubectl scale` and autoscalers. 0 stops all nodes.
                 format: int32
                 maximum: 256.0
                 minimum: 0.0
                 type: integer
               resources:
-                description: Requests and limits of each node. `limits.memory` must be set if there are groups.
+                description: Resource requests and limits of each node. `limits.memory` is required if any groups are defined.
                 nullable: true
                 properties:
                   limits:
@@ -1178,7 +1182,7 @@ spec:
                       minimum: 0.0
                       pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true
-                    description: The most that a node may use.
+                    description: Maximum resources that each node may use.
                     maxProperties: 8
                     type: object
                   requests:
@@ -1187,21 +1191,21 @@ spec:
                       minimum: 0.0
                       pattern: ^[0-9]+(\.[0-9]+)?(m|k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                       x-kubernetes-int-or-string: true
-                    description: Amounts that are reserved for each node.
+                    description: Resources reserved for each node.
                     maxProperties: 8
                     type: object
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .requests
-                  message: 'requests must not be greater than limits of the same resource: Kubernetes refuses such a pod'
+                  message: 'requests must not be greater than limits of the same resource: Kubernetes rejects such a pod'
                   rule: '!has(self.requests) || !has(self.limits) || self.requests.all(r, !(r in self.limits) || !quantity(string(self.requests[r])).isGreaterThan(quantity(string(self.limits[r]))))'
               scheduling:
                 default:
                   spread: Preferred
-                description: The machines on which nodes run. Changing it rolls the pods.
+                description: Pod scheduling constraints. Changing them triggers a rolling update.
                 properties:
                   affinity:
-                    description: The machines and other pods that nodes should run near to or away from, as in a pod.
+                    description: Node affinity, pod affinity and pod anti-affinity, as in a pod spec.
                     properties:
                       nodeAffinity:
                         description: Describes node affinity scheduling rules for the pod.
@@ -1864,7 +1868,7 @@ spec:
                       description: The value of a label.
                       maxLength: 63
                       type: string
-                    description: Nodes run only on machines with all of these labels.
+                    description: Labels that a Kubernetes node must have for the pods to be scheduled on it.
                     maxProperties: 16
                     type: object
                   priorityClassName:
@@ -1875,16 +1879,16 @@ spec:
                     type: string
                   spread:
                     default: Preferred
-                    description: How nodes are spread over zones and over machines.
+                    description: How pods are spread across zones and Kubernetes nodes.
                     enum:
                     - Preferred
                     - Required
                     - Disabled
                     type: string
                   tolerations:
-                    description: Taints that the nodes tolerate.
+                    description: Tolerations of the pods.
                     items:
-                      description: A taint that the nodes tolerate, as in a pod.
+                      description: A toleration, as in a pod spec.
                       properties:
                         effect:
                           description: The effect of a taint.
@@ -1895,27 +1899,27 @@ spec:
                           nullable: true
                           type: string
                         key:
-                          description: 'The taint''s key. Unset: all taints.'
+                          description: Taint key to match. If unset, all taints match.
                           maxLength: 317
                           minLength: 1
                           nullable: true
                           type: string
                         operator:
-                          description: How `key` and `value` are compared with a taint.
+                          description: How `key` and `value` are matched against a taint.
                           enum:
                           - Exists
                           - Equal
                           nullable: true
                           type: string
                         tolerationSeconds:
-                          description: 'Seconds for which the taint is tolerated. Unset: for ever.'
+                          description: How long the taint is tolerated, in seconds. If unset, it is tolerated indefinitely.
                           format: int64
                           maximum: 31536000.0
                           minimum: 0.0
                           nullable: true
                           type: integer
                         value:
-                          description: The taint's value, for `Equal`.
+                          description: Taint value to match when the operator is `Equal`.
                           maxLength: 63
                           nullable: true
                           type: string
@@ -1935,8 +1939,8 @@ spec:
                     x-kubernetes-list-type: atomic
                   topologySpreadConstraints:
                     description: |-
-                      Constraints as in a pod, which replace those of `spread`. Without a `labelSelector` they select the nodes of
-                      this cluster.
+                      Topology spread constraints, which replace those generated from `spread`. A constraint without a `labelSelector`
+                      selects this cluster's pods.
                     items:
                       description: TopologySpreadConstraint specifies how to spread matching pods among the given topology.
                       properties:
@@ -2030,14 +2034,14 @@ spec:
                   rule: self.spread != 'Required' || !has(self.topologySpreadConstraints) || size(self.topologySpreadConstraints) == 0
               serviceMetadata:
                 default: {}
-                description: Labels and annotations of the Services that applications use, `<name>` and `<name>-lb`.
+                description: Additional labels and annotations for the client Services, `<name>` and `<name>-lb`.
                 properties:
                   annotations:
                     additionalProperties:
                       description: The value of an annotation.
                       maxLength: 8192
                       type: string
-                    description: Annotations in addition to the operator's.
+                    description: Annotations to add to those that the operator sets.
                     maxProperties: 32
                     type: object
                   labels:
@@ -2045,7 +2049,7 @@ spec:
                       description: The value of a label.
                       maxLength: 63
                       type: string
-                    description: Labels in addition to the operator's.
+                    description: Labels to add to those that the operator sets.
                     maxProperties: 16
                     type: object
                 type: object
@@ -2061,17 +2065,18 @@ spec:
                   peer:
                     certificateDays: 90
                     mode: OperatorManaged
-                description: Certificates of the cluster port, and encryption of the data port.
+                description: TLS configuration of the cluster port and the data port.
                 properties:
                   data:
-                    description: 'The data port, for applications. Unset: it is not encrypted.'
+                    description: TLS for the data port, which clients connect to. If unset, the port serves plaintext.
                     nullable: true
                     properties:
                       secretName:
                         description: |-
-                          A Secret in this namespace with `tls.crt` and `tls.key`, for the host names that applications use. A
-                          `Certificate` of cert-manager creates such a Secret. Nodes read the Secret again when it is renewed; no pod is
-                          restarted. Setting, removing or changing this name rolls the pods, and each uses TLS once it is replaced.
+                          Name of a Secret in the same namespace with `tls.crt` and `tls.key`, such as one created by a cert-manager
+                          `Certificate`. The certificate must cover the host names that clients use. Renewals are reloaded without a
+                          restart. Setting, removing or changing this field triggers a rolling update, and takes effect on each pod when
+                          it is replaced.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -2082,13 +2087,13 @@ spec:
                     default:
                       certificateDays: 90
                       mode: OperatorManaged
-                    description: The cluster port, for connections between nodes, and from the operator to the nodes.
+                    description: Mutual TLS for the cluster port, which carries node-to-node and operator-to-node traffic.
                     properties:
                       certificateDays:
                         default: 90
                         description: |-
-                          Days for which the nodes' certificate is valid. It is renewed after a third of this time, so the nodes can work
-                          without an operator for the other two thirds.
+                          Validity of the node certificate, in days. It is renewed after one third of this period, so nodes can run
+                          without the operator for the remaining two thirds.
                         format: int32
                         maximum: 365.0
                         minimum: 7.0
@@ -2096,8 +2101,8 @@ spec:
                       mode:
                         default: OperatorManaged
                         description: |-
-                          The issuer of the certificates. `Disabled` leaves the port open to every process that reaches it. The mode
-                          cannot be changed to or from `Disabled` later.
+                          How the certificates are issued. `Disabled` leaves the port open to anyone who can reach it. The mode cannot be
+                          changed to or from `Disabled` after creation.
                         enum:
                         - OperatorManaged
                         - CaSecret
@@ -2105,8 +2110,8 @@ spec:
                         type: string
                       secretName:
                         description: |-
-                          A Secret in this namespace with an authority's `tls.crt` and `tls.key`, for `CaSecret`. A `Certificate` of
-                          cert-manager with `isCA: true` creates such a Secret.
+                          Name of a Secret in the same namespace with the CA's `tls.crt` and `tls.key`, such as one created by a
+                          cert-manager `Certificate` with `isCA: true`. Required for mode `CaSecret`.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -2120,7 +2125,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .groups
-              message: 'groups[].loaderName must name an entry of loaders; it may be left out only if there is exactly one loader, with loader: None, or if mode is Replicated'
+              message: 'groups[].loaderName must name an entry of loaders; it may be omitted only if there is exactly one loader, with loader: None, or if mode is Replicated'
               rule: 'self.groups.all(g, has(g.loaderName) ? self.loaders.exists(l, l.name == g.loaderName) : (g.mode == ''Replicated'' || has(g.loader) || size(self.loaders) == 1))'
             - fieldPath: .loaders
               message: loaders[].sql.database must name an entry of databases
@@ -2144,24 +2149,25 @@ spec:
               messageExpression: '''groups[].maxBytes together must not be greater than memory.cachePercent (%d) of resources.limits.memory: they are %dMi and need a limit of %dMi''.format([self.memory.cachePercent, self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() / 1048576, self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() * 100 / self.memory.cachePercent / 1048576 + 1])'
               rule: '!has(self.resources) || !has(self.resources.limits) || !(''memory'' in self.resources.limits) || !quantity(''0'').add(self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() * 100 / self.memory.cachePercent).isGreaterThan(quantity(string(self.resources.limits[''memory''])))'
             - fieldPath: .tls
-              message: 'tls.peer.mode must not be changed to or from Disabled: nodes that speak TLS and nodes that do not cannot form one ring; delete the object and create it again'
+              message: 'tls.peer.mode must not be changed to or from Disabled: TLS and plaintext nodes cannot form one ring; delete and recreate the object'
               rule: (self.tls.peer.mode == 'Disabled') == (oldSelf.tls.peer.mode == 'Disabled')
             - fieldPath: .access
               message: access.tokens[].groups must name entries of groups
               rule: '!has(self.access) || self.access.tokens.all(t, !has(t.groups) || t.groups.all(name, self.groups.exists(g, g.name == name)))'
             - fieldPath: .goPeers
-              message: 'goPeers.nodeUrl must begin with https:// if tls.data is set, and else with http://: Go processes call the data port at this URL'
+              message: 'goPeers.nodeUrl must begin with https:// if tls.data is set, and with http:// otherwise: Go processes call the data port at this URL'
               rule: '!has(self.goPeers) || self.goPeers.nodeUrl.startsWith(''https://'') == has(self.tls.data)'
           status:
             default:
               observedGeneration: -1
-            description: The state of the cluster. Only the operator writes it.
+            description: Most recently observed state of the cluster. Populated by the operator; read-only.
             nullable: true
             properties:
               conditions:
                 description: |-
-                  Available, RingConverged, Progressing, Degraded, ConfigurationApplied, CertificatesReady, LoadersReachable,
-                  Paused and, with `goPeers`, PromisesHold. Ready summarises them, with Reconciling or Stalled while it is False.
+                  Conditions of the cluster: Available, RingConverged, Progressing, Degraded, ConfigurationApplied,
+                  CertificatesReady, LoadersReachable, Paused, ChangesFollowed (with `changeFeeds`) and PromisesHold (with
+                  `goPeers`). Ready summarizes them; while it is False, Reconciling or Stalled is set.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2198,50 +2204,50 @@ spec:
                 - type
                 x-kubernetes-list-type: map
               endpoints:
-                description: The addresses for applications.
+                description: Addresses that clients connect to.
                 nullable: true
                 properties:
                   balanced:
                     default: ''
-                    description: One address for all nodes, for clients that cannot balance.
+                    description: Single load-balanced address, for all other clients.
                     maxLength: 512
                     type: string
                   client:
                     default: ''
-                    description: Resolves to all ready nodes, for gRPC and other clients that balance over several addresses.
+                    description: Resolves to all ready nodes. For clients with client-side load balancing, such as gRPC.
                     maxLength: 512
                     type: string
                 type: object
               groups:
-                description: The groups in force, and the state of their loaders.
+                description: Currently applied groups, and the health of their loaders.
                 items:
-                  description: A group in force.
+                  description: Status of an applied group.
                   properties:
                     applied:
                       default: 0
-                      description: The number of nodes that use the group's present settings.
+                      description: Number of nodes that have applied the group's current settings.
                       format: int32
                       type: integer
                     loader:
                       default: ''
-                      description: The group's loader; empty for a group without one.
+                      description: Name of the group's loader. Empty for a key-value group.
                       maxLength: 63
                       type: string
                     loaderAnswers:
                       default: 0
-                      description: How many nodes of `applied` get answers from the group's loader.
+                      description: Number of `applied` nodes on which the loader is healthy.
                       format: int32
                       type: integer
                     loaderFails:
                       default: 0
                       description: |-
-                        How many nodes of `applied` cannot load from the group's loader. Nodes that have not called it yet are in
-                        neither number.
+                        Number of `applied` nodes on which the loader is failing. Nodes that have not called it yet count as neither
+                        healthy nor failing.
                       format: int32
                       type: integer
                     name:
                       default: ''
-                      description: The group's name.
+                      description: Name of the group.
                       maxLength: 63
                       type: string
                   type: object
@@ -2251,56 +2257,58 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               image:
-                description: The image that the nodes should run.
+                description: Desired container image of the nodes.
                 maxLength: 512
                 nullable: true
                 type: string
               membership:
-                description: The membership in force.
+                description: Current membership of the cluster.
                 nullable: true
                 properties:
                   acknowledged:
                     default: 0
-                    description: Members that have acknowledged this epoch and sequence.
+                    description: Number of members that have acknowledged this epoch and sequence.
                     format: int32
                     type: integer
                   active:
                     default: 0
-                    description: Members that own keys.
+                    description: Number of members that own keys.
                     format: int32
                     type: integer
                   draining:
                     default: 0
-                    description: Members that are leaving.
+                    description: Number of members that are leaving.
                     format: int32
                     type: integer
                   epoch:
                     default: 0
-                    description: Increases when another operator takes over.
+                    description: Increases when the operator's leader changes.
                     format: int64
                     type: integer
                   joining:
                     default: 0
-                    description: Members that do not own keys yet.
+                    description: Number of members that do not own keys yet.
                     format: int32
                     type: integer
                   priors:
                     default: 0
-                    description: The number of earlier memberships that still bind; 0 if the newest one is settled.
+                    description: Number of previous memberships that are still in effect. 0 once the current membership is settled.
                     format: int32
                     type: integer
                   ringHash:
-                    description: The hash of the ring, the same on every node that has converged.
+                    description: Hash of the ring. It is identical on all nodes that have converged.
                     maxLength: 16
                     nullable: true
                     type: string
                   sequence:
                     default: 0
-                    description: Increases with every change of members or configuration.
+                    description: Increases with every membership or configuration change.
                     format: int64
                     type: integer
                   settled:
-                    description: 'The newest epoch and sequence that is settled, as `epoch.sequence`: no node acts by an older one any more.'
+                    description: |-
+                      Latest settled version, as `epoch.sequence`. A version is settled once no node can still be acting on an older
+                      one.
                     maxLength: 41
                     nullable: true
                     type: string
@@ -2312,22 +2320,22 @@ spec:
                 type: integer
               readyReplicas:
                 default: 0
-                description: Pods that are ready.
+                description: Number of ready pods.
                 format: int32
                 type: integer
               replicas:
                 default: 0
-                description: Pods that exist.
+                description: Total number of pods.
                 format: int32
                 type: integer
               selector:
-                description: The selector of the cluster's pods, for autoscalers.
+                description: Label selector of the cluster's pods, used by autoscalers.
                 maxLength: 512
                 nullable: true
                 type: string
               updatedReplicas:
                 default: 0
-                description: Pods that run the current pod template.
+                description: Number of pods that run the current pod template.
                 format: int32
                 type: integer
             type: object
@@ -2336,9 +2344,9 @@ spec:
         title: CacheCluster
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must be at most 40 characters: names of pods and Services are made from it'
+        - message: 'metadata.name must be at most 40 characters: pod and Service names are derived from it'
           rule: self.metadata.name.size() <= 40
-        - message: 'metadata.name must start with a letter and hold only lower case letters, digits and ''-'': names of Services are made from it'
+        - message: 'metadata.name must start with a letter and hold only lower case letters, digits and ''-'': Service names are derived from it'
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
     served: true
     storage: true

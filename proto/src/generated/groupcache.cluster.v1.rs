@@ -2,26 +2,25 @@
 /// Version orders the snapshots of one cluster: by epoch, then by sequence.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Version {
-    /// Raised when another operator or member begins to write snapshots.
+    /// Increases when the leader, which writes the snapshots, changes.
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
-    /// Raised by every change.
+    /// Increases with every update.
     #[prost(uint64, tag = "2")]
     pub sequence: u64,
 }
-/// Snapshot has all that a node needs to know of its cluster. It is always complete, never a difference to an earlier
-/// one.
+/// Snapshot is the cluster state that a node needs. It is always complete, never a delta.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Snapshot {
-    /// The uid of the CacheCluster, or of the ring without Kubernetes. Nodes refuse snapshots of other clusters.
+    /// The uid of the CacheCluster, or of the ring without Kubernetes. Nodes reject snapshots of other clusters.
     #[prost(string, tag = "1")]
     pub cluster_uid: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub version: ::core::option::Option<Version>,
-    /// The newest version that is known to be settled: no node acts by an earlier one any more.
+    /// The latest version known to be settled: no node can still be acting on an earlier one.
     #[prost(message, optional, tag = "3")]
     pub settled: ::core::option::Option<Version>,
-    /// The names of the grantors: up to seven Active members that give the others the right to serve copies.
+    /// The names of the voters: up to seven Active members that grant read leases.
     #[prost(string, repeated, tag = "4")]
     pub grantors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// At most 1,024 members. Names and addresses are unique.
@@ -29,18 +28,18 @@ pub struct Snapshot {
     pub members: ::prost::alloc::vec::Vec<Member>,
     #[prost(message, optional, tag = "6")]
     pub configuration: ::core::option::Option<Configuration>,
-    /// Earlier memberships that nodes may still act by, from the settled one on, oldest first; at most 16. A membership
-    /// that adds no condition to those of the next one is left out.
+    /// The previous memberships that are still in effect, oldest first, starting at the settled one; at most 16. A
+    /// membership is omitted if it adds no constraint to the next one.
     #[prost(message, repeated, tag = "7")]
     pub priors: ::prost::alloc::vec::Vec<Prior>,
 }
-/// Prior is an earlier membership that nodes may still act by. Until it is settled, nodes also need grants of its
-/// grantors, and a Remove also purges its members.
+/// Prior is a previous membership that is still in effect. Until a later one is settled, a read lease also needs a
+/// quorum of its voters, and invalidations also purge its members.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Prior {
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
-    /// The names of its grantors.
+    /// The names of its voters.
     #[prost(string, repeated, tag = "2")]
     pub grantors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Its members, with their addresses at that time.
@@ -57,7 +56,7 @@ pub struct SignedSnapshot {
     /// bytes of `snapshot`. Empty if the cluster port has no certificates.
     #[prost(bytes = "bytes", tag = "2")]
     pub signature: ::prost::bytes::Bytes,
-    /// The fingerprint of the authority that has signed.
+    /// The fingerprint of the signing CA.
     #[prost(string, tag = "3")]
     pub key_id: ::prost::alloc::string::String,
 }
@@ -76,7 +75,7 @@ pub struct Member {
     /// Host and port of the cluster port.
     #[prost(string, tag = "4")]
     pub address: ::prost::alloc::string::String,
-    /// The zone of the machine. Empty: unknown.
+    /// The zone of the host. Empty: unknown.
     #[prost(string, tag = "5")]
     pub zone: ::prost::alloc::string::String,
     #[prost(enumeration = "MemberState", tag = "6")]
@@ -85,26 +84,25 @@ pub struct Member {
 /// Configuration has the groups, the loaders and the access rules of a cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Configuration {
-    /// The groups, as far as nodes of the first release support them; at most 64. Names and aliases are unique.
+    /// The groups, limited to the settings that the first release supports; at most 64. Names and aliases are unique.
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<Group>,
-    /// The loaders, as far as nodes of the first release support them; at most 16. Names are unique.
+    /// The loaders, limited to the settings that the first release supports; at most 16. Names are unique.
     #[prost(message, repeated, tag = "2")]
     pub loaders: ::prost::alloc::vec::Vec<Loader>,
-    /// The staleness bound in milliseconds: a node that is cut off from the others stops serving copies within this time.
-    /// 0: 5,000.
+    /// The staleness bound (the duration of a read lease) in milliseconds. A partitioned node stops serving from its cache
+    /// within this time. 0: 5,000.
     #[prost(uint64, tag = "3")]
     pub staleness_bound_ms: u64,
-    /// The purge timeout in milliseconds: how long a purge may take at one node. For the same time after a purge a node
-    /// keeps no value of the key that comes from another node, because it may be the removed one. 0: 1,000.
+    /// The timeout for a node to acknowledge a purge, in milliseconds. For the same time after a purge, a node does not
+    /// cache values for the key that come from other nodes, because they may predate the purge. 0: 1,000.
     #[prost(uint64, tag = "4")]
     pub purge_timeout_ms: u64,
-    /// The callers that may use the data port. Absent: unknown, and nodes that require tokens answer no calls.
+    /// The access policy of the data port. Absent: unknown, and nodes that require tokens reject all calls.
     #[prost(message, optional, tag = "5")]
     pub access: ::core::option::Option<Access>,
-    /// The highest staleness bound since the settled version, in milliseconds. Grants from before the bound was lowered
-    /// may still be valid for this long, so a grantor that has just started gives none for this time. 0: the same as
-    /// staleness_bound_ms.
+    /// The highest staleness bound since the settled version, in milliseconds. Leases granted before the bound was lowered
+    /// may last this long, so a voter that has just started grants none for this time. 0: the same as staleness_bound_ms.
     #[prost(uint64, tag = "6")]
     pub longest_staleness_bound_ms: u64,
     /// All settings of groups and loaders as JSON, with the field names of a CacheCluster's spec. If it is not empty,
@@ -112,18 +110,18 @@ pub struct Configuration {
     #[prost(string, tag = "7")]
     pub settings: ::prost::alloc::string::String,
 }
-/// Access tells which callers may use the data port. It applies only to nodes that require tokens. It contains no
-/// tokens.
+/// Access is the access policy of the data port. It applies only to nodes that require tokens, and does not contain the
+/// tokens themselves.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Access {
-    /// True: tokens are not required any more, and every caller may make every call.
+    /// If true, tokens are no longer required and all calls are allowed.
     #[prost(bool, tag = "1")]
     pub open: bool,
     /// At most 32 rules. Names are unique.
     #[prost(message, repeated, tag = "2")]
     pub tokens: ::prost::alloc::vec::Vec<TokenRule>,
 }
-/// TokenRule tells what a token allows.
+/// TokenRule lists the permissions of a token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenRule {
     /// The name of the token: that of its file at each node, and of its key in the Secret.
@@ -152,23 +150,22 @@ pub struct Group {
     /// Memory for the group on each node in bytes, for main and hot cache together.
     #[prost(uint64, tag = "4")]
     pub max_bytes: u64,
-    /// The share of max_bytes for the hot cache, in percent: 0 to 50. 0: no hot cache.
+    /// The percentage of max_bytes for the hot cache: 0 to 50. 0: no hot cache.
     #[prost(uint32, tag = "5")]
     pub hot_percent: u32,
     /// Milliseconds until a value expires. 0: it does not expire.
     #[prost(uint64, tag = "6")]
     pub ttl_ms: u64,
-    /// Milliseconds for which "no such key" is kept. 0: it is not kept.
+    /// How long a "not found" result is cached, in milliseconds. 0: no negative caching.
     #[prost(uint64, tag = "7")]
     pub negative_ttl_ms: u64,
-    /// Milliseconds after its expiry in which a value is still returned while its owner refreshes it. 0: it is not
-    /// returned.
+    /// How long after expiry a value is still served while its owner refreshes it, in milliseconds. 0: disabled.
     #[prost(uint64, tag = "8")]
     pub stale_while_revalidate_ms: u64,
-    /// Milliseconds after its expiry in which a value is still returned if the loader fails. 0: it is not returned.
+    /// How long after expiry a value is still served if the loader fails, in milliseconds. 0: disabled.
     #[prost(uint64, tag = "9")]
     pub stale_if_error_ms: u64,
-    /// Milliseconds after a purge in which loaded values are returned but not kept. 0: they are kept.
+    /// How long after a purge loaded values are returned but not cached, in milliseconds. 0: disabled.
     #[prost(uint64, tag = "10")]
     pub source_lag_ms: u64,
     /// The longest key in bytes. 0: 1,024.
@@ -183,8 +180,7 @@ pub struct Group {
     pub on_quorum_loss: i32,
     #[prost(enumeration = "AbandonedLoads", tag = "15")]
     pub abandoned_loads: i32,
-    /// The last part of a value's ttl, in percent, in which a Get at its owner refreshes the value: 0 to 50. 0: no refresh
-    /// before the expiry.
+    /// The final percentage of a value's TTL in which a Get at its owner triggers a refresh: 0 to 50. 0: disabled.
     #[prost(uint32, tag = "16")]
     pub early_refresh_percent: u32,
 }
@@ -201,7 +197,7 @@ pub struct Loader {
     /// Concurrent loads of each group on each node. 0: 64.
     #[prost(uint32, tag = "6")]
     pub max_in_flight: u32,
-    /// Loads of each group that may wait on each node. Further ones are refused at once. 0: 256.
+    /// The length of the load queue, per group and node. Further loads are rejected immediately. 0: 256.
     #[prost(uint32, tag = "7")]
     pub max_queued: u32,
     /// Milliseconds that a load may wait. 0: 250.
@@ -213,9 +209,9 @@ pub struct Loader {
     /// Absent: a circuit breaker with the default settings.
     #[prost(message, optional, tag = "10")]
     pub circuit_breaker: ::core::option::Option<CircuitBreaker>,
-    /// The certificate that the loader must present. Absent: an https URL is checked with the public authorities, and
-    /// other loaders are called without encryption. Nodes of a release without this field ignore it: use it only if all
-    /// nodes know it, because other nodes would send keys unencrypted, or fail to load.
+    /// How to verify the loader's certificate. Absent: https URLs are verified against public CAs, and other loaders are
+    /// called in plaintext. Releases without this field ignore it and would send keys in plaintext or fail to load, so set
+    /// it only if all nodes support it.
     #[prost(message, optional, tag = "11")]
     pub tls: ::core::option::Option<LoaderTls>,
     #[prost(oneof = "loader::Kind", tags = "2, 3, 4")]
@@ -229,16 +225,16 @@ pub mod loader {
         Grpc(super::GrpcLoader),
         #[prost(message, tag = "3")]
         Http(super::HttpLoader),
-        /// Not supported: nodes refuse it.
+        /// Not supported: nodes reject it.
         #[prost(message, tag = "4")]
         Sql(super::SqlLoader),
     }
 }
-/// LoaderTls tells which certificate a loader must present before a node sends it keys. The node presents none.
+/// LoaderTls is how a node verifies a loader's certificate. Client certificates are configured in
+/// Configuration.settings.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoaderTls {
-    /// PEM certificates of the authorities that may have signed the loader's certificate; at most 16 KiB, not empty.
-    /// Absent: the public authorities.
+    /// PEM-encoded CA certificates to trust; not empty, at most 16 KiB. Absent: public CAs.
     #[prost(string, optional, tag = "1")]
     pub ca_bundle: ::core::option::Option<::prost::alloc::string::String>,
     /// The name that the loader's certificate must have; not empty. Absent: the host of the URL, of the authority, or of
@@ -264,7 +260,7 @@ pub struct HttpLoader {
     #[prost(string, tag = "1")]
     pub url: ::prost::alloc::string::String,
 }
-/// SqlLoader is not supported: nodes refuse it.
+/// SqlLoader is not supported: nodes reject it.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SqlLoader {
     /// The name of a file with the connection string.
@@ -287,14 +283,14 @@ pub struct SqlQuery {
 /// CircuitBreaker stops calls of a loader that fails repeatedly.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CircuitBreaker {
-    /// The percentage of failed loads at which the calls stop. 0: 50.
+    /// The failure rate at which the breaker opens, in percent. 0: 50.
     #[prost(uint32, tag = "1")]
     pub failure_percent: u32,
     /// The time over which loads are counted, in seconds. 0: 10.
     #[prost(uint32, tag = "2")]
     pub window_seconds: u32,
-    /// The longest time between two attempts while the calls are stopped, in seconds. The first attempt comes after 250
-    /// ms, and each failure doubles the time. 0: 5.
+    /// The maximum interval between probes while the breaker is open, in seconds. The interval starts at 250 ms and
+    /// doubles after each failure. 0: 5.
     #[prost(uint32, tag = "3")]
     pub open_seconds: u32,
 }
@@ -303,11 +299,11 @@ pub struct CircuitBreaker {
 #[repr(i32)]
 pub enum MemberState {
     Unspecified = 0,
-    /// It owns no keys yet, and keeps no values.
+    /// It owns no keys yet, and caches nothing.
     Joining = 1,
-    /// It owns its share of the keys.
+    /// It owns a partition of the keyspace.
     Active = 2,
-    /// It owns no keys any more, and still answers from its cache.
+    /// It no longer owns keys, but still serves from its cache.
     Draining = 3,
 }
 impl MemberState {
@@ -370,15 +366,15 @@ impl Verb {
         }
     }
 }
-/// GroupMode tells which nodes hold an entry.
+/// GroupMode is how entries are distributed across the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum GroupMode {
     /// As GROUP_MODE_OWNED.
     Unspecified = 0,
-    /// The owner of the key. Other nodes hold copies of keys that are requested often.
+    /// Each key is stored on its owner. Other nodes may hold hot copies of popular keys.
     Owned = 1,
-    /// Every node. Refused here: groups of this mode are only in Configuration.settings.
+    /// Every node holds a replica. Rejected here: such groups appear only in Configuration.settings.
     Replicated = 2,
 }
 impl GroupMode {
@@ -403,15 +399,15 @@ impl GroupMode {
         }
     }
 }
-/// QuorumLoss tells how a node answers while it is cut off from the majority of the grantors.
+/// QuorumLoss is how a node behaves while it is partitioned from a majority of the voters and has no read lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum QuorumLoss {
     /// As QUORUM_LOSS_PASS_THROUGH.
     Unspecified = 0,
-    /// It loads for every Get and keeps nothing.
+    /// Load on every Get and cache nothing.
     PassThrough = 1,
-    /// It continues to serve its copies. A Get may return a removed value.
+    /// Keep serving from the cache. A Get may return an invalidated value.
     ServeStale = 2,
 }
 impl QuorumLoss {
@@ -436,15 +432,15 @@ impl QuorumLoss {
         }
     }
 }
-/// AbandonedLoads tells what happens to a load when its last caller has stopped waiting.
+/// AbandonedLoads is what happens to a load when all of its callers have canceled or timed out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum AbandonedLoads {
     /// As ABANDONED_LOADS_FINISH.
     Unspecified = 0,
-    /// It continues, up to the loader's timeout, and its value is kept.
+    /// Finish the load, within the loader's timeout, and cache the value.
     Finish = 1,
-    /// It is cancelled.
+    /// Cancel the load.
     Cancel = 2,
 }
 impl AbandonedLoads {
@@ -481,21 +477,21 @@ pub struct Caller {
     /// The caller's version. A receiver with an older one fetches the newer snapshot.
     #[prost(message, optional, tag = "3")]
     pub version: ::core::option::Option<Version>,
-    /// The boot id of the intended receiver; another process at the same address refuses the call. 0: any.
+    /// The boot id of the intended receiver. A different process at the same address rejects the call. 0: any.
     #[prost(uint64, tag = "4")]
     pub expected_boot: u64,
-    /// The name of the intended receiver; another member at the same address refuses the call. Empty: any.
+    /// The name of the intended receiver. A different member at the same address rejects the call. Empty: any.
     #[prost(string, tag = "5")]
     pub expected_node: ::prost::alloc::string::String,
-    /// If the call names a group: a hash of the group's name and aliases at the caller. If they differ at the receiver, it
-    /// answers as if it did not know the group. 0: unknown.
+    /// For calls that name a group: a hash of the group's name and aliases at the caller. On a mismatch, the receiver
+    /// treats the group as unknown. 0: unknown.
     #[prost(fixed64, tag = "6")]
     pub known_as: u64,
-    /// With a fixed list of members (`--members`): a hash of the members, the groups' names and `invalidation`. A receiver
-    /// with another hash refuses the call. 0: unknown.
+    /// With static membership (`--members`): a hash of the members, the group names and `invalidation`. On a mismatch, the
+    /// receiver rejects the call. 0: unknown.
     #[prost(fixed64, tag = "7")]
     pub content: u64,
-    /// If the call belongs to a trace: the headers of W3C Trace Context with these names. Empty otherwise.
+    /// The W3C Trace Context headers of the same names. Empty if the call is not traced.
     #[prost(string, tag = "8")]
     pub traceparent: ::prost::alloc::string::String,
     #[prost(string, tag = "9")]
@@ -511,15 +507,15 @@ pub struct FetchRequest {
     pub group: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "3")]
     pub key: ::prost::bytes::Bytes,
-    /// Milliseconds until the caller stops waiting.
+    /// The caller's remaining timeout, in milliseconds.
     #[prost(uint64, tag = "4")]
     pub deadline_ms: u64,
-    /// Large.ticket from an earlier answer, which the receiver has kept for this call. 0: none.
+    /// Large.ticket of an earlier response, whose value the receiver is holding for this call. 0: none.
     #[prost(uint64, tag = "5")]
     pub ticket: u64,
 }
-/// FetchResponse is the result for one key, or says that it is not ready yet. Apart from `pending` and `unknown_group`,
-/// the caller uses the result and asks no other node.
+/// FetchResponse is the result for one key, or a keepalive. Every outcome except `pending` and `unknown_group` is final:
+/// the caller does not try another node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchResponse {
     /// The receiver's version.
@@ -535,7 +531,7 @@ pub mod fetch_response {
         /// The load is in progress: keep waiting.
         #[prost(message, tag = "2")]
         Pending(super::Pending),
-        /// The value, of which the caller may keep a copy.
+        /// The value. The caller may cache a hot copy.
         #[prost(message, tag = "3")]
         Value(super::Entry),
         /// The key does not exist.
@@ -544,13 +540,13 @@ pub mod fetch_response {
         /// The loader has failed.
         #[prost(message, tag = "5")]
         LoaderError(super::LoaderError),
-        /// Too many loads are waiting, so that none was started.
+        /// The load queue is full, so no load was started.
         #[prost(message, tag = "6")]
         Overloaded(super::Overloaded),
         /// The receiver does not know the group.
         #[prost(message, tag = "7")]
         UnknownGroup(super::UnknownGroup),
-        /// The value, of which the caller must not keep a copy, because it is too large or the owner has not kept it.
+        /// The value. The caller must not cache it, because it is too large or the owner did not cache it.
         #[prost(message, tag = "8")]
         OversizeValue(super::Entry),
     }
@@ -566,12 +562,12 @@ pub struct FetchManyRequest {
     /// At most 1,024 keys, without duplicates.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Milliseconds until the caller stops waiting.
+    /// The caller's remaining timeout, in milliseconds.
     #[prost(uint64, tag = "4")]
     pub deadline_ms: u64,
 }
-/// FetchManyResponse has the next results. If the call ends before every key has one, because the values are too large
-/// together, ask again for the remaining keys.
+/// FetchManyResponse carries the next results. If the stream ends early because the values are too large in total,
+/// request the remaining keys again.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchManyResponse {
     /// The receiver's version.
@@ -581,10 +577,10 @@ pub struct FetchManyResponse {
     #[prost(message, repeated, tag = "2")]
     pub answers: ::prost::alloc::vec::Vec<FetchResponse>,
 }
-/// Pending means that the receiver responds, and that the result is not ready yet.
+/// Pending is a keepalive: the result is not ready yet.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Pending {}
-/// Entry is a value with its times. They are durations, so that the clocks of nodes need not agree.
+/// Entry is a value with its TTL and age. Both are durations, so node clocks do not have to be synchronized.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Entry {
     #[prost(bytes = "bytes", tag = "1")]
@@ -602,7 +598,7 @@ pub struct Entry {
 /// NotFound means that the key does not exist.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotFound {
-    /// Milliseconds for which this answer may be kept. Absent: it must not be kept.
+    /// How long this result may be cached, in milliseconds. Absent: it must not be cached.
     #[prost(uint64, optional, tag = "1")]
     pub ttl_remaining_ms: ::core::option::Option<u64>,
 }
@@ -616,13 +612,13 @@ pub struct LoaderError {
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
 }
-/// Overloaded means that too many loads are waiting.
+/// Overloaded means that the load queue is full.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Overloaded {
     /// The limit that was reached.
     #[prost(string, tag = "1")]
     pub message: ::prost::alloc::string::String,
-    /// Milliseconds until a retry makes sense.
+    /// Suggested delay before a retry, in milliseconds.
     #[prost(uint64, tag = "2")]
     pub retry_after_ms: u64,
 }
@@ -646,12 +642,12 @@ pub struct PeekResponse {
     /// The receiver's version.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
-    /// Absent: the receiver has no value of this key, or may not serve copies now.
+    /// Absent: the key is not cached, or the receiver has no read lease.
     #[prost(message, optional, tag = "2")]
     pub value: ::core::option::Option<Entry>,
 }
-/// PurgeRequest deletes entries. For a time after it, the key's window, the receiver keeps no value of the key that
-/// comes from another node, because it may be the deleted one.
+/// PurgeRequest deletes entries. During the purge window that follows, the receiver does not cache values for these keys
+/// that come from other nodes, because they may predate the purge.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeRequest {
     #[prost(message, optional, tag = "1")]
@@ -662,42 +658,42 @@ pub struct PurgeRequest {
     /// At most 1,024 keys.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// True: delete all keys of the group. `keys` is empty then.
+    /// If true, purge all keys of the group; `keys` is empty.
     #[prost(bool, tag = "4")]
     pub whole_group: bool,
     /// The length of the window in milliseconds.
     #[prost(uint64, tag = "5")]
     pub window_ms: u64,
-    /// The round of the Remove. 1: the first purge. 2: again after a wait, because a node could not be reached.
+    /// The round of the invalidation. 1: the initial purge. 2: repeated after a wait, because a node was unreachable.
     #[prost(uint32, tag = "6")]
     pub round: u32,
-    /// A random number that identifies the Remove.
+    /// A random id of the invalidation.
     #[prost(uint64, tag = "7")]
     pub purge_id: u64,
-    /// Values with a lower source version are not kept any more. Absent: no version.
+    /// Values with a lower source version are no longer cached. Absent: no version.
     #[prost(uint64, optional, tag = "8")]
     pub source_version: ::core::option::Option<u64>,
-    /// For a group without a loader: the change to make. It replaces the purge.
+    /// For a key-value group: the write to apply instead of a purge.
     #[prost(message, optional, tag = "9")]
     pub change: ::core::option::Option<Change>,
-    /// True: the purge belongs to a Set, so a StoreRequest may follow. Absent: the caller does not say.
+    /// True if the purge is part of a Set, so that a StoreRequest may follow. Absent: unspecified.
     #[prost(bool, optional, tag = "10")]
     pub store_follows: ::core::option::Option<bool>,
 }
-/// Change is one of the two steps of a Set, Remove or Flush of a group without a loader.
+/// Change is one phase of a write (Set, Remove or Flush) to a key-value group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Change {
-    /// The number of the change. If a key is changed twice, the higher number wins at every node.
+    /// The version of the write. Of two writes to a key, the higher version wins on every node.
     #[prost(uint64, tag = "1")]
     pub number: u64,
-    /// The highest number that the caller knew while this was its latest change of the keys. 0: it does not say.
+    /// The highest version that the caller knew while this was its latest write to the keys. 0: unspecified.
     #[prost(uint64, tag = "5")]
     pub as_of: u64,
-    /// Only of an atomic change: what its result was computed from.
+    /// For atomic writes only: the state that the result was computed from.
     #[prost(message, optional, tag = "6")]
     pub basis: ::core::option::Option<Basis>,
-    /// True: another node has made this change. It refuses the atomic changes that lack this one, so the receiver ignores
-    /// their announcements. Absent: true for the step `stored`.
+    /// True if another node has applied this write. That node rejects atomic writes that do not include it, so the
+    /// receiver ignores their announcements. Absent: true for the `stored` phase.
     #[prost(bool, optional, tag = "8")]
     pub prevails: ::core::option::Option<bool>,
     #[prost(oneof = "change::Step", tags = "2, 3, 4, 7")]
@@ -707,77 +703,78 @@ pub struct Change {
 pub mod change {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Step {
-        /// Step 1: only announces the number. The entry does not change yet.
+        /// Phase 1: announce the version, without modifying the entry.
         #[prost(message, tag = "2")]
         Announce(super::Announcement),
-        /// Step 2 of a Set: replace the entry.
+        /// Phase 2 of a Set: replace the entry.
         #[prost(message, tag = "3")]
         Store(super::Entry),
-        /// Step 2 of a Remove or Flush: delete the entry.
+        /// Phase 2 of a Remove or Flush: delete the entry.
         #[prost(message, tag = "4")]
         Remove(super::Removal),
-        /// Step 3 of a Set in an Owned group: the key's holders have stored the value. Delete older entries.
+        /// Phase 3 of a Set in an Owned group: the key's replicas have stored the value, so delete older entries.
         #[prost(message, tag = "7")]
         Stored(super::StoredElsewhere),
     }
 }
-/// Basis says what an atomic change was computed from. A receiver refuses it if it has made a later change of the key.
-/// From the announcement on it refuses earlier changes that the result does not contain.
+/// Basis is the state that an atomic write was computed from. A receiver rejects the write if it has applied a later one
+/// to the key. After the announcement, it rejects earlier writes that the result does not include.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Basis {
-    /// The number of the key's latest change when it was read.
+    /// The version of the key's latest write at the time of the read.
     #[prost(uint64, tag = "1")]
     pub change: u64,
-    /// Changes with numbers between this one and the atomic change are not contained, except the one above.
+    /// Writes with versions between this one and the atomic write are not included, except for `change`.
     #[prost(uint64, tag = "2")]
     pub since: u64,
-    /// True: the key was read as missing in an Owned group. A receiver that has a value refuses the change.
+    /// True if the key was read as missing in an Owned group. A receiver that has a value rejects the write.
     #[prost(bool, tag = "3")]
     pub missing: bool,
-    /// True: the new value expires when the one that was read does. A receiver that has that one keeps its time.
+    /// True if the new value inherits the expiry of the value that was read. A receiver that has that value keeps its own
+    /// expiry time.
     #[prost(bool, tag = "4")]
     pub keeps_expiry: bool,
 }
-/// StoredElsewhere is the last step of a Set in an Owned group.
+/// StoredElsewhere is the last phase of a Set in an Owned group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredElsewhere {}
-/// Announcement is the first step of a change.
+/// Announcement is the first phase of a write.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Announcement {}
-/// Removal is the second step of a Remove or Flush.
+/// Removal is the second phase of a Remove or Flush.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Removal {}
 /// PurgeResponse acknowledges a purge.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeResponse {
-    /// The receiver's version. If it is newer than the caller's, the Remove also purges the nodes that it adds.
+    /// The receiver's version. If it is newer than the caller's, the invalidation also purges the nodes that it adds.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
     /// The receiver's boot id.
     #[prost(uint64, tag = "2")]
     pub boot: u64,
-    /// In round 2, from a grantor: the names of the nodes that it still bars for this Remove. The bars are renewed.
+    /// From a voter in round 2: the nodes that it still fences for this invalidation. Their fences are renewed.
     #[prost(string, repeated, tag = "3")]
     pub barred: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// After the purge of a single key: the key's generation, which counts its purges, for StoreRequest.generation. 0: the
     /// purge was of several keys, or a higher source version is known, so that a Store would be outdated.
     #[prost(uint64, tag = "4")]
     pub generation: u64,
-    /// True: the group has other names at the receiver. It has purged nothing, so this is no acknowledgement.
+    /// True if the purge was rejected because the group's names differ at the receiver. This is not an acknowledgment.
     #[prost(bool, tag = "5")]
     pub refused: bool,
-    /// For a change: the highest number that the receiver knows. 0: it has not made the change, because it cannot tell
-    /// whether a later one exists, or because of an atomic change.
+    /// For a write: the highest write version that the receiver knows. 0: it did not apply the write, either because it
+    /// cannot tell whether a later one exists or because of an atomic write.
     #[prost(uint64, tag = "6")]
     pub highest: u64,
-    /// True if the receiver's release knows atomic changes.
+    /// True if the receiver's release supports atomic writes.
     #[prost(bool, tag = "7")]
     pub checks_basis: bool,
-    /// For `store` in an Owned group: true if the receiver counts as a holder. Otherwise the caller asks the next node.
+    /// For `store` in an Owned group: true if the receiver counts as a replica. Otherwise the caller tries the next node.
     #[prost(bool, tag = "8")]
     pub holds: bool,
-    /// For a change: true if the receiver has made it as the latest one of its keys. See Change.prevails. Absent:
-    /// the same as `holds`.
+    /// For a write: true if the receiver applied it as the latest write to its keys. See Change.prevails. Absent: the same
+    /// as `holds`.
     #[prost(bool, optional, tag = "9")]
     pub is_latest: ::core::option::Option<bool>,
 }
@@ -804,24 +801,24 @@ pub struct StoreResponse {
     /// The receiver's version.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
-    /// False: not stored, because a later Remove or Set of the key has won.
+    /// False if a later Remove or Set of the key superseded the value.
     #[prost(bool, tag = "2")]
     pub stored: bool,
 }
-/// BeatRequest asks for a grant.
+/// BeatRequest asks a voter for a read lease.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeatRequest {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
 }
-/// BeatResponse gives a grant, or the reason against it.
+/// BeatResponse grants or denies a read lease.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeatResponse {
-    /// The grantor's version.
+    /// The voter's version.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
-    /// Milliseconds since the grantor's process started, by its own clock. If the caller's clock has counted less than the
-    /// grantor's since the last answer, the caller was suspended. 0: unknown.
+    /// The voter's uptime in milliseconds, by its own clock. If the caller's clock has advanced less since the previous
+    /// response, the caller was suspended. 0: unknown.
     #[prost(uint64, tag = "6")]
     pub lived_ms: u64,
     #[prost(oneof = "beat_response::Outcome", tags = "2, 3, 4, 5")]
@@ -831,66 +828,66 @@ pub struct BeatResponse {
 pub mod beat_response {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Outcome {
-        /// The caller may serve copies for some time.
+        /// The lease is granted.
         #[prost(message, tag = "2")]
         Granted(super::Granted),
-        /// A Remove could not reach the caller, and waits until it has stopped serving copies.
+        /// The caller is fenced: an invalidation could not reach it and is waiting for its lease to expire.
         #[prost(message, tag = "3")]
         Barred(super::Barred),
-        /// The caller's version is older than the grantor's: it must fetch the newer snapshot first.
+        /// The caller's version is older than the voter's. It must fetch the newer snapshot first.
         #[prost(message, tag = "4")]
         Behind(super::Behind),
-        /// The grantor gives no grants yet, because it started less than one staleness bound ago.
+        /// The voter does not grant leases yet, because it started less than one staleness bound ago.
         #[prost(message, tag = "5")]
         Starting(super::Starting),
     }
 }
-/// Granted is the right to serve copies.
+/// Granted is one voter's renewal of a read lease.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Granted {
-    /// Milliseconds for which the grant is valid, from the moment in which the caller sent the BeatRequest.
+    /// The duration of the lease in milliseconds, measured from when the caller sent the BeatRequest.
     #[prost(uint64, tag = "1")]
     pub for_ms: u64,
 }
-/// Barred refuses a grant because of a Remove.
+/// Barred denies a lease because the caller is fenced.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Barred {}
-/// Behind refuses a grant because the caller's snapshot is older.
+/// Behind denies a lease because the caller's snapshot is out of date.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Behind {}
-/// Starting refuses a grant because the grantor has just started.
+/// Starting denies a lease because the voter has just started.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Starting {
-    /// Milliseconds until the grantor gives grants.
+    /// Milliseconds until the voter grants leases.
     #[prost(uint64, tag = "1")]
     pub for_ms: u64,
 }
-/// BarRequest bars nodes, or lifts the bars.
+/// BarRequest fences or unfences nodes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BarRequest {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
-    /// PurgeRequest.purge_id of the Remove.
+    /// PurgeRequest.purge_id of the invalidation.
     #[prost(uint64, tag = "2")]
     pub purge_id: u64,
     /// The names of the nodes; at most 1,024.
     #[prost(string, repeated, tag = "3")]
     pub nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// True: lift the bars that this Remove has set on these nodes.
+    /// If true, unfence: remove the fences that this invalidation placed on these nodes.
     #[prost(bool, tag = "4")]
     pub lift: bool,
 }
-/// BarResponse tells how long the barred nodes may still serve copies.
+/// BarResponse reports when the leases of the fenced nodes expire.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BarResponse {
-    /// The grantor's version.
+    /// The voter's version.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
     /// One for each node of the request.
     #[prost(message, repeated, tag = "2")]
     pub remaining: ::prost::alloc::vec::Vec<RemainingGrant>,
 }
-/// RemainingGrant tells how long a node may still serve copies by the grants of this grantor.
+/// RemainingGrant is the remaining duration of the lease that this voter granted to a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemainingGrant {
     /// The node's name.
@@ -899,7 +896,7 @@ pub struct RemainingGrant {
     #[prost(uint64, tag = "2")]
     pub remaining_ms: u64,
 }
-/// AnnounceRequest tells the caller's present process and address.
+/// AnnounceRequest advertises the caller's current process and address.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AnnounceRequest {
     #[prost(message, optional, tag = "1")]
@@ -910,7 +907,7 @@ pub struct AnnounceRequest {
     /// Host and port of the caller's cluster port.
     #[prost(string, tag = "3")]
     pub address: ::prost::alloc::string::String,
-    /// True: the caller is stopping, and hands over its keys.
+    /// True if the caller is shutting down and handing off its keys.
     #[prost(bool, tag = "4")]
     pub draining: bool,
 }
@@ -926,10 +923,10 @@ pub struct AnnounceResponse {
 pub struct ApplyRequest {
     #[prost(message, optional, tag = "1")]
     pub snapshot: ::core::option::Option<SignedSnapshot>,
-    /// The name of the intended node; another one refuses the snapshot. Empty: any.
+    /// The name of the intended node. Any other node rejects the snapshot. Empty: any.
     #[prost(string, tag = "2")]
     pub expected_node: ::prost::alloc::string::String,
-    /// The uid of the intended pod; another one refuses the snapshot. Empty: any.
+    /// The uid of the intended pod. Any other pod rejects the snapshot. Empty: any.
     #[prost(string, tag = "3")]
     pub expected_pod_uid: ::prost::alloc::string::String,
     /// Long polling: milliseconds for which the response is delayed until the node's state differs from known_state; at
@@ -954,44 +951,44 @@ pub struct ApplyResponse {
     pub boot: u64,
     #[prost(enumeration = "ApplyOutcome", tag = "4")]
     pub outcome: i32,
-    /// If the snapshot was refused: all errors in it. The previous snapshot stays in force.
+    /// All validation errors, if the snapshot was rejected. The previous snapshot stays in effect.
     #[prost(string, repeated, tag = "5")]
     pub faults: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The fingerprint of the certificate that the node uses on the cluster port. Empty: none.
     #[prost(string, tag = "6")]
     pub certificate: ::prost::alloc::string::String,
-    /// The fingerprint of the authorities that the node trusts there. Empty: none.
+    /// The fingerprint of the CA bundle that the node trusts on the cluster port. Empty: none.
     #[prost(string, tag = "7")]
     pub authorities: ::prost::alloc::string::String,
     /// The health of each group's loader, as this node sees it.
     #[prost(message, repeated, tag = "8")]
     pub loaders: ::prost::alloc::vec::Vec<LoaderState>,
-    /// A hash of this response without `outcome` and the texts about loaders and feeds; never 0. A different one means
-    /// that the node's state has changed. Hashes of different processes are not comparable.
+    /// A hash of this response, excluding `outcome` and the loader and feed messages; never 0. It changes when the node's
+    /// state does. Hashes from different processes are not comparable.
     #[prost(uint64, tag = "9")]
     pub state: u64,
-    /// True while the node copies entries that it owns since a change of the members, for a minute at most. A rollout
-    /// waits for it.
+    /// True during handoff, while the node copies the entries that it gained in a membership change (at most one minute).
+    /// A rolling update waits for this.
     #[prost(bool, tag = "10")]
     pub taking_over: bool,
-    /// The names of the files with values of Secrets that the node has for databases and loaders, without the values. The
-    /// operator sends a configuration that needs further ones once all nodes have them.
+    /// The names of the Secret files for databases and loaders that the node has. The operator defers a configuration
+    /// until all nodes have the files that it needs.
     #[prost(string, repeated, tag = "11")]
     pub secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The state of each change feed, as this node sees it.
     #[prost(message, repeated, tag = "12")]
     pub feeds: ::prost::alloc::vec::Vec<FeedState>,
 }
-/// FeedState tells whether the changes of a database are removed from the groups.
+/// FeedState is the health of a database's change feed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeedState {
     /// The name of the database.
     #[prost(string, tag = "1")]
     pub database: ::prost::alloc::string::String,
-    /// True if all changes that are older than a few seconds were removed.
+    /// True if the feed is caught up: all changes older than a few seconds have been invalidated.
     #[prost(bool, tag = "2")]
     pub whole: bool,
-    /// What is wrong, and what to type.
+    /// Problems found, with the commands that fix them.
     #[prost(string, repeated, tag = "3")]
     pub findings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -1006,17 +1003,17 @@ pub struct LoaderState {
     pub loader: ::prost::alloc::string::String,
     #[prost(enumeration = "LoaderReach", tag = "3")]
     pub reach: i32,
-    /// The last failure, if the loader fails. Else empty.
+    /// The last error, if the loader is failing. Empty otherwise.
     #[prost(string, tag = "4")]
     pub failure: ::prost::alloc::string::String,
 }
-/// FetchSnapshotRequest asks for the present snapshot.
+/// FetchSnapshotRequest asks for the current snapshot.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchSnapshotRequest {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
 }
-/// FetchSnapshotResponse is the present snapshot.
+/// FetchSnapshotResponse is the current snapshot.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchSnapshotResponse {
     /// Absent: the receiver has none yet.
@@ -1047,16 +1044,16 @@ pub struct DescribeResponse {
     /// Its state in its snapshot. UNSPECIFIED: it is not a member.
     #[prost(enumeration = "MemberState", tag = "6")]
     pub state: i32,
-    /// True: it is stopping, and hands over its keys.
+    /// True if it is shutting down and handing off its keys.
     #[prost(bool, tag = "7")]
     pub draining: bool,
-    /// The release of its program.
+    /// The release version of its binary.
     #[prost(string, tag = "8")]
     pub build_version: ::prost::alloc::string::String,
     /// The groups that it serves.
     #[prost(message, repeated, tag = "9")]
     pub groups: ::prost::alloc::vec::Vec<GroupDescription>,
-    /// True: it has the grants to serve copies. False: it loads for every Get and keeps nothing.
+    /// True if it holds a read lease. Without one, it loads on every Get and caches nothing.
     #[prost(bool, tag = "10")]
     pub serves_copies: bool,
 }
@@ -1071,7 +1068,7 @@ pub struct GroupDescription {
     pub main_entries: u64,
     #[prost(uint64, tag = "3")]
     pub main_bytes: u64,
-    /// Copies of entries that other nodes own.
+    /// Hot copies of entries that other nodes own.
     #[prost(uint64, tag = "4")]
     pub hot_entries: u64,
     #[prost(uint64, tag = "5")]
@@ -1085,17 +1082,17 @@ pub struct KeysOfRequest {
     /// The name of the group.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// The most keys to return.
+    /// The maximum number of keys to return.
     #[prost(uint32, tag = "3")]
     pub limit: u32,
-    /// Milliseconds until the caller stops waiting.
+    /// The caller's remaining timeout, in milliseconds.
     #[prost(uint64, tag = "4")]
     pub deadline_ms: u64,
 }
 /// KeysOfResponse is a part of the list. The first one is sent even if there are no keys.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeysOfResponse {
-    /// The version by which the receiver has computed the owners. If it is older than the caller's, ask again.
+    /// The version that the receiver used to compute the owners. If it is older than the caller's, retry.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
     #[prost(bytes = "bytes", repeated, tag = "2")]
@@ -1113,7 +1110,7 @@ pub struct PeekManyRequest {
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// PeekManyResponse has the entries in the main cache. A node that may not serve copies now fails the call with
+/// PeekManyResponse contains entries from the main cache. A node without a read lease fails the call with
 /// FAILED_PRECONDITION.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeekManyResponse {
@@ -1132,7 +1129,7 @@ pub struct PeekedEntry {
     #[prost(message, optional, tag = "1")]
     pub value: ::core::option::Option<Entry>,
 }
-/// AskRequest asks about a group without a loader.
+/// AskRequest is a request about a key-value group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AskRequest {
     #[prost(message, optional, tag = "1")]
@@ -1140,7 +1137,7 @@ pub struct AskRequest {
     /// The name of the group.
     #[prost(string, tag = "2")]
     pub group: ::prost::alloc::string::String,
-    /// Milliseconds until the caller stops waiting.
+    /// The caller's remaining timeout, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub deadline_ms: u64,
     #[prost(oneof = "ask_request::Question", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
@@ -1150,25 +1147,25 @@ pub struct AskRequest {
 pub mod ask_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Question {
-        /// Does the receiver have all entries of the group?
+        /// Report whether the receiver is in sync.
         #[prost(message, tag = "4")]
         Standing(super::StandingQuestion),
         /// Return a part of the entries.
         #[prost(message, tag = "5")]
         Part(super::PartQuestion),
-        /// Return the value of this key, or give the caller the turn to compute it.
+        /// Return the value of this key, or acquire its fill lock for the caller.
         #[prost(bytes, tag = "6")]
         Turn(::prost::bytes::Bytes),
-        /// Store the value that was computed in a turn.
+        /// Store the value that was computed under a fill lock.
         #[prost(message, tag = "7")]
         Fill(super::Filling),
-        /// These changes have reached every node.
+        /// These writes have reached every node.
         #[prost(message, tag = "8")]
         Finished(super::FinishedChanges),
-        /// The caller still computes the value for its turn, which begins anew.
+        /// Extend the fill lock: the caller is still computing the value.
         #[prost(message, tag = "9")]
         Extend(super::TurnExtension),
-        /// Give the caller the turn to update this key.
+        /// Acquire the update lock of this key for the caller.
         #[prost(bytes, tag = "10")]
         UpdateTurn(::prost::bytes::Bytes),
         /// Return the receiver's own entry of this key, in an Owned group.
@@ -1177,34 +1174,34 @@ pub mod ask_request {
         /// List the receiver's keys, in an Owned group.
         #[prost(message, tag = "12")]
         List(super::ListQuestion),
-        /// List the changes that were made at the receiver within so many milliseconds, in an Owned group.
+        /// List the writes that the receiver applied within this many milliseconds, in an Owned group.
         #[prost(uint64, tag = "13")]
         ChangesWithinMs(u64),
     }
 }
-/// StandingQuestion asks whether the receiver has all entries of the group, and when it last barred the caller.
+/// StandingQuestion asks whether the receiver is in sync, and when it last fenced the caller.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StandingQuestion {}
 /// PartQuestion asks for a part of the group's entries.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartQuestion {
-    /// A random number that identifies the copy; the same for all of its parts.
+    /// A random id of the transfer, the same for all of its parts.
     #[prost(fixed64, tag = "1")]
     pub copy: u64,
     /// The index of the part, from 0.
     #[prost(uint32, tag = "2")]
     pub part: u32,
-    /// In an Owned group: only the entries that the caller has to hold.
+    /// In an Owned group: return only entries of the caller's partition.
     #[prost(message, optional, tag = "3")]
     pub share: ::core::option::Option<WantedShare>,
 }
-/// WantedShare selects the entries that the caller has to hold, and does not have yet.
+/// WantedShare selects the entries of the caller's partition that it does not have yet.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WantedShare {
-    /// A hash of the Active members. A receiver with other ones answers `not_whole`.
+    /// A hash of the Active members. On a mismatch, the receiver responds with `not_whole`.
     #[prost(fixed64, tag = "1")]
     pub ring: u64,
-    /// The names of the Active members of the ring before, if the caller has all entries that it had to hold there.
+    /// The Active members of the previous ring, if the caller has its complete partition of that ring.
     #[prost(string, repeated, tag = "2")]
     pub former_ring: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -1214,14 +1211,14 @@ pub struct ListQuestion {
     /// The lowest hash.
     #[prost(fixed64, tag = "1")]
     pub from: u64,
-    /// The most keys to return.
+    /// The maximum number of keys to return.
     #[prost(uint32, tag = "2")]
     pub limit: u32,
     /// Only keys that begin with one of these; at most 16.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// Filling has the value that was computed in a turn. Without an outcome the caller gives up its turn.
+/// Filling carries the value that was computed under a fill lock. Without an outcome, it releases the lock.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Filling {
     #[prost(bytes = "bytes", tag = "1")]
@@ -1229,7 +1226,7 @@ pub struct Filling {
     /// GivenTurn.token.
     #[prost(bytes = "bytes", tag = "2")]
     pub token: ::prost::bytes::Bytes,
-    /// Milliseconds until the value expires. Absent, or longer than the group's ttl: the group's ttl.
+    /// The TTL in milliseconds. Defaults to the group's TTL, and is capped at it.
     #[prost(uint64, optional, tag = "5")]
     pub ttl_ms: ::core::option::Option<u64>,
     #[prost(oneof = "filling::Outcome", tags = "3, 4")]
@@ -1246,7 +1243,7 @@ pub mod filling {
         NotFound(super::NotFound),
     }
 }
-/// TurnExtension names the turn that begins anew.
+/// TurnExtension identifies the fill lock to extend.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TurnExtension {
     #[prost(bytes = "bytes", tag = "1")]
@@ -1255,14 +1252,14 @@ pub struct TurnExtension {
     #[prost(bytes = "bytes", tag = "2")]
     pub token: ::prost::bytes::Bytes,
 }
-/// FinishedChanges lists changes that have reached every node, so that no node needs to complete them.
+/// FinishedChanges lists writes that have reached every node, so that no node needs to complete them.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinishedChanges {
-    /// As Change.number.
+    /// The versions of the writes, as in Change.number.
     #[prost(fixed64, repeated, tag = "1")]
     pub numbers: ::prost::alloc::vec::Vec<u64>,
 }
-/// AskResponse is the answer to an AskRequest.
+/// AskResponse is the response to an AskRequest.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AskResponse {
     /// The receiver's version.
@@ -1278,76 +1275,76 @@ pub struct AskResponse {
 pub mod ask_response {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Told {
-        /// To `standing`.
+        /// For `standing`.
         #[prost(message, tag = "2")]
         Standing(super::Standing),
-        /// To `part`.
+        /// For `part`.
         #[prost(message, tag = "3")]
         Part(super::CopiedPart),
-        /// To `turn`: the value of the key.
+        /// For `turn`: the value of the key.
         #[prost(message, tag = "4")]
         Entry(super::Entry),
-        /// To `turn`: the key does not exist.
+        /// For `turn`: the key does not exist.
         #[prost(message, tag = "5")]
         NotFound(super::NotFound),
-        /// To `turn`: the caller should compute the value.
+        /// For `turn`: the caller holds the fill lock and should compute the value.
         #[prost(message, tag = "6")]
         Turn(super::GivenTurn),
-        /// To `fill` and `finished`: success.
+        /// For `fill` and `finished`: success.
         #[prost(message, tag = "7")]
         Done(super::Done),
-        /// To `fill`: the token is not for this key.
+        /// For `fill`: the token belongs to a different key.
         #[prost(message, tag = "8")]
         Foreign(super::ForeignToken),
-        /// To `fill`: the token has expired. To `turn`: another caller still has the turn.
+        /// For `fill`: the token has expired. For `turn`: another caller still holds the lock.
         #[prost(message, tag = "9")]
         Lapsed(super::LapsedToken),
-        /// To `fill`: the value was not stored, for this reason.
+        /// For `fill`: why the value was not stored.
         #[prost(string, tag = "10")]
         Failed(::prost::alloc::string::String),
-        /// The receiver does not have all entries of the group now: ask another node.
+        /// The receiver is not in sync. Try another node.
         #[prost(message, tag = "11")]
         NotWhole(super::NotWhole),
-        /// To `read`.
+        /// For `read`.
         #[prost(message, tag = "12")]
         Reading(super::Reading),
-        /// To `list`.
+        /// For `list`.
         #[prost(message, tag = "13")]
         Listed(super::ListedKeys),
-        /// To `changes_within_ms`, if the receiver remembers all of them.
+        /// For `changes_within_ms`, if the receiver's history covers that period.
         #[prost(message, tag = "14")]
         Changes(super::RecentChanges),
     }
 }
-/// RecentChanges lists the latest changes at one node.
+/// RecentChanges lists the latest writes on one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecentChanges {
-    /// For each change, the XXH64 of its key.
+    /// The XXH64 of each write's key.
     #[prost(fixed64, repeated, tag = "1")]
     pub hashes: ::prost::alloc::vec::Vec<u64>,
-    /// For each change, its number.
+    /// The version of each write.
     #[prost(fixed64, repeated, tag = "2")]
     pub numbers: ::prost::alloc::vec::Vec<u64>,
-    /// The number of the last Flush.
+    /// The version of the last Flush.
     #[prost(uint64, tag = "3")]
     pub flushed: u64,
-    /// The highest number of a change that the node knows.
+    /// The highest write version that the node knows.
     #[prost(uint64, tag = "4")]
     pub highest: u64,
-    /// True: the node has missed no change.
+    /// True if the node is in sync: it has missed no write.
     #[prost(bool, tag = "5")]
     pub whole: bool,
 }
-/// Reading is what one node has of a key.
+/// Reading is the result of reading a key on one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Reading {
-    /// Absent: it has no value. Its source_version is the number of the change that has stored it.
+    /// Absent: no value. Its source_version is the version of the write that stored it.
     #[prost(message, optional, tag = "1")]
     pub entry: ::core::option::Option<Entry>,
-    /// For an atomic change that is computed from this.
+    /// The basis for an atomic write that is computed from this read.
     #[prost(message, optional, tag = "2")]
     pub basis: ::core::option::Option<Basis>,
-    /// True: it holds the key and has all entries of its share, so that no other node needs to be asked.
+    /// True if the result is authoritative: the node is a replica of the key and has its complete partition.
     #[prost(bool, tag = "3")]
     pub certain: bool,
 }
@@ -1356,32 +1353,32 @@ pub struct Reading {
 pub struct ListedKeys {
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// True: further keys may follow.
+    /// True if further keys may follow.
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
-/// Standing tells whether the receiver has all entries of a group, and when it last barred the caller.
+/// Standing reports whether the receiver is in sync, and when it last fenced the caller.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Standing {
-    /// True: it has missed no change, and may serve its entries. In a Replicated group it has all entries then.
+    /// True if it is in sync: it has missed no write and may serve its entries. In a Replicated group, it has all entries.
     #[prost(bool, tag = "1")]
     pub whole: bool,
-    /// True: it has had all entries since its process started.
+    /// True if it has had all entries since its process started.
     #[prost(bool, tag = "2")]
     pub remembers: bool,
     /// Milliseconds since its process started.
     #[prost(uint64, tag = "3")]
     pub lived_ms: u64,
-    /// Milliseconds since it last barred the caller. Absent: it never did.
+    /// Milliseconds since it last fenced the caller. Absent: never.
     #[prost(uint64, optional, tag = "4")]
     pub barred_ms: ::core::option::Option<u64>,
-    /// The highest number of a change that it knows.
+    /// The highest write version that it knows.
     #[prost(uint64, tag = "5")]
     pub highest: u64,
     /// The number of entries in its main cache.
     #[prost(uint64, tag = "6")]
     pub entries: u64,
-    /// In an Owned group: the WantedShare.ring for which it has all entries of its share. Absent: none.
+    /// In an Owned group: the WantedShare.ring for which its partition is complete. Absent: none.
     #[prost(fixed64, optional, tag = "7")]
     pub complete_for: ::core::option::Option<u64>,
 }
@@ -1391,7 +1388,7 @@ pub struct CopiedPart {
     /// The number of parts.
     #[prost(uint32, tag = "1")]
     pub parts: u32,
-    /// The highest number of a change that the receiver knows.
+    /// The highest write version that the receiver knows.
     #[prost(uint64, tag = "2")]
     pub highest: u64,
     #[prost(message, repeated, tag = "3")]
@@ -1402,30 +1399,30 @@ pub struct CopiedPart {
 pub struct KeyedEntry {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
-    /// Its source_version is the number of the change that has stored it.
+    /// Its source_version is the version of the write that stored it.
     #[prost(message, optional, tag = "2")]
     pub entry: ::core::option::Option<Entry>,
 }
-/// GivenTurn gives the caller the turn to compute a missing value.
+/// GivenTurn means that the caller has acquired the fill lock for a missing value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GivenTurn {
     /// Opaque; for Filling.token.
     #[prost(bytes = "bytes", tag = "1")]
     pub token: ::prost::bytes::Bytes,
-    /// Milliseconds until the turn ends and another caller gets it.
+    /// Milliseconds until the lock expires and passes to another caller.
     #[prost(uint64, tag = "2")]
     pub lapses_in_ms: u64,
 }
 /// Done means success.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Done {}
-/// ForeignToken means that a token is not for this key.
+/// ForeignToken means that a token belongs to a different key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForeignToken {}
-/// LapsedToken means that a token has expired, or that another caller has the turn.
+/// LapsedToken means that a token has expired, or that another caller holds the lock.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LapsedToken {}
-/// NotWhole means that the receiver does not have all entries of the group now.
+/// NotWhole means that the receiver is not in sync.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotWhole {}
 /// ExchangeRequest is one call on a stream between two nodes.
@@ -1454,7 +1451,7 @@ pub mod exchange_request {
         /// Cancels the earlier call with this id.
         #[prost(message, tag = "7")]
         Cancel(super::Cancel),
-        /// Checks the connection, after two seconds without a message.
+        /// A keepalive, sent after two idle seconds.
         #[prost(message, tag = "8")]
         Ping(super::Ping),
     }
@@ -1462,7 +1459,7 @@ pub mod exchange_request {
 /// Cancel cancels a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Cancel {}
-/// Ping checks the connection. The receiver answers with a Ping.
+/// Ping is a keepalive. The receiver responds with a Ping.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Ping {}
 /// ExchangeResponse is one message from the receiver of the calls.
@@ -1502,8 +1499,8 @@ pub mod exchange_response {
         Ping(super::Ping),
     }
 }
-/// Large tells the caller to request the value with Fetch or Peek on another connection, so that it does not delay small
-/// answers.
+/// Large tells the caller to request the value with Fetch or Peek on another connection, to avoid head-of-line blocking
+/// of small responses.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Large {
     /// For FetchRequest.ticket, within a second. 0: request it without a ticket.
@@ -1519,11 +1516,11 @@ pub struct CallFailure {
     /// The gRPC status code.
     #[prost(int32, tag = "1")]
     pub code: i32,
-    /// A text for people.
+    /// A human-readable message.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
 }
-/// FollowRequest asks the receiver to accept the caller as the writer of snapshots.
+/// FollowRequest asks the receiver to accept the caller as the leader, which writes the snapshots.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowRequest {
     #[prost(message, optional, tag = "1")]
@@ -1531,27 +1528,26 @@ pub struct FollowRequest {
     /// The uid of the caller's process.
     #[prost(string, tag = "2")]
     pub pod_uid: ::prost::alloc::string::String,
-    /// The epoch of the snapshots that the caller writes. A receiver that accepts it adopts none of an earlier epoch any
-    /// more.
+    /// The caller's epoch as leader. A receiver that accepts it no longer applies snapshots of earlier epochs.
     #[prost(uint64, tag = "3")]
     pub epoch: u64,
-    /// The newest snapshot. Absent: the receiver has it; or the caller belongs to no ring yet, and wants to begin one.
+    /// The latest snapshot. Absent if the receiver already has it, or if the caller is bootstrapping a new ring.
     #[prost(message, optional, tag = "4")]
     pub snapshot: ::core::option::Option<SignedSnapshot>,
 }
 /// FollowResponse is the state of the receiver.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FollowResponse {
-    /// True: it accepts the caller as the writer.
+    /// True if it accepts the caller as the leader.
     #[prost(bool, tag = "1")]
     pub follows: bool,
-    /// The epoch of the writer that it has accepted. 0: none yet.
+    /// The epoch of the leader that it has accepted. 0: none yet.
     #[prost(uint64, tag = "2")]
     pub epoch: u64,
     /// The uid of the ring that it belongs to. Empty: none.
     #[prost(string, tag = "3")]
     pub cluster_uid: ::prost::alloc::string::String,
-    /// The version of its snapshot, also if it has left that ring.
+    /// The version of its snapshot, even if it has left that ring.
     #[prost(message, optional, tag = "4")]
     pub version: ::core::option::Option<Version>,
     /// As ApplyResponse.ring_hash.
@@ -1563,30 +1559,30 @@ pub struct FollowResponse {
     /// As ApplyResponse.taking_over.
     #[prost(bool, tag = "7")]
     pub taking_over: bool,
-    /// True: it is stopping, and hands over its keys.
+    /// True if it is shutting down and handing off its keys.
     #[prost(bool, tag = "8")]
     pub draining: bool,
-    /// True: it was started with a file of groups and loaders (`--config`).
+    /// True if it was started with a config file (`--config`).
     #[prost(bool, tag = "9")]
     pub configured: bool,
-    /// The content of that file, if the present snapshot has another configuration. Else absent.
+    /// The content of that file, if it differs from the current snapshot's configuration.
     #[prost(message, optional, tag = "10")]
     pub wanted: ::core::option::Option<Configuration>,
-    /// If it has refused the snapshot: all errors in it.
+    /// All validation errors, if it rejected the snapshot.
     #[prost(string, repeated, tag = "11")]
     pub faults: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The uid of the writer that it has accepted. Empty: none yet.
+    /// The uid of the leader that it has accepted. Empty: none yet.
     #[prost(string, tag = "12")]
     pub writer: ::prost::alloc::string::String,
 }
-/// LoaderReach tells whether a loader works.
+/// LoaderReach is the health of a loader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum LoaderReach {
     Unspecified = 0,
     /// It was not called yet.
     NotAsked = 1,
-    /// It returns values, or that a key does not exist.
+    /// It is healthy: it returns values or "not found".
     Answers = 2,
     /// Its circuit breaker is not closed, or its last loads have failed.
     Fails = 3,
@@ -1615,18 +1611,18 @@ impl LoaderReach {
         }
     }
 }
-/// ApplyOutcome tells whether a node has adopted a snapshot.
+/// ApplyOutcome is the result of pushing a snapshot to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ApplyOutcome {
     Unspecified = 0,
-    /// The node has adopted it.
+    /// The node applied the snapshot.
     Adopted = 1,
-    /// The node had adopted it before.
+    /// The node had already applied it.
     Unchanged = 2,
     /// The node has a newer one.
     Older = 3,
-    /// It is invalid, or for another node or cluster: see ApplyResponse.faults.
+    /// Rejected: it is invalid, or meant for another node or cluster. See ApplyResponse.faults.
     Refused = 4,
 }
 impl ApplyOutcome {
@@ -1666,12 +1662,12 @@ pub mod cluster_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// ClusterService is used between the nodes of a cluster and by its operator. Applications cannot reach it, except
-    /// Describe, which the data port serves, too.
+    /// ClusterService is used by the nodes of a cluster and by its operator. It is not exposed to applications, except for
+    /// Describe, which the data port also serves.
     ///
-    /// A call fails with FAILED_PRECONDITION if it was meant for another process (see Caller), with INVALID_ARGUMENT if a
-    /// limit is exceeded or a field is missing, with PERMISSION_DENIED if the caller's certificate does not allow it, and
-    /// with DEADLINE_EXCEEDED at its deadline.
+    /// A call fails with FAILED_PRECONDITION if it was meant for another process (see Caller), INVALID_ARGUMENT if it
+    /// exceeds a limit or lacks a field, PERMISSION_DENIED if the caller's certificate does not allow it, and
+    /// DEADLINE_EXCEEDED if it times out.
     #[derive(Debug, Clone)]
     pub struct ClusterServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1752,9 +1748,8 @@ pub mod cluster_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Fetch asks the owner of a key for its value. The owner answers from its main cache or calls the loader, and never
-        /// asks another node. The last message is the result. Until it is ready, the owner sends `pending`, so that the caller
-        /// knows that it responds.
+        /// Fetch requests a value from the key's owner, which serves it from its main cache or calls the loader, and never
+        /// forwards the request. The last message is the result. Until then, the owner sends `pending` as a keepalive.
         pub async fn fetch(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
@@ -1828,7 +1823,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Store sends a value that a client has Set to the owner of the key, after the purges.
+        /// Store delivers the value of a Set to the key's owner, after the purges.
         pub async fn store(
             &mut self,
             request: impl tonic::IntoRequest<super::StoreRequest>,
@@ -1852,7 +1847,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Beat is a heartbeat. It asks a grantor for the right to serve copies.
+        /// Beat is a heartbeat that asks a voter to renew the caller's read lease.
         pub async fn beat(
             &mut self,
             request: impl tonic::IntoRequest<super::BeatRequest>,
@@ -1874,7 +1869,8 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("groupcache.cluster.v1.ClusterService", "Beat"));
             self.inner.unary(req, path, codec).await
         }
-        /// Bar asks a grantor to give no grants to nodes that a Remove cannot reach, until the bar is lifted.
+        /// Bar asks a voter to fence nodes that an invalidation cannot reach: it stops renewing their leases until they are
+        /// unfenced.
         pub async fn bar(
             &mut self,
             request: impl tonic::IntoRequest<super::BarRequest>,
@@ -1896,7 +1892,7 @@ pub mod cluster_service_client {
                 .insert(GrpcMethod::new("groupcache.cluster.v1.ClusterService", "Bar"));
             self.inner.unary(req, path, codec).await
         }
-        /// Announce tells another node the caller's present process and address. It applies until the next snapshot.
+        /// Announce advertises the caller's current process and address, which apply until the next snapshot.
         pub async fn announce(
             &mut self,
             request: impl tonic::IntoRequest<super::AnnounceRequest>,
@@ -1923,7 +1919,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Apply sends a snapshot. The node adopts it if it is newer and valid, and otherwise returns all errors.
+        /// Apply pushes a snapshot. The node applies it if it is newer and valid, and otherwise returns all errors.
         pub async fn apply(
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyRequest>,
@@ -1947,7 +1943,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// FetchSnapshot returns the receiver's present snapshot, for a node that has an older one.
+        /// FetchSnapshot returns the receiver's current snapshot, so that a node that is behind can catch up.
         pub async fn fetch_snapshot(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchSnapshotRequest>,
@@ -2004,7 +2000,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// KeysOf lists the keys in the receiver's main cache that the caller owns now, the most recently used first.
+        /// KeysOf lists the keys in the receiver's main cache that the caller now owns, most recently used first, for handoff.
         pub async fn keys_of(
             &mut self,
             request: impl tonic::IntoRequest<super::KeysOfRequest>,
@@ -2058,7 +2054,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Exchange carries many calls of Fetch, Peek, Purge, Store and Beat on one stream. Large values need a separate call.
+        /// Exchange multiplexes Fetch, Peek, Purge, Store and Beat calls on one stream. Large values need a separate call.
         pub async fn exchange(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ExchangeRequest>,
@@ -2112,8 +2108,8 @@ pub mod cluster_service_client {
                 );
             self.inner.server_streaming(req, path, codec).await
         }
-        /// Follow is used without an operator. A member that wants to write the snapshots asks the receiver to accept it as
-        /// the writer, sends it the newest snapshot, and gets the receiver's state.
+        /// Follow implements leader election in clusters without an operator. A member asks the receiver to accept it as the
+        /// leader (the writer of snapshots), sends the latest snapshot, and gets the receiver's state.
         pub async fn follow(
             &mut self,
             request: impl tonic::IntoRequest<super::FollowRequest>,
@@ -2137,8 +2133,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Ask is about a group without a loader: whether the receiver has missed changes, its entries, keys or latest
-        /// changes, or the turn to compute a missing value.
+        /// Ask carries the requests of key-value groups: sync status, entries, keys, recent writes, and fill and update locks.
         pub async fn ask(
             &mut self,
             request: impl tonic::IntoRequest<super::AskRequest>,
@@ -2181,9 +2176,8 @@ pub mod cluster_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Fetch asks the owner of a key for its value. The owner answers from its main cache or calls the loader, and never
-        /// asks another node. The last message is the result. Until it is ready, the owner sends `pending`, so that the caller
-        /// knows that it responds.
+        /// Fetch requests a value from the key's owner, which serves it from its main cache or calls the loader, and never
+        /// forwards the request. The last message is the result. Until then, the owner sends `pending` as a keepalive.
         async fn fetch(
             &self,
             request: tonic::Request<super::FetchRequest>,
@@ -2199,22 +2193,23 @@ pub mod cluster_service_server {
             &self,
             request: tonic::Request<super::PurgeRequest>,
         ) -> std::result::Result<tonic::Response<super::PurgeResponse>, tonic::Status>;
-        /// Store sends a value that a client has Set to the owner of the key, after the purges.
+        /// Store delivers the value of a Set to the key's owner, after the purges.
         async fn store(
             &self,
             request: tonic::Request<super::StoreRequest>,
         ) -> std::result::Result<tonic::Response<super::StoreResponse>, tonic::Status>;
-        /// Beat is a heartbeat. It asks a grantor for the right to serve copies.
+        /// Beat is a heartbeat that asks a voter to renew the caller's read lease.
         async fn beat(
             &self,
             request: tonic::Request<super::BeatRequest>,
         ) -> std::result::Result<tonic::Response<super::BeatResponse>, tonic::Status>;
-        /// Bar asks a grantor to give no grants to nodes that a Remove cannot reach, until the bar is lifted.
+        /// Bar asks a voter to fence nodes that an invalidation cannot reach: it stops renewing their leases until they are
+        /// unfenced.
         async fn bar(
             &self,
             request: tonic::Request<super::BarRequest>,
         ) -> std::result::Result<tonic::Response<super::BarResponse>, tonic::Status>;
-        /// Announce tells another node the caller's present process and address. It applies until the next snapshot.
+        /// Announce advertises the caller's current process and address, which apply until the next snapshot.
         async fn announce(
             &self,
             request: tonic::Request<super::AnnounceRequest>,
@@ -2222,12 +2217,12 @@ pub mod cluster_service_server {
             tonic::Response<super::AnnounceResponse>,
             tonic::Status,
         >;
-        /// Apply sends a snapshot. The node adopts it if it is newer and valid, and otherwise returns all errors.
+        /// Apply pushes a snapshot. The node applies it if it is newer and valid, and otherwise returns all errors.
         async fn apply(
             &self,
             request: tonic::Request<super::ApplyRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status>;
-        /// FetchSnapshot returns the receiver's present snapshot, for a node that has an older one.
+        /// FetchSnapshot returns the receiver's current snapshot, so that a node that is behind can catch up.
         async fn fetch_snapshot(
             &self,
             request: tonic::Request<super::FetchSnapshotRequest>,
@@ -2249,7 +2244,7 @@ pub mod cluster_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// KeysOf lists the keys in the receiver's main cache that the caller owns now, the most recently used first.
+        /// KeysOf lists the keys in the receiver's main cache that the caller now owns, most recently used first, for handoff.
         async fn keys_of(
             &self,
             request: tonic::Request<super::KeysOfRequest>,
@@ -2268,7 +2263,7 @@ pub mod cluster_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Exchange carries many calls of Fetch, Peek, Purge, Store and Beat on one stream. Large values need a separate call.
+        /// Exchange multiplexes Fetch, Peek, Purge, Store and Beat calls on one stream. Large values need a separate call.
         async fn exchange(
             &self,
             request: tonic::Request<tonic::Streaming<super::ExchangeRequest>>,
@@ -2284,25 +2279,24 @@ pub mod cluster_service_server {
             &self,
             request: tonic::Request<super::FetchManyRequest>,
         ) -> std::result::Result<tonic::Response<Self::FetchManyStream>, tonic::Status>;
-        /// Follow is used without an operator. A member that wants to write the snapshots asks the receiver to accept it as
-        /// the writer, sends it the newest snapshot, and gets the receiver's state.
+        /// Follow implements leader election in clusters without an operator. A member asks the receiver to accept it as the
+        /// leader (the writer of snapshots), sends the latest snapshot, and gets the receiver's state.
         async fn follow(
             &self,
             request: tonic::Request<super::FollowRequest>,
         ) -> std::result::Result<tonic::Response<super::FollowResponse>, tonic::Status>;
-        /// Ask is about a group without a loader: whether the receiver has missed changes, its entries, keys or latest
-        /// changes, or the turn to compute a missing value.
+        /// Ask carries the requests of key-value groups: sync status, entries, keys, recent writes, and fill and update locks.
         async fn ask(
             &self,
             request: tonic::Request<super::AskRequest>,
         ) -> std::result::Result<tonic::Response<super::AskResponse>, tonic::Status>;
     }
-    /// ClusterService is used between the nodes of a cluster and by its operator. Applications cannot reach it, except
-    /// Describe, which the data port serves, too.
+    /// ClusterService is used by the nodes of a cluster and by its operator. It is not exposed to applications, except for
+    /// Describe, which the data port also serves.
     ///
-    /// A call fails with FAILED_PRECONDITION if it was meant for another process (see Caller), with INVALID_ARGUMENT if a
-    /// limit is exceeded or a field is missing, with PERMISSION_DENIED if the caller's certificate does not allow it, and
-    /// with DEADLINE_EXCEEDED at its deadline.
+    /// A call fails with FAILED_PRECONDITION if it was meant for another process (see Caller), INVALID_ARGUMENT if it
+    /// exceeds a limit or lacks a field, PERMISSION_DENIED if the caller's certificate does not allow it, and
+    /// DEADLINE_EXCEEDED if it times out.
     #[derive(Debug)]
     pub struct ClusterServiceServer<T> {
         inner: Arc<T>,

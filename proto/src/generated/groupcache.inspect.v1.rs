@@ -8,7 +8,7 @@ pub struct StatusResponse {
     /// The node's name.
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
-    /// The release of its program.
+    /// The release version of its binary.
     #[prost(string, tag = "2")]
     pub release: ::prost::alloc::string::String,
     /// Milliseconds since it started. Counters count from then on.
@@ -26,7 +26,7 @@ pub struct StatusResponse {
     /// The members of its membership.
     #[prost(message, repeated, tag = "7")]
     pub members: ::prost::alloc::vec::Vec<Member>,
-    /// True: it has the grants to serve copies. False: it loads for every Get and keeps nothing.
+    /// True if it holds a read lease. Without one, it loads on every Get and caches nothing.
     #[prost(bool, tag = "8")]
     pub serves_copies: bool,
     /// The memory that its process uses. 0: unknown.
@@ -53,39 +53,39 @@ pub struct Member {
 pub struct GroupStatus {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Gets of applications.
+    /// Gets from applications.
     #[prost(uint64, tag = "2")]
     pub gets: u64,
-    /// Calls of the loader for one key that have ended, failed ones included.
+    /// Completed single-key loads, including failed ones.
     #[prost(uint64, tag = "3")]
     pub loads: u64,
-    /// Loads that failed or were refused.
+    /// Loads that failed or were rejected.
     #[prost(uint64, tag = "4")]
     pub load_failures: u64,
     /// Removes and Flushes that this node coordinated, and that failed.
     #[prost(uint64, tag = "5")]
     pub remove_failures: u64,
-    /// Entries in both caches, their bytes, and the most bytes that they may take.
+    /// The number and total size of the entries in the main and hot cache, and the group's memory budget.
     #[prost(uint64, tag = "6")]
     pub entries: u64,
     #[prost(uint64, tag = "7")]
     pub bytes: u64,
     #[prost(uint64, tag = "8")]
     pub max_bytes: u64,
-    /// Absent: the group has no loader.
+    /// Absent for a key-value group.
     #[prost(message, optional, tag = "9")]
     pub loader: ::core::option::Option<LoaderStatus>,
-    /// Absent: no Remove or Flush has failed that this node coordinated.
+    /// Absent if no Remove or Flush coordinated by this node has failed.
     #[prost(message, optional, tag = "10")]
     pub last_failed_remove: ::core::option::Option<FailedRemove>,
-    /// Gets, of applications and of other nodes, that were answered from this node's memory. Its sum over all nodes is the
+    /// Gets from applications and other nodes that were served from this node's cache. The sum over all nodes is the
     /// number of `gets` that did not wait for the source.
     #[prost(uint64, tag = "11")]
     pub hits: u64,
-    /// Gets of other nodes.
+    /// Gets from other nodes.
     #[prost(uint64, tag = "12")]
     pub peer_gets: u64,
-    /// The change feeds that remove its entries.
+    /// The change feeds that invalidate its entries.
     #[prost(message, repeated, tag = "13")]
     pub feeds: ::prost::alloc::vec::Vec<FeedStatus>,
 }
@@ -95,10 +95,10 @@ pub struct FeedStatus {
     /// The name of the database.
     #[prost(string, tag = "1")]
     pub database: ::prost::alloc::string::String,
-    /// True: every change that committed more than 5 s ago is removed.
+    /// True if the feed is caught up: every change committed more than 5 s ago has been invalidated.
     #[prost(bool, tag = "2")]
     pub whole: bool,
-    /// What is wrong, and what to type. Of a whole feed, only the node that reads it has findings.
+    /// Problems found, with the commands that fix them. If the feed is caught up, only the node that reads it reports any.
     #[prost(string, repeated, tag = "3")]
     pub findings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -110,17 +110,17 @@ pub struct LoaderStatus {
     /// The last failure, if the circuit breaker is not closed or the last loads have failed.
     #[prost(string, optional, tag = "2")]
     pub failure: ::core::option::Option<::prost::alloc::string::String>,
-    /// The time limit of a load, without its time in the queue.
+    /// The timeout of a load, excluding time in the queue.
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
-    /// The durations of recent loads, the shortest first, without their time in the queue.
+    /// A latency histogram of recent loads, in ascending order, excluding time in the queue.
     #[prost(message, repeated, tag = "4")]
     pub recent_loads: ::prost::alloc::vec::Vec<LoadTime>,
 }
 /// LoadTime is a bucket of a histogram.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoadTime {
-    /// The duration in microseconds, rounded up by at most an eighth.
+    /// The latency in microseconds, rounded up by at most 1/8.
     #[prost(uint64, tag = "1")]
     pub micros: u64,
     #[prost(uint64, tag = "2")]
@@ -146,7 +146,7 @@ pub struct HotKeysRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
 }
-/// HotKeysResponse has at least the first 32 keys by each of the three rates, in no order.
+/// HotKeysResponse contains at least the top 32 keys by each of the three rates, unordered.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HotKeysResponse {
     /// The node's name.
@@ -162,16 +162,16 @@ pub struct HotKey {
     pub group: ::prost::alloc::string::String,
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
-    /// True: `key` has only the first 1,024 bytes, and the rates are those of all keys that begin so.
+    /// True if `key` is truncated to 1,024 bytes. The rates then cover all keys with that prefix.
     #[prost(bool, tag = "3")]
     pub is_cut: bool,
-    /// Gets of applications.
+    /// Gets from applications.
     #[prost(double, tag = "4")]
     pub gets: f64,
     /// Calls of the loader.
     #[prost(double, tag = "5")]
     pub loads: f64,
-    /// Gets of applications that had to wait for the loader, for another node, or for another caller's value.
+    /// Gets from applications that had to wait for the loader, another node, or another caller's value.
     #[prost(double, tag = "6")]
     pub waits: f64,
     /// Empty: unknown.
@@ -198,13 +198,13 @@ pub struct ExplainResponse {
     /// The owner, then the second owner. Fewer if the ring has fewer Active members.
     #[prost(string, repeated, tag = "2")]
     pub owners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Absent: the node has no copy.
+    /// Absent: the key is not cached on this node.
     #[prost(message, optional, tag = "3")]
     pub copy: ::core::option::Option<CachedCopy>,
-    /// The last load at this node. Absent: there was none, or the loads of other keys have displaced its record.
+    /// The last load on this node. Absent: there was none, or its record has been evicted.
     #[prost(message, optional, tag = "4")]
     pub last_load: ::core::option::Option<LastLoad>,
-    /// Gets that wait at this node for a load or for another node now. The Gets of another node count as one.
+    /// Gets on this node that are currently waiting for a load or for another node. Each remote node counts once.
     #[prost(uint64, tag = "5")]
     pub waiting: u64,
     /// Absent: the node has a fresh copy that it may serve.
@@ -214,10 +214,10 @@ pub struct ExplainResponse {
 /// CachedCopy is an entry in a node's memory.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CachedCopy {
-    /// True: a hot copy of another node's entry. False: it is in the main cache.
+    /// True for a hot copy of another node's entry, false for an entry in the main cache.
     #[prost(bool, tag = "1")]
     pub is_hot: bool,
-    /// The length of the value. Absent: the entry says that there is no such key.
+    /// The length of the value. Absent: the entry is a cached "not found".
     #[prost(uint64, optional, tag = "2")]
     pub value_bytes: ::core::option::Option<u64>,
     /// Milliseconds since its load started.
@@ -233,7 +233,7 @@ pub struct LastLoad {
     /// Milliseconds since it ended.
     #[prost(uint64, tag = "1")]
     pub age_ms: u64,
-    /// Its duration in microseconds. Absent: it was refused before the loader was called.
+    /// Its duration in microseconds. Absent: it was rejected before the loader was called.
     #[prost(uint64, optional, tag = "2")]
     pub micros: ::core::option::Option<u64>,
     /// The length of the value. Absent: there is no such key, or the load failed.
@@ -243,13 +243,13 @@ pub struct LastLoad {
     #[prost(string, optional, tag = "4")]
     pub failure: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// NotCached is the reason why a node cannot answer a key from its memory.
+/// NotCached is why a node cannot serve a key from its cache.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotCached {
-    /// For programs, such as `too_large`.
+    /// A machine-readable code, such as `too_large`.
     #[prost(string, tag = "1")]
     pub code: ::prost::alloc::string::String,
-    /// For people.
+    /// A human-readable message.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
 }
@@ -264,10 +264,10 @@ pub mod inspect_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// InspectService answers for this node alone, and changes nothing. To see a cluster, ask each of its nodes.
+    /// InspectService is read-only and reports on this node only. To inspect a cluster, query each of its nodes.
     ///
-    /// Its calls need the right to Get in a group, and fail as those of groupcache.v1.CacheService do. "Recent" means the
-    /// last 30 to 60 seconds.
+    /// Its calls require the Get permission on a group, and fail like those of groupcache.v1.CacheService. "Recent" means
+    /// the last 30 to 60 seconds.
     #[derive(Debug, Clone)]
     pub struct InspectServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -372,7 +372,7 @@ pub mod inspect_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// HotKeys returns the keys that were recently asked for, loaded and waited for most.
+        /// HotKeys returns the keys with the most recent Gets, loads and waits.
         pub async fn hot_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::HotKeysRequest>,
@@ -399,7 +399,7 @@ pub mod inspect_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Explain returns what the node knows of one key. It does not load the key, and does not count as a use of it.
+        /// Explain returns the state of one key on this node. It does not load the key or count as an access.
         pub async fn explain(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainRequest>,
@@ -446,21 +446,21 @@ pub mod inspect_service_server {
             &self,
             request: tonic::Request<super::StatusRequest>,
         ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>;
-        /// HotKeys returns the keys that were recently asked for, loaded and waited for most.
+        /// HotKeys returns the keys with the most recent Gets, loads and waits.
         async fn hot_keys(
             &self,
             request: tonic::Request<super::HotKeysRequest>,
         ) -> std::result::Result<tonic::Response<super::HotKeysResponse>, tonic::Status>;
-        /// Explain returns what the node knows of one key. It does not load the key, and does not count as a use of it.
+        /// Explain returns the state of one key on this node. It does not load the key or count as an access.
         async fn explain(
             &self,
             request: tonic::Request<super::ExplainRequest>,
         ) -> std::result::Result<tonic::Response<super::ExplainResponse>, tonic::Status>;
     }
-    /// InspectService answers for this node alone, and changes nothing. To see a cluster, ask each of its nodes.
+    /// InspectService is read-only and reports on this node only. To inspect a cluster, query each of its nodes.
     ///
-    /// Its calls need the right to Get in a group, and fail as those of groupcache.v1.CacheService do. "Recent" means the
-    /// last 30 to 60 seconds.
+    /// Its calls require the Get permission on a group, and fail like those of groupcache.v1.CacheService. "Recent" means
+    /// the last 30 to 60 seconds.
     #[derive(Debug)]
     pub struct InspectServiceServer<T> {
         inner: Arc<T>,

@@ -5,15 +5,14 @@ pub struct LoadRequest {
     /// The name of the group, never an alias.
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// The key, with the bytes that the application has sent.
+    /// The key, exactly as the application sent it.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
 }
 /// LoadResponse is the result for one key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoadResponse {
-    /// Milliseconds for which the answer may be kept. Absent, or longer than the group's ttl: the group's ttl. 0: callers
-    /// get the answer, but it is not kept.
+    /// The TTL in milliseconds. Defaults to the group's TTL, and is capped at it. 0: return the result without caching it.
     #[prost(uint64, optional, tag = "3")]
     pub ttl_ms: ::core::option::Option<u64>,
     /// The source's own version of the value; higher is newer. An older value then never replaces a newer one. Absent: no
@@ -30,7 +29,7 @@ pub mod load_response {
         /// The value; may be empty. Values over 8 MiB are a failure.
         #[prost(bytes, tag = "1")]
         Value(::prost::bytes::Bytes),
-        /// The key does not exist. Nodes keep this answer for the group's negative ttl.
+        /// The key does not exist. Nodes cache this result for the group's negative TTL.
         #[prost(message, tag = "2")]
         NotFound(super::NotFound),
     }
@@ -48,11 +47,10 @@ pub struct LoadManyRequest {
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// LoadManyResponse has one result for each requested key, in the same order. With another number of results all keys
-/// fail.
+/// LoadManyResponse has one result per requested key, in the same order. If the counts differ, all keys fail.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LoadManyResponse {
-    /// At most 8 MiB together. If they are more, nodes load the keys one by one.
+    /// At most 8 MiB in total. Beyond that, nodes fall back to loading the keys individually.
     #[prost(message, repeated, tag = "1")]
     pub results: ::prost::alloc::vec::Vec<LoadResult>,
 }
@@ -80,7 +78,7 @@ pub struct Failure {
     /// The gRPC status code, such as 14 for UNAVAILABLE.
     #[prost(int32, tag = "1")]
     pub code: i32,
-    /// A text for people. Callers of the cache get it with the name of the loader.
+    /// A human-readable message. Clients of the cache receive it together with the loader's name.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
 }
@@ -95,8 +93,8 @@ pub mod loader_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// LoaderService returns the values of keys. Nodes call a loader once for a key, however many callers wait for it. The
-    /// deadline of a call is what is left of the loader's timeout (1 second by default).
+    /// LoaderService returns the values of keys. Nodes coalesce concurrent requests for a key into a single call. A call's
+    /// deadline is the remainder of the loader's timeout (1 second by default).
     #[derive(Debug, Clone)]
     pub struct LoaderServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -177,8 +175,8 @@ pub mod loader_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Load returns one key. Return `not_found` if the key does not exist, not the status NOT_FOUND: any status other than
-        /// OK means that the loader has failed. Callers get that status, and nothing is kept.
+        /// Load returns one key. If the key does not exist, return the `not_found` outcome, not the NOT_FOUND status: any
+        /// status other than OK is a loader failure, which is passed on to callers and not cached.
         pub async fn load(
             &mut self,
             request: impl tonic::IntoRequest<super::LoadRequest>,
@@ -243,8 +241,8 @@ pub mod loader_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with LoaderServiceServer.
     #[async_trait]
     pub trait LoaderService: std::marker::Send + std::marker::Sync + 'static {
-        /// Load returns one key. Return `not_found` if the key does not exist, not the status NOT_FOUND: any status other than
-        /// OK means that the loader has failed. Callers get that status, and nothing is kept.
+        /// Load returns one key. If the key does not exist, return the `not_found` outcome, not the NOT_FOUND status: any
+        /// status other than OK is a loader failure, which is passed on to callers and not cached.
         async fn load(
             &self,
             request: tonic::Request<super::LoadRequest>,
@@ -259,8 +257,8 @@ pub mod loader_service_server {
             tonic::Status,
         >;
     }
-    /// LoaderService returns the values of keys. Nodes call a loader once for a key, however many callers wait for it. The
-    /// deadline of a call is what is left of the loader's timeout (1 second by default).
+    /// LoaderService returns the values of keys. Nodes coalesce concurrent requests for a key into a single call. A call's
+    /// deadline is the remainder of the loader's timeout (1 second by default).
     #[derive(Debug)]
     pub struct LoaderServiceServer<T> {
         inner: Arc<T>,

@@ -8,8 +8,8 @@ pub struct GetRequest {
     /// The key: any bytes, from 1 to the group's limit (1,024 by default). A text key is its UTF-8 encoding.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
-    /// True if the caller can compute a missing value itself and pass it to Fill. Only for groups without a loader; others
-    /// ignore it.
+    /// If true, request the fill lock on a miss: the caller computes the value and passes it to Fill. Ignored by
+    /// read-through groups.
     #[prost(bool, tag = "3")]
     pub fill_token_wanted: bool,
 }
@@ -49,16 +49,17 @@ pub mod get_response {
 /// NotFound means that the key does not exist at the source.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotFound {}
-/// FillToken gives one caller the turn to compute a missing value. Other callers of the key wait meanwhile.
+/// FillToken represents the fill lock: one caller computes a missing value while other callers of the key wait.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FillToken {
     /// Opaque; pass it to Fill.
     #[prost(bytes = "bytes", tag = "1")]
     pub token: ::prost::bytes::Bytes,
-    /// Milliseconds until the next caller gets a token, too. The first value that arrives is stored, however late.
+    /// Milliseconds until the lock expires and the next caller also gets a token. The first value to arrive is stored,
+    /// even after that.
     #[prost(uint64, tag = "2")]
     pub lapses_in_ms: u64,
-    /// True: FillRequest.extend is known. Otherwise it would give the turn up.
+    /// True if the node supports FillRequest.extend. Otherwise such a request would release the lock.
     #[prost(bool, tag = "3")]
     pub can_extend: bool,
 }
@@ -103,10 +104,10 @@ pub struct Failure {
     /// The gRPC status code.
     #[prost(int32, tag = "1")]
     pub code: i32,
-    /// A text for people: what happened, and what to do.
+    /// A human-readable message: what happened, and what to do.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
-    /// For programs: the reason, as in the google.rpc.ErrorInfo of a failed call. Empty from nodes of the first release.
+    /// The machine-readable reason, as in google.rpc.ErrorInfo. Nodes of the first release leave it empty.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
 }
@@ -122,15 +123,15 @@ pub struct SetRequest {
     /// The value, up to the group's limit (1 MiB by default).
     #[prost(bytes = "bytes", tag = "3")]
     pub value: ::prost::bytes::Bytes,
-    /// Milliseconds until the value expires. Absent, or longer than the group's ttl: the group's ttl.
+    /// The TTL in milliseconds. Defaults to the group's TTL, and is capped at it.
     #[prost(uint64, optional, tag = "4")]
     pub ttl_ms: ::core::option::Option<u64>,
-    /// The source's own version of the value; higher is newer. The Set fails if a higher one is known, and later loads
-    /// with a lower one are not kept. Absent: no version. Refused in groups without a loader.
+    /// The value's version at the source; higher is newer. The Set fails if a higher version is known, and later loads
+    /// with a lower one are not cached. Absent: no version. Rejected in key-value groups.
     #[prost(uint64, optional, tag = "5")]
     pub source_version: ::core::option::Option<u64>,
 }
-/// SetResponse means that no node returns the former value any more.
+/// SetResponse confirms that no node serves the old value.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetResponse {}
 /// RemoveRequest deletes one key from the cache.
@@ -139,15 +140,15 @@ pub struct RemoveRequest {
     /// The name of the group, or one of its aliases.
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// The key: up to 8,192 bytes, also if the group's limit is lower.
+    /// The key: up to 8,192 bytes, even if the group's limit is lower.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
-    /// The source's version after the change that caused this Remove: values with a lower one are not kept any more.
-    /// Absent: versions known of this key are forgotten. Refused in groups without a loader.
+    /// The source's version after the change that caused this Remove. Values with a lower version are no longer cached.
+    /// Absent: the key's known version is reset. Rejected in key-value groups.
     #[prost(uint64, optional, tag = "3")]
     pub source_version: ::core::option::Option<u64>,
 }
-/// RemoveResponse means that no node returns the removed value any more.
+/// RemoveResponse confirms that no node serves the removed value.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveResponse {}
 /// RemoveManyRequest deletes several keys of one group from the cache.
@@ -160,7 +161,7 @@ pub struct RemoveManyRequest {
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
-/// RemoveManyResponse means that no node returns any of the removed values any more.
+/// RemoveManyResponse confirms that no node serves any of the removed values.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveManyResponse {}
 /// FlushRequest deletes all keys of one group from the cache.
@@ -170,11 +171,11 @@ pub struct FlushRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
 }
-/// FlushResponse means that no node returns any of the removed values any more.
+/// FlushResponse confirms that no node serves any of the removed values.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FlushResponse {}
-/// FillRequest passes in the value for a fill token. Without an outcome the caller gives up, and the next one gets a
-/// token, unless `extend` is true.
+/// FillRequest supplies the value for a fill token. Without an outcome, it releases the fill lock to the next caller,
+/// unless `extend` is true.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FillRequest {
     /// The name of the group, or one of its aliases.
@@ -186,10 +187,10 @@ pub struct FillRequest {
     /// FillToken.token from the response to Get.
     #[prost(bytes = "bytes", tag = "3")]
     pub token: ::prost::bytes::Bytes,
-    /// Milliseconds until the value expires. Absent, or longer than the group's ttl: the group's ttl.
+    /// The TTL in milliseconds. Defaults to the group's TTL, and is capped at it.
     #[prost(uint64, optional, tag = "6")]
     pub ttl_ms: ::core::option::Option<u64>,
-    /// True: there is no outcome yet, because the caller still computes it. `lapses_in_ms` begins anew.
+    /// If true, extend the fill lock because the caller is still computing the value. `lapses_in_ms` restarts.
     #[prost(bool, tag = "7")]
     pub extend: bool,
     #[prost(oneof = "fill_request::Outcome", tags = "4, 5")]
@@ -202,7 +203,7 @@ pub mod fill_request {
         /// The value, up to the group's limit.
         #[prost(bytes, tag = "4")]
         Value(::prost::bytes::Bytes),
-        /// The key does not exist. Callers that wait for it are told so, and nothing is stored.
+        /// The key does not exist. Waiting callers get "not found", and nothing is stored.
         #[prost(message, tag = "5")]
         NotFound(super::NotFound),
     }
@@ -219,18 +220,18 @@ pub struct UpdateRequest {
     /// The key, as in GetRequest.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
-    /// The action is taken only if this holds.
+    /// The precondition of the action.
     #[prost(enumeration = "Condition", tag = "3")]
     pub condition: i32,
     /// For CONDITION_ETAG: the ETag from HTTP or from an UpdateResponse, with or without quotes. It is the value's XXH64
     /// with seed 0, in 16 hexadecimal digits.
     #[prost(string, tag = "4")]
     pub etag: ::prost::alloc::string::String,
-    /// Milliseconds until the value expires: for `set`, `expire`, and an `add` that creates the key. Absent, or longer
-    /// than the group's ttl: the group's ttl.
+    /// The TTL in milliseconds, for `set`, `expire`, and an `add` that creates the key. Defaults to the group's TTL, and
+    /// is capped at it.
     #[prost(uint64, optional, tag = "10")]
     pub ttl_ms: ::core::option::Option<u64>,
-    /// True if the response is to have the former value.
+    /// If true, return the previous value.
     #[prost(bool, tag = "11")]
     pub former_value_wanted: bool,
     #[prost(oneof = "update_request::Action", tags = "5, 6, 7, 8, 9")]
@@ -243,10 +244,10 @@ pub mod update_request {
         /// Store this value.
         #[prost(bytes, tag = "5")]
         Set(::prost::bytes::Bytes),
-        /// Add this amount to the value, a whole number in decimal digits. A missing key counts as 0.
+        /// Increment the value, which must be a decimal integer, by this amount. A missing key counts as 0.
         #[prost(sint64, tag = "6")]
         Add(i64),
-        /// Give the value the new ttl, if there is a value. A ttl of 0 removes the key.
+        /// Set the TTL of an existing value. A TTL of 0 removes the key.
         #[prost(message, tag = "7")]
         Expire(super::NoArguments),
         /// Remove the key.
@@ -257,13 +258,13 @@ pub mod update_request {
         Read(super::NoArguments),
     }
 }
-/// NoArguments chooses an action that needs nothing else.
+/// NoArguments selects an action that has no parameters.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NoArguments {}
-/// UpdateResponse means that no node returns the former value any more, if the key was changed.
+/// UpdateResponse confirms that, if the key was modified, no node serves the old value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateResponse {
-    /// False if the condition does not hold. Then nothing was changed.
+    /// False if the precondition failed, in which case nothing was modified.
     #[prost(bool, tag = "1")]
     pub condition_holds: bool,
     /// The ETag of the value before the call. Absent: the key was missing.
@@ -276,25 +277,25 @@ pub struct UpdateResponse {
     #[prost(sint64, optional, tag = "4")]
     pub sum: ::core::option::Option<i64>,
 }
-/// PartialDetail is in the status details of a change that failed with the reason PARTIAL.
+/// PartialDetail is attached to the status of an invalidation or write that failed with the reason PARTIAL.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartialDetail {
-    /// The nodes that may still return the former value. Some may be missing if they are very many.
+    /// The nodes that may still serve the old value. A very long list is truncated.
     #[prost(message, repeated, tag = "1")]
     pub failures: ::prost::alloc::vec::Vec<NodeFailure>,
 }
-/// NodeFailure names a node that has not acknowledged a change.
+/// NodeFailure identifies a node that did not acknowledge an invalidation or write.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeFailure {
     /// The node's name.
     #[prost(string, tag = "1")]
     pub node: ::prost::alloc::string::String,
-    /// A text for people, such as "no answer before the deadline".
+    /// A human-readable reason.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
 }
-/// StreamRequest is one call on a Stream. At most 256 are in progress at a time: the node reads the next one when one of
-/// them is answered.
+/// StreamRequest is one call on a Stream. At most 256 calls are in flight; beyond that, the node stops reading until one
+/// completes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamRequest {
     /// Chosen by the client, and repeated in the response. Unique among the calls in progress on this stream.
@@ -350,14 +351,14 @@ pub mod stream_response {
         Failure(super::Failure),
     }
 }
-/// BatchRequest is one message from the client, of at most 256 KiB. At most 256 calls of a stream are in progress at a
-/// time: the node reads the next ones when there are fewer.
+/// BatchRequest is one client message of at most 256 KiB. At most 256 calls per stream are in flight; beyond that, the
+/// node stops reading until some complete.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchRequest {
     /// The calls, sorted by group, so that the name of each group is sent once.
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<GroupCalls>,
-    /// The ids of earlier calls to cancel. A response that is already on its way still arrives.
+    /// The ids of earlier calls to cancel. A response that is already in flight is still delivered.
     #[prost(uint64, repeated, tag = "2")]
     pub withdrawn: ::prost::alloc::vec::Vec<u64>,
 }
@@ -448,11 +449,11 @@ pub mod batch_answer {
         Packed(super::Packed),
     }
 }
-/// Packed has the results for several keys in columns, which is compact and quick to read. Each column except
-/// source_versions has one element for each key, in the order of the keys.
+/// Packed holds the results for several keys in a columnar format that is compact and fast to decode. Every column
+/// except source_versions has one element per key, in request order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Packed {
-    /// All values, one after the other.
+    /// All values, concatenated.
     #[prost(bytes = "bytes", tag = "1")]
     pub values: ::prost::bytes::Bytes,
     /// The length of each value in bytes, plus 1; 0: the key does not exist.
@@ -507,7 +508,7 @@ pub enum Source {
     Peer = 3,
     /// The loader, called by this node.
     Loader = 4,
-    /// A cache, although the value has expired: it is being refreshed, or the loader fails.
+    /// An expired cached value, served because it is being refreshed or the loader is failing.
     Stale = 5,
 }
 impl Source {
@@ -538,7 +539,7 @@ impl Source {
         }
     }
 }
-/// Condition says what the present value of a key must be like.
+/// Condition is a precondition on the current value of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Condition {
@@ -586,18 +587,17 @@ pub mod cache_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// CacheService gets, sets and removes the keys of a cache. Any node answers for any key: a node that does not own the
-    /// key asks the node that does.
+    /// CacheService gets, sets and removes keys. Any node can serve any key, forwarding to the key's owner if necessary.
     ///
-    /// A failure is a gRPC status with a google.rpc.ErrorInfo of the domain `groupcache.dev`. Its reason is given in
-    /// brackets here. A google.rpc.RetryInfo says when to retry, if that is known. Every call can fail with:
+    /// Errors are gRPC statuses with a google.rpc.ErrorInfo in the domain `groupcache.dev`, whose reason is shown in
+    /// parentheses here. A google.rpc.RetryInfo gives the retry delay, if known. Any call can fail with:
     ///
-    /// * INVALID_ARGUMENT: the key is empty or too long (BAD_KEY), or the request is invalid otherwise (BAD_REQUEST).
-    /// * FAILED_PRECONDITION: the cluster has no group of that name (UNKNOWN_GROUP).
+    /// * INVALID_ARGUMENT: the key is empty or too long (BAD_KEY), or the request is otherwise invalid (BAD_REQUEST).
+    /// * FAILED_PRECONDITION: the group does not exist (UNKNOWN_GROUP).
     /// * UNAUTHENTICATED, PERMISSION_DENIED: the token is missing or unknown, or does not allow the call.
-    /// * RESOURCE_EXHAUSTED: the node has no memory for the request now (NO_ROOM).
-    /// * UNAVAILABLE: the node cannot answer yet (NOT_READY). Try another node.
-    /// * DEADLINE_EXCEEDED: the caller's deadline has passed. Without one it is 30 seconds, which is also the maximum.
+    /// * RESOURCE_EXHAUSTED: the node's memory budget for requests is exhausted (NO_ROOM).
+    /// * UNAVAILABLE: the node is not ready (NOT_READY). Try another node.
+    /// * DEADLINE_EXCEEDED: the deadline has passed. The default and maximum deadline is 30 seconds.
     #[derive(Debug, Clone)]
     pub struct CacheServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -678,8 +678,8 @@ pub mod cache_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Get returns the value of one key. If no node has it, the key's owner loads it. If the loader fails, the status is
-        /// the loader's own (LOADER_FAILED), or RESOURCE_EXHAUSTED (OVERLOADED) if too many loads are waiting.
+        /// Get returns the value of one key. On a miss, the key's owner loads it. The call fails with the loader's own status
+        /// (LOADER_FAILED) if the loader fails, and with RESOURCE_EXHAUSTED (OVERLOADED) if the load queue is full.
         pub async fn get(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequest>,
@@ -726,9 +726,9 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("groupcache.v1.CacheService", "GetMany"));
             self.inner.unary(req, path, codec).await
         }
-        /// Set replaces the value of one key in the cache, but not at the source. When it succeeds, no node returns the former
-        /// value any more. It fails with INVALID_ARGUMENT (VALUE_TOO_LARGE), with FAILED_PRECONDITION (OUTDATED) if a higher
-        /// source_version is known, with UNIMPLEMENTED (CANNOT_SET) if the key's owner can never store it, and as Remove does.
+        /// Set replaces the cached value of one key; it does not write to the source. Once it returns OK, no node serves the
+        /// old value. It fails with INVALID_ARGUMENT (VALUE_TOO_LARGE), FAILED_PRECONDITION (OUTDATED) if a higher
+        /// source_version is known, UNIMPLEMENTED (CANNOT_SET) if the key's owner cannot store values, or any error of Remove.
         pub async fn set(
             &mut self,
             request: impl tonic::IntoRequest<super::SetRequest>,
@@ -750,8 +750,9 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("groupcache.v1.CacheService", "Set"));
             self.inner.unary(req, path, codec).await
         }
-        /// Remove deletes one key from all nodes. When it succeeds, no node returns the removed value any more. Otherwise it
-        /// fails with UNAVAILABLE (PARTIAL) and a PartialDetail that names the nodes: call again until it succeeds.
+        /// Remove invalidates one key on all nodes. Invalidation is strongly consistent: once it returns OK, no node serves
+        /// the old value. Otherwise it fails with UNAVAILABLE (PARTIAL) and a PartialDetail that lists the nodes; retry until
+        /// it succeeds.
         pub async fn remove(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveRequest>,
@@ -820,9 +821,9 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("groupcache.v1.CacheService", "Flush"));
             self.inner.unary(req, path, codec).await
         }
-        /// Fill stores the value for a fill token that a Get has returned, in a group without a loader. It fails with
-        /// INVALID_ARGUMENT (TOKEN_FOREIGN) if the token is not for this key, with FAILED_PRECONDITION (TOKEN_LAPSED) if the
-        /// key was filled in meanwhile, and as Set does.
+        /// Fill stores the value for a fill token returned by Get, in a key-value group. It fails with INVALID_ARGUMENT
+        /// (TOKEN_FOREIGN) if the token belongs to a different key, FAILED_PRECONDITION (TOKEN_LAPSED) if the key has been
+        /// filled in the meantime, or any error of Set.
         pub async fn fill(
             &mut self,
             request: impl tonic::IntoRequest<super::FillRequest>,
@@ -844,11 +845,11 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("groupcache.v1.CacheService", "Fill"));
             self.inner.unary(req, path, codec).await
         }
-        /// Update reads one key and changes it, and no other change comes in between: set if missing, compare and set, add to
-        /// a number, and others. It needs a group without a loader (else BAD_REQUEST), and a token that allows Get and Set. It
-        /// fails with FAILED_PRECONDITION (NOT_A_NUMBER) if nothing can be added to the value, with INVALID_ARGUMENT
-        /// (VALUE_TOO_LARGE), and with UNKNOWN (PARTIAL) if a node has not acknowledged. After that, DEADLINE_EXCEEDED or a
-        /// broken connection it may have been made, so clients must not retry it by themselves.
+        /// Update performs an atomic read-modify-write on one key, such as set-if-absent, compare-and-set or increment. It
+        /// requires a key-value group (otherwise BAD_REQUEST) and a token that allows Get and Set. It fails with
+        /// FAILED_PRECONDITION (NOT_A_NUMBER) if the value cannot be incremented, INVALID_ARGUMENT (VALUE_TOO_LARGE), or
+        /// UNKNOWN (PARTIAL) if a node did not acknowledge it. After PARTIAL, DEADLINE_EXCEEDED or a broken connection the
+        /// outcome is unknown: the update may have been applied, so clients must not retry it automatically.
         pub async fn update(
             &mut self,
             request: impl tonic::IntoRequest<super::UpdateRequest>,
@@ -870,7 +871,7 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("groupcache.v1.CacheService", "Update"));
             self.inner.unary(req, path, codec).await
         }
-        /// Stream carries many calls on one stream. Responses arrive when they are ready, not in the order of the requests.
+        /// Stream multiplexes calls on one stream. Responses may arrive out of order.
         pub async fn stream(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::StreamRequest>,
@@ -895,7 +896,7 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("groupcache.v1.CacheService", "Stream"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Batch carries many Gets in each message, and tells the client which node owns which key. The Rust client uses it.
+        /// Batch carries many Gets per message, and reports key ownership for client-side routing. The Rust client uses it.
         pub async fn batch(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::BatchRequest>,
@@ -935,8 +936,8 @@ pub mod cache_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with CacheServiceServer.
     #[async_trait]
     pub trait CacheService: std::marker::Send + std::marker::Sync + 'static {
-        /// Get returns the value of one key. If no node has it, the key's owner loads it. If the loader fails, the status is
-        /// the loader's own (LOADER_FAILED), or RESOURCE_EXHAUSTED (OVERLOADED) if too many loads are waiting.
+        /// Get returns the value of one key. On a miss, the key's owner loads it. The call fails with the loader's own status
+        /// (LOADER_FAILED) if the loader fails, and with RESOURCE_EXHAUSTED (OVERLOADED) if the load queue is full.
         async fn get(
             &self,
             request: tonic::Request<super::GetRequest>,
@@ -946,15 +947,16 @@ pub mod cache_service_server {
             &self,
             request: tonic::Request<super::GetManyRequest>,
         ) -> std::result::Result<tonic::Response<super::GetManyResponse>, tonic::Status>;
-        /// Set replaces the value of one key in the cache, but not at the source. When it succeeds, no node returns the former
-        /// value any more. It fails with INVALID_ARGUMENT (VALUE_TOO_LARGE), with FAILED_PRECONDITION (OUTDATED) if a higher
-        /// source_version is known, with UNIMPLEMENTED (CANNOT_SET) if the key's owner can never store it, and as Remove does.
+        /// Set replaces the cached value of one key; it does not write to the source. Once it returns OK, no node serves the
+        /// old value. It fails with INVALID_ARGUMENT (VALUE_TOO_LARGE), FAILED_PRECONDITION (OUTDATED) if a higher
+        /// source_version is known, UNIMPLEMENTED (CANNOT_SET) if the key's owner cannot store values, or any error of Remove.
         async fn set(
             &self,
             request: tonic::Request<super::SetRequest>,
         ) -> std::result::Result<tonic::Response<super::SetResponse>, tonic::Status>;
-        /// Remove deletes one key from all nodes. When it succeeds, no node returns the removed value any more. Otherwise it
-        /// fails with UNAVAILABLE (PARTIAL) and a PartialDetail that names the nodes: call again until it succeeds.
+        /// Remove invalidates one key on all nodes. Invalidation is strongly consistent: once it returns OK, no node serves
+        /// the old value. Otherwise it fails with UNAVAILABLE (PARTIAL) and a PartialDetail that lists the nodes; retry until
+        /// it succeeds.
         async fn remove(
             &self,
             request: tonic::Request<super::RemoveRequest>,
@@ -972,18 +974,18 @@ pub mod cache_service_server {
             &self,
             request: tonic::Request<super::FlushRequest>,
         ) -> std::result::Result<tonic::Response<super::FlushResponse>, tonic::Status>;
-        /// Fill stores the value for a fill token that a Get has returned, in a group without a loader. It fails with
-        /// INVALID_ARGUMENT (TOKEN_FOREIGN) if the token is not for this key, with FAILED_PRECONDITION (TOKEN_LAPSED) if the
-        /// key was filled in meanwhile, and as Set does.
+        /// Fill stores the value for a fill token returned by Get, in a key-value group. It fails with INVALID_ARGUMENT
+        /// (TOKEN_FOREIGN) if the token belongs to a different key, FAILED_PRECONDITION (TOKEN_LAPSED) if the key has been
+        /// filled in the meantime, or any error of Set.
         async fn fill(
             &self,
             request: tonic::Request<super::FillRequest>,
         ) -> std::result::Result<tonic::Response<super::FillResponse>, tonic::Status>;
-        /// Update reads one key and changes it, and no other change comes in between: set if missing, compare and set, add to
-        /// a number, and others. It needs a group without a loader (else BAD_REQUEST), and a token that allows Get and Set. It
-        /// fails with FAILED_PRECONDITION (NOT_A_NUMBER) if nothing can be added to the value, with INVALID_ARGUMENT
-        /// (VALUE_TOO_LARGE), and with UNKNOWN (PARTIAL) if a node has not acknowledged. After that, DEADLINE_EXCEEDED or a
-        /// broken connection it may have been made, so clients must not retry it by themselves.
+        /// Update performs an atomic read-modify-write on one key, such as set-if-absent, compare-and-set or increment. It
+        /// requires a key-value group (otherwise BAD_REQUEST) and a token that allows Get and Set. It fails with
+        /// FAILED_PRECONDITION (NOT_A_NUMBER) if the value cannot be incremented, INVALID_ARGUMENT (VALUE_TOO_LARGE), or
+        /// UNKNOWN (PARTIAL) if a node did not acknowledge it. After PARTIAL, DEADLINE_EXCEEDED or a broken connection the
+        /// outcome is unknown: the update may have been applied, so clients must not retry it automatically.
         async fn update(
             &self,
             request: tonic::Request<super::UpdateRequest>,
@@ -994,7 +996,7 @@ pub mod cache_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Stream carries many calls on one stream. Responses arrive when they are ready, not in the order of the requests.
+        /// Stream multiplexes calls on one stream. Responses may arrive out of order.
         async fn stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::StreamRequest>>,
@@ -1005,24 +1007,23 @@ pub mod cache_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Batch carries many Gets in each message, and tells the client which node owns which key. The Rust client uses it.
+        /// Batch carries many Gets per message, and reports key ownership for client-side routing. The Rust client uses it.
         async fn batch(
             &self,
             request: tonic::Request<tonic::Streaming<super::BatchRequest>>,
         ) -> std::result::Result<tonic::Response<Self::BatchStream>, tonic::Status>;
     }
-    /// CacheService gets, sets and removes the keys of a cache. Any node answers for any key: a node that does not own the
-    /// key asks the node that does.
+    /// CacheService gets, sets and removes keys. Any node can serve any key, forwarding to the key's owner if necessary.
     ///
-    /// A failure is a gRPC status with a google.rpc.ErrorInfo of the domain `groupcache.dev`. Its reason is given in
-    /// brackets here. A google.rpc.RetryInfo says when to retry, if that is known. Every call can fail with:
+    /// Errors are gRPC statuses with a google.rpc.ErrorInfo in the domain `groupcache.dev`, whose reason is shown in
+    /// parentheses here. A google.rpc.RetryInfo gives the retry delay, if known. Any call can fail with:
     ///
-    /// * INVALID_ARGUMENT: the key is empty or too long (BAD_KEY), or the request is invalid otherwise (BAD_REQUEST).
-    /// * FAILED_PRECONDITION: the cluster has no group of that name (UNKNOWN_GROUP).
+    /// * INVALID_ARGUMENT: the key is empty or too long (BAD_KEY), or the request is otherwise invalid (BAD_REQUEST).
+    /// * FAILED_PRECONDITION: the group does not exist (UNKNOWN_GROUP).
     /// * UNAUTHENTICATED, PERMISSION_DENIED: the token is missing or unknown, or does not allow the call.
-    /// * RESOURCE_EXHAUSTED: the node has no memory for the request now (NO_ROOM).
-    /// * UNAVAILABLE: the node cannot answer yet (NOT_READY). Try another node.
-    /// * DEADLINE_EXCEEDED: the caller's deadline has passed. Without one it is 30 seconds, which is also the maximum.
+    /// * RESOURCE_EXHAUSTED: the node's memory budget for requests is exhausted (NO_ROOM).
+    /// * UNAVAILABLE: the node is not ready (NOT_READY). Try another node.
+    /// * DEADLINE_EXCEEDED: the deadline has passed. The default and maximum deadline is 30 seconds.
     #[derive(Debug)]
     pub struct CacheServiceServer<T> {
         inner: Arc<T>,
