@@ -82,15 +82,14 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
         update_ring(cluster, context, &observed, (&certificates, &reports), &spec, &mut state).await?;
 
     let pinned = state.pinned.clone();
-    let waits = pinned.as_ref().and_then(PinnedDefaults::pods_wait);
+    let pinned = pinned.as_ref();
+    let waits = pinned.and_then(PinnedDefaults::pods_wait);
     let rollout = Rollout::of(cluster, &observed.pods, &statefulset, (&ledger, &reports), waits);
     let blocked = evict_next(cluster, context, &rollout, &mut errors).await;
     let facts = Facts {
         cluster,
-        image: pinned
-            .as_ref()
-            .map_or_else(|| plan::image(cluster, &context.defaults), |pinned| &pinned.image),
-        waits: pinned.as_ref().map(|pinned| pinned.until.as_str()),
+        image: pinned.map_or_else(|| plan::image(cluster, &context.defaults), |pinned| &pinned.image),
+        waits: pinned.map(|pinned| pinned.until.as_str()),
         statefulset: &statefulset,
         pods: &observed.pods,
         leftover: &observed.leftover,

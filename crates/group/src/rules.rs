@@ -16,7 +16,7 @@ pub(crate) fn raises_generation_first() -> bool {
 /// is known.
 #[inline]
 pub(crate) fn may_keep_result(is_current: bool) -> bool {
-    is_current || is_off(Rule::GenerationCheck)
+    is_current || is_off(Rule::Fence)
 }
 
 /// K2: is the key's window open?
@@ -47,7 +47,7 @@ pub(crate) fn initial_window<T: Default>(after_a_purge: T) -> T {
 
 /// K5: does a node drop its copies when its lease expires?
 pub(crate) fn expiry_drops_copies() -> bool {
-    !is_off(Rule::LeaseExpiry)
+    !is_off(Rule::Lapse)
 }
 
 /// K5: does a node that served stale copies without a lease drop them before it regains one?
@@ -70,7 +70,7 @@ pub(crate) fn must_answer_locally(is_peer: bool) -> bool {
 /// G1: may copies be served?
 #[inline]
 pub(crate) fn may_serve(has_lease: bool) -> bool {
-    has_lease || is_off(Rule::Leases)
+    has_lease || is_off(Rule::Grants)
 }
 
 /// G1: are renewals needed from a majority of this membership's voters?

@@ -23,7 +23,7 @@ pub(crate) const USES_BLOCKING_THREADS: bool = cfg!(not(feature = "simulation"))
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
     /// K1: a result is cached only if its key was not purged meanwhile.
-    GenerationCheck,
+    Fence,
     /// K1: a purge raises the generation before it drops the copies, not after.
     RaiseAtOnce,
     /// K2: what was fetched in the window after a purge is not cached.
@@ -37,7 +37,7 @@ pub enum Rule {
     /// K4: a process begins with open windows.
     FirstWindow,
     /// K5: a node drops its copies when its lease expires.
-    LeaseExpiry,
+    Lapse,
     /// P2: a node that served stale copies without a lease drops them before it regains one.
     DropMissed,
     /// K6: only the main cache answers peers.
@@ -45,7 +45,7 @@ pub enum Rule {
     /// K6: a peer's request is not forwarded.
     ForwardOnce,
     /// G1: copies are served only under a lease.
-    Leases,
+    Grants,
     /// G1: a lease needs a majority of every membership in effect, not only of the newest one.
     EveryMajority,
     /// G3: a renewal counts from when the heartbeat was sent.

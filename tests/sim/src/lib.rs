@@ -8,7 +8,8 @@
 //! [`faults`] and [`workload`] generate the faults and the calls, [`calls`] runs a call and checks its result, and
 //! [`checker`] tracks the guarantees.
 //!
-//! P1 to P8 are the guarantees in `docs/reliability.md`. K4, G5 and the like are rules in `docs/design/invalidation.md`.
+//! P1 to P8 are the guarantees in `docs/reliability.md`. K4, G5 and the like are rules in
+//! `docs/design/invalidation.md`.
 
 pub mod calls;
 pub mod cancellation;

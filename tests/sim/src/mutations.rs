@@ -7,13 +7,13 @@ use crate::world::{Options, Outcome, RunSeed};
 /// The rules, each with a description of its mutation. The simulation does not detect the absence of the other rules
 /// within 150 seeds, but the model in `tests/model/` does.
 pub const RULES: &[(Rule, &str)] = &[
-    (Rule::GenerationCheck, "results are kept although their key was purged meanwhile"),
+    (Rule::Fence, "results are kept although their key was purged meanwhile"),
     (Rule::RaiseAtOnce, "a purge drops the copies before it raises the generation"),
     (Rule::Window, "there is no window after a purge"),
     (Rule::JoinInWindow, "Gets join fetches in the window after a purge"),
     (Rule::WindowedPeeks, "entries are handed off in the window after a purge"),
     (Rule::HotIsALeaf, "hot copies answer other nodes"),
-    (Rule::Leases, "copies are served without a lease"),
+    (Rule::Grants, "copies are served without a lease"),
     (Rule::SecondRound, "a Remove that fenced a member has no second round"),
     (Rule::JoiningKeeps, "joining nodes keep entries"),
     (Rule::ForwardOnce, "forwarded requests are forwarded again"),
@@ -22,7 +22,7 @@ pub const RULES: &[(Rule, &str)] = &[
     (Rule::PurgeAll, "a Remove purges only the owners of its keys"),
     (Rule::OneLoad, "each Get loads by itself"),
     (Rule::SecondOwner, "the second owner is not asked if the first is unreachable"),
-    (Rule::LeaseExpiry, "a node keeps its copies when its lease expires"),
+    (Rule::Lapse, "a node keeps its copies when its lease expires"),
     (Rule::DropMissed, "a node that was isolated keeps its stale copies"),
     (Rule::Barred, "fenced nodes get lease renewals"),
     (Rule::WaitOut, "a Remove does not wait for the leases of unreachable members to expire"),
