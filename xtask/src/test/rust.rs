@@ -1,6 +1,11 @@
 //! The tiers that consist of ordinary Rust tests: `unit`, `docs`, `services`, `schedules` and `model`.
 
+use std::fs::File;
+use std::path::Path;
+use std::{io, thread};
+
 use anyhow::{Result, bail, ensure};
+use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{self, cargo};
 
 use crate::test::batch::Batch;
@@ -12,6 +17,8 @@ use crate::test::world::World;
 /// are cores. With 16, two cores were so busy that nodes timed out.
 const WAITING: [&str; 4] = ["node", "postgres", "spread", "cluster"];
 const WAITING_THREADS: &str = "8";
+/// The file in `tests/` that waits about as long as all others take together.
+const LONGEST: &str = "node";
 /// The folder of the model checker. It shares no code with the cache, so only its own changes can affect the result.
 const MODEL: &str = "model";
 /// The modules of tests that run under many thread interleavings, in a binary of their own.
@@ -66,10 +73,11 @@ fn run<'a>(
     }
     batches.retain(|batch| !batch.tests.is_empty());
     ensure!(!batches.is_empty(), "no test of tier {tier} has {word:?} in its name");
+    let logs = fresh_logs(tier)?;
     if world.repeat.is_wanted() {
-        return world.repeat.run(&batches, &fresh_logs(tier)?, &world.interrupt);
+        return world.repeat.run(&batches, &logs, &world.interrupt);
     }
-    run_once(&batches, world)
+    run_once(&batches, &logs, &world.interrupt)
 }
 
 /// The tests of a program, with the number of threads that suits them.
@@ -80,15 +88,31 @@ fn batch(program: &TestProgram, tests: Vec<String>) -> Batch<'_> {
     Batch { name: program.name.clone(), program, tests, arguments, variables: &[] }
 }
 
-fn run_once(batches: &[Batch<'_>], world: &World<'_>) -> Result<()> {
+/// Runs the batches one after another, except [`LONGEST`], which runs beside them.
+fn run_once(batches: &[Batch<'_>], logs: &Path, interrupt: &Interrupt) -> Result<()> {
+    let (longest, others): (Vec<_>, Vec<_>) = batches.iter().partition(|batch| batch.name == LONGEST);
+    let announce =
+        |batch: &Batch<'_>| eprintln!("\ntests of {} in {}", batch.name, batch.program.folder.display());
     let mut failed = Vec::new();
-    for batch in batches {
-        eprintln!("\ntests of {} in {}", batch.name, batch.program.folder.display());
-        if world.run(&mut batch.command()).is_err() {
-            world.interrupt.check()?;
-            failed.push(batch.name.as_str());
+    thread::scope(|scope| -> Result<()> {
+        let background =
+            longest.first().map(|batch| (batch, scope.spawn(|| batch.run(logs, false, interrupt))));
+        for batch in others {
+            announce(batch);
+            if interrupt.run(&mut batch.command()).is_err() {
+                interrupt.check()?;
+                failed.push(batch.name.as_str());
+            }
         }
-    }
+        if let Some((batch, thread)) = background {
+            announce(batch);
+            let passed = thread.join().is_ok_and(|failures| failures.is_ok_and(|names| names.is_empty()));
+            interrupt.check()?;
+            io::copy(&mut File::open(batch.output(logs))?, &mut io::stdout())?;
+            failed.extend((!passed).then_some(batch.name.as_str()));
+        }
+        Ok(())
+    })?;
     match failed.as_slice() {
         [] => Ok(()),
         names => bail!("tests failed in {}; the failures are above", names.join(", ")),

@@ -20,12 +20,12 @@ pub struct Interrupt {
 #[derive(Default)]
 struct InterruptState {
     interrupted: bool,
-    /// The process group of the running child.
-    running: Option<Pid>,
+    /// The process groups of the running child processes.
+    running: Vec<Pid>,
 }
 
 impl Interrupt {
-    /// Installs the signal handler. The first signal stops the running child; the second exits immediately.
+    /// Installs the signal handler. The first signal stops the running children; the second exits immediately.
     ///
     /// # Errors
     /// When another part of the process already handles the signals.
@@ -61,13 +61,13 @@ impl Interrupt {
         command.process_group(0).stdin(std::process::Stdio::null());
         let mut child = command.spawn().with_context(|| format!("starting `{command_line}`"))?;
         let group = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
-        self.state().running = group;
+        self.state().running.extend(group);
         if let (Err(_), Some(group)) = (self.check(), group) {
             // The signal came between the first check and the start.
             stop(group);
         }
         let status = child.wait();
-        self.state().running = None;
+        self.state().running.retain(|running| Some(*running) != group);
         if let (Err(_), Some(group)) = (self.check(), group) {
             // Other processes of the group may take long to stop, or be frozen by a test.
             kill_process_group(group, Signal::KILL).ok();
@@ -90,9 +90,7 @@ impl Interrupt {
         eprintln!(
             "\ninterrupted: stopping the child process; interrupt again to exit immediately, without cleaning up"
         );
-        if let Some(group) = state.running {
-            stop(group);
-        }
+        state.running.iter().copied().for_each(stop);
     }
 
     fn state(&self) -> MutexGuard<'_, InterruptState> {
@@ -121,7 +119,7 @@ mod tests {
         let started = Instant::now();
         std::thread::scope(|scope| {
             scope.spawn(move || {
-                while other.state().running.is_none() {
+                while other.state().running.is_empty() {
                     std::thread::yield_now();
                 }
                 other.interrupt();
@@ -144,7 +142,7 @@ mod tests {
             let interrupting = scope.spawn(move || {
                 // The child process may be ready before `run` has stored its group.
                 let group = loop {
-                    let running = other.state().running;
+                    let running = other.state().running.first().copied();
                     match running {
                         Some(group) if ready.exists() => break group,
                         _ => std::thread::yield_now(),
