@@ -115,8 +115,7 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     let waited = state.update_waiting(!facts.is_done(), cluster.metadata.generation, Instant::now());
     let handover = state.scale_down.update(&ledger, &reports, Instant::now());
     context.save_state(&key, state);
-    let timers = [roster.recheck_after, settlement.recheck_after(), handover];
-    let ring_timer = timers.into_iter().flatten().min();
+    let ring_timer = [roster.recheck_after, settlement.recheck_after(), handover].into_iter().flatten().min();
     errors.into_result(ring_timer)?;
     Ok(next_reconcile(cluster, waited, ring_timer, written))
 }

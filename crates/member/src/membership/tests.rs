@@ -42,7 +42,7 @@ fn another_content_or_cluster_is_rejected() {
     let Outcome::Refused(faults) = membership.offer(signed("u", Version::new(1, 2), &["a", "b"])) else {
         panic!("an equal version with another content was not refused");
     };
-    assert!(faults[0].contains("another content"), "{faults:?}");
+    assert!(faults[0].contains("different content"), "{faults:?}");
     let Outcome::Refused(faults) = membership.offer(signed("v", Version::new(9, 9), &["a"])) else {
         panic!("another cluster's snapshot was not refused");
     };

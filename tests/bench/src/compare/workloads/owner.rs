@@ -81,7 +81,8 @@ pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Res
                 Ok(Reading { value: per_second(requester.round(callers, length)?), ..Reading::default() })
             }),
         });
-        let name = format!("Get of a key owned by a peer, {callers} callers");
+        let plural = if callers == 1 { "" } else { "s" };
+        let name = format!("Get of a key owned by a peer, {callers} caller{plural}");
         let references = GO_GROUPCACHES.map(|(_, name)| name);
         let mut systems: Vec<_> = systems.collect();
         // With one caller, this shows the round-trip latency on this host.
