@@ -111,7 +111,7 @@ pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
     if level == Level::Quick && command.tiers.is_empty() {
         println!("\nCI also runs `cargo xtask test --system`, which needs root and installs more tools.");
     }
-    print!("{}", report::unsteady(&world.unsteady));
+    print!("{}", report::flaky(&world.flaky));
     cleaned?;
     match report::failures(&rows) {
         None => Ok(()),

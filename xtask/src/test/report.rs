@@ -65,7 +65,7 @@ pub(crate) fn added_by_all(tiers: impl Iterator<Item = (String, String)>) -> Str
 }
 
 /// The last lines of a run, which name the scenarios that failed and then passed; empty if there are none.
-pub(crate) fn unsteady(scenarios: &[(String, PathBuf)]) -> String {
+pub(crate) fn flaky(scenarios: &[(String, PathBuf)]) -> String {
     let mut text = String::new();
     for (name, output) in scenarios {
         // Writing to a string cannot fail.
@@ -114,10 +114,10 @@ mod tests {
 
     #[test]
     fn a_flaky_scenario_is_named_with_its_first_output() {
-        let text = unsteady(&[("drain::sigterm".to_owned(), "logs/together.txt".into())]);
+        let text = flaky(&[("drain::sigterm".to_owned(), "logs/together.txt".into())]);
 
         assert!(text.contains("drain::sigterm failed") && text.contains("logs/together.txt"), "{text}");
-        assert_eq!(unsteady(&[]), "");
+        assert_eq!(flaky(&[]), "");
     }
 
     #[test]

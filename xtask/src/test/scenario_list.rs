@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use groupcache_local_kubernetes::tools::host;
 use walkdir::WalkDir;
 
-use self::Kind::{Behaviour, Promise};
+use self::Kind::{Behavior, Guarantee};
 
 /// One file of `e2e/tests/process` or `e2e/tests/kubernetes`.
 struct Entry {
@@ -27,9 +27,9 @@ struct Entry {
 pub(crate) enum Kind {
     /// The scenario tests one of the guarantees P1 to P8, which includes every check for stale reads. It is never
     /// retried: a violation in one run out of fifty is still a bug.
-    Promise,
+    Guarantee,
     /// The scenario tests anything else. If it fails and then passes, the run ends with a warning.
-    Behaviour,
+    Behavior,
 }
 
 /// A scenario that runs in CI.
@@ -49,201 +49,201 @@ impl Entry {
 }
 
 const PROCESS: &[Entry] = &[
-    always("alerts", Behaviour, "every alert fires when it should").waits(),
-    with_all("browser", Behaviour, "a node's status page works in Chromium, at phone width, and with markup in keys"),
+    always("alerts", Behavior, "every alert fires when it should").waits(),
+    with_all("browser", Behavior, "a node's status page works in Chromium, at phone width, and with markup in keys"),
     always(
         "changes_stay",
-        Promise,
+        Guarantee,
         "P3: acknowledged writes survive while nodes are paused, killed and partitioned, and callers retry elsewhere",
     ),
     with_all(
         "connections",
-        Behaviour,
+        Behavior,
         "no call is lost when a connection closes, with Go, Python, Java and nginx",
     ),
-    always("cut_off", Promise, "P2: a partitioned node serves no stale value").waits(),
-    always("dashboard", Behaviour, "the dashboard queries only metrics that exist").waits(),
-    always("dev", Behaviour, "`groupcache-node dev` runs a file, reloads it and shuts down gracefully")
+    always("cut_off", Guarantee, "P2: a partitioned node serves no stale value").waits(),
+    always("dashboard", Behavior, "the dashboard queries only metrics that exist").waits(),
+    always("dev", Behavior, "`groupcache-node dev` runs a file, reloads it and shuts down gracefully")
         .waits(),
-    always("drain", Behaviour, "SIGTERM fails no Get").waits(),
+    always("drain", Behavior, "SIGTERM fails no Get").waits(),
     always(
         "frameworks",
-        Behaviour,
+        Behavior,
         "Django, Express, Keyv and Spring work as with Redis, and random commands get the replies of redis-server",
     ),
-    always("garbage", Behaviour, "invalid bytes do not crash a node").waits(),
+    always("garbage", Behavior, "invalid bytes do not crash a node").waits(),
     always(
         "go_fleet",
-        Behaviour,
+        Behavior,
         "nodes and Go processes form one ring: one load for each key, and Removes reach all members",
     ),
     with_all(
         "go_fleet::many",
-        Behaviour,
+        Behavior,
         "the same with 100,000 Gets for each Go library, and with rolling restarts",
     ),
-    always("herd", Promise, "P4: one load for 1,000 callers"),
-    with_all("herd::ten_thousand", Promise, "P4: one load for 10,000 callers at five nodes"),
+    always("herd", Guarantee, "P4: one load for 1,000 callers"),
+    with_all("herd::ten_thousand", Guarantee, "P4: one load for 10,000 callers at five nodes"),
     always(
         "joined",
-        Promise,
+        Guarantee,
         "P1, P2: nodes that use gossip, through a kill, a network partition and restarts",
     ),
     with_all(
         "joined_replicated",
-        Promise,
+        Guarantee,
         "P1: no removed key comes back in a Replicated key-value group, with gossip",
     ),
     always(
         "joined_restarts",
-        Promise,
+        Guarantee,
         "P3: a gossip cluster of three can lose a node as soon as all are ready, and the last node keeps the values",
     )
     .waits(),
-    with_all("joined_restarts::five", Promise, "P3: a gossip cluster of five can lose two nodes as soon as all are ready"),
-    always("loader_fails", Promise, "P5: a failing loader affects only its own misses").waits(),
+    with_all("joined_restarts::five", Guarantee, "P3: a gossip cluster of five can lose two nodes as soon as all are ready"),
+    always("loader_fails", Guarantee, "P5: a failing loader affects only its own misses").waits(),
     always(
         "memory",
-        Promise,
+        Guarantee,
         "P6: a node stays within its memory limit, with slow keys and clients that do not read",
     ),
     with_all(
         "memory::calls",
-        Promise,
+        Guarantee,
         "P6: the same with 50,000 calls that wait, or whose small responses are not read",
     ),
     with_all(
         "memory::mixed",
-        Promise,
+        Guarantee,
         "P6: the same for a minute at full speed, with values of 1 byte to 8 MiB",
     ),
-    always("metrics", Behaviour, "Prometheus accepts a node's metrics").waits(),
+    always("metrics", Behavior, "Prometheus accepts a node's metrics").waits(),
     always(
         "outages",
-        Promise,
+        Guarantee,
         "P4, P5: a killed or frozen owner delays Gets by milliseconds, and each key is still loaded once",
     ),
-    always("own_loader", Behaviour, "the commands of docs/your-own-loader.md work, without Kubernetes")
+    always("own_loader", Behavior, "the commands of docs/your-own-loader.md work, without Kubernetes")
         .waits(),
     with_all(
         "owned",
-        Promise,
+        Guarantee,
         "P3: an Owned key-value group keeps its entries through a rolling restart, and a counter through failures",
     ),
     always(
         "postgres",
-        Behaviour,
+        Behavior,
         "the commands of docs/postgres.md work: rows of a database without a loader service",
     )
     .waits(),
     with_all(
         "postgres::feed",
-        Behaviour,
+        Behavior,
         "a commit is invalidated at five nodes within milliseconds, and none of 200,000 is lost through failures",
     ),
-    with_all("rails_and_laravel", Behaviour, "the caches of Rails and Laravel work as with redis-server"),
+    with_all("rails_and_laravel", Behavior, "the caches of Rails and Laravel work as with redis-server"),
     with_all(
         "postgres::feed::failover",
-        Behaviour,
+        Behavior,
         "a failover of PostgreSQL 17 loses no change, and leaves no row that the standby lacks",
     ),
-    with_all("postgres::feed::many", Behaviour, "100 rows in one call are faster than one by one"),
-    with_all("postgres::feed::outage", Behaviour, "cached rows are served while the database is down"),
+    with_all("postgres::feed::many", Behavior, "100 rows in one call are faster than one by one"),
+    with_all("postgres::feed::outage", Behavior, "cached rows are served while the database is down"),
     with_all(
         "redis_clients",
-        Behaviour,
+        Behavior,
         "redis-cli and the usual clients in four languages connect, pipeline and handle errors",
     ),
     always(
         "removes_hold",
-        Promise,
+        Guarantee,
         "P1, P2 and P7: through restarts, a frozen node, a network partition and a kill",
     ),
-    with_all("removes_hold::five", Promise, "P1, P2 and P7: the same with five nodes"),
+    with_all("removes_hold::five", Guarantee, "P1, P2 and P7: the same with five nodes"),
     always(
         "replicated",
-        Promise,
+        Guarantee,
         "P3: all nodes agree on a Replicated key-value group, through a kill and a network partition",
     ),
     always(
         "traces",
-        Behaviour,
+        Behavior,
         "a caller's trace goes through node, owner and loader; no call waits for the collector",
     ),
-    with_all("traces::from_go", Behaviour, "the same from a client in Go, over HTTP and gRPC"),
+    with_all("traces::from_go", Behavior, "the same from a client in Go, over HTTP and gRPC"),
     with_all(
         "upgrade",
-        Promise,
+        Guarantee,
         "P1, P3: a rolling upgrade from the previous release and back, with a static member list and with gossip",
     ),
 ];
 
 const KUBERNETES: &[Entry] = &[
-    with_all("alone::api_server_down", Promise, "P8: a minute without an API server"),
-    always("alone::herd", Promise, "P4: one load for 1,000 callers, through the Service's name"),
-    with_all("alone::kubelet_killed", Promise, "P1, and no Get fails while a kubelet is dead"),
+    with_all("alone::api_server_down", Guarantee, "P8: a minute without an API server"),
+    always("alone::herd", Guarantee, "P4: one load for 1,000 callers, through the Service's name"),
+    with_all("alone::kubelet_killed", Guarantee, "P1, and no Get fails while a kubelet is dead"),
     with_all(
         "alone::ledger_lost",
-        Promise,
+        Guarantee,
         "P1, and versions keep increasing after the ledger is lost, or restored from an older copy",
     ),
-    with_all("alone::machine_lost", Promise, "P1, P2: one host is partitioned, and another one drained"),
-    with_all("alone::node_killed", Promise, "P8: a restarted node serves with the membership that it stored"),
-    with_all("alone::operator_down", Promise, "P8: a minute without an operator"),
+    with_all("alone::machine_lost", Guarantee, "P1, P2: one host is partitioned, and another one drained"),
+    with_all("alone::node_killed", Guarantee, "P8: a restarted node serves with the membership that it stored"),
+    with_all("alone::operator_down", Guarantee, "P8: a minute without an operator"),
     always(
         "alone::operator_killed",
-        Promise,
+        Guarantee,
         "P1, and no failed Get during a rolling restart while the operator is killed twice; versions only increase",
     ),
-    with_all("alone::rolling_restart", Promise, "P1, and a rolling restart of five nodes causes few loads"),
-    with_all("alone::scale", Promise, "P1, and new nodes get their partitions and cause few loads"),
+    with_all("alone::rolling_restart", Guarantee, "P1, and a rolling restart of five nodes causes few loads"),
+    with_all("alone::scale", Guarantee, "P1, and new nodes get their partitions and cause few loads"),
     with_all(
         "alone::two_leaders",
-        Promise,
+        Guarantee,
         "P1, and writes of an operator that has lost its Lease are rejected",
     ),
     with_all(
         "alone::upgraded",
-        Promise,
+        Guarantee,
         "P1, P3: an upgrade from the previous release under load, and a rollback",
     ),
     with_all(
         "alone::wrong_image",
-        Behaviour,
+        Behavior,
         "a wrong image in the operator's chart affects one node of the canary cluster",
     ),
-    always("together::bad_input", Behaviour, "invalid requests through Kubernetes get the documented errors"),
-    with_all("together::broken_spec", Promise, "P1, and a revision that cannot start stops at most one node"),
-    with_all("together::certificates", Promise, "P1, and certificates and their CA are rotated"),
-    with_all("together::data_port", Promise, "P1, with TLS and tokens at the data port"),
-    always("together::deletion", Behaviour, "all objects of a CacheCluster are deleted with it"),
-    always("together::live_configuration", Behaviour, "groups and a TTL change without a restart"),
+    always("together::bad_input", Behavior, "invalid requests through Kubernetes get the documented errors"),
+    with_all("together::broken_spec", Guarantee, "P1, and a revision that cannot start stops at most one node"),
+    with_all("together::certificates", Guarantee, "P1, and certificates and their CA are rotated"),
+    with_all("together::data_port", Guarantee, "P1, with TLS and tokens at the data port"),
+    always("together::deletion", Behavior, "all objects of a CacheCluster are deleted with it"),
+    always("together::live_configuration", Behavior, "groups and a TTL change without a restart"),
     with_all(
         "together::mass_not_ready",
-        Promise,
+        Guarantee,
         "P1, and the ring keeps its members when every probe fails",
     ),
-    always("together::operator_metrics", Behaviour, "Prometheus accepts the operator's metrics"),
+    always("together::operator_metrics", Behavior, "Prometheus accepts the operator's metrics"),
     with_all(
         "together::own_loader",
-        Promise,
+        Guarantee,
         "P1, and the commands of docs/your-own-loader.md work on Kubernetes",
     ),
     with_all(
         "together::plugin",
-        Behaviour,
+        Behavior,
         "`kubectl groupcache` works, and an Owned group keeps its values through a rollout",
     ),
-    always("together::ready", Behaviour, "`helm --wait` waits until a CacheCluster is ready"),
-    always("together::refused_objects", Behaviour, "the API server rejects invalid CacheClusters"),
+    always("together::ready", Behavior, "`helm --wait` waits until a CacheCluster is ready"),
+    always("together::refused_objects", Behavior, "the API server rejects invalid CacheClusters"),
     with_all(
         "together::secrets",
-        Behaviour,
+        Behavior,
         "a new database or login restarts no pod and fails no load, with a PostgreSQL",
     ),
     with_all(
         "together::upkeep",
-        Behaviour,
+        Behavior,
         "objects around the pods are repaired; disruption budgets, quotas and pauses",
     ),
 ];
@@ -343,15 +343,15 @@ mod tests {
 
     /// Catches: a scenario that tests a guarantee but is retried.
     #[test]
-    fn the_scenarios_of_promises_and_no_others_name_a_promise() {
+    fn only_guarantee_scenarios_name_a_guarantee() {
         for Entry { module, kind, proves, .. } in PROCESS.iter().chain(KUBERNETES) {
-            let names_a_promise = (1..=8).any(|number| proves.contains(&format!("P{number}")));
-            assert_eq!(*kind == Promise, names_a_promise, "{module}: {proves}");
+            let names_a_guarantee = (1..=8).any(|number| proves.contains(&format!("P{number}")));
+            assert_eq!(*kind == Guarantee, names_a_guarantee, "{module}: {proves}");
         }
     }
 
     #[test]
-    fn a_scenario_has_the_name_that_its_test_program_gives_it() {
+    fn scenario_names_match_those_in_the_test_binary() {
         let scenarios = scenarios("kubernetes").unwrap();
         let herd = "alone::herd::a_thousand_gets_of_a_cold_key_make_one_load";
         let found = scenarios.iter().find(|scenario| scenario.name == herd).unwrap();

@@ -102,13 +102,13 @@ impl Scenarios {
             world.progress.say(&format!("{}: {}", scenario.name, scenario.proves));
         }
         let failed = batch.run(&self.logs, true, &world.interrupt)?;
-        let unsteady = retry(failed, &self.selected, |tests| {
+        let flaky = retry(failed, &self.selected, |tests| {
             world.progress.say(&format!("retrying failed scenarios: {}", tests.join(", ")));
             let again = Batch { tests: tests.to_vec(), ..batch.clone() };
             again.run(&self.logs.join("second"), true, &world.interrupt)
         })?;
         let output = batch.output(&self.logs);
-        world.unsteady.extend(unsteady.into_iter().map(|test| (test, output.clone())));
+        world.flaky.extend(flaky.into_iter().map(|test| (test, output.clone())));
         Ok(())
     }
 }
@@ -121,7 +121,7 @@ fn retry(
     run: impl FnOnce(&[String]) -> Result<Vec<String>>,
 ) -> Result<Vec<String>> {
     let is_final = |name: &String| {
-        scenarios.iter().any(|scenario| scenario.name == *name && scenario.kind == Kind::Promise)
+        scenarios.iter().any(|scenario| scenario.name == *name && scenario.kind == Kind::Guarantee)
     };
     if failed.iter().any(is_final) {
         bail!("failed scenarios: {}", failed.join(", "));
@@ -165,7 +165,7 @@ mod tests {
     fn a_word_also_selects_scenarios_that_otherwise_need_all() {
         let names = |only, all| {
             let scenarios = [("herd::cold", true), ("scale::grows", false)];
-            let scenarios = scenarios.map(|(name, always)| scenario(name, always, Kind::Promise));
+            let scenarios = scenarios.map(|(name, always)| scenario(name, always, Kind::Guarantee));
             select(scenarios.to_vec(), only, all)
                 .into_iter()
                 .map(|scenario| scenario.name)
@@ -182,9 +182,9 @@ mod tests {
     fn retried(failed: &[&str], again: &[&str]) -> (Result<Vec<String>>, bool) {
         let owned = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
         let scenarios = [
-            scenario("herd::cold", true, Kind::Promise),
-            scenario("drain::sigterm", true, Kind::Behaviour),
-            scenario("dev::runs", true, Kind::Behaviour),
+            scenario("herd::cold", true, Kind::Guarantee),
+            scenario("drain::sigterm", true, Kind::Behavior),
+            scenario("dev::runs", true, Kind::Behavior),
         ];
         let mut ran = false;
         let result = retry(owned(failed), &scenarios, |tests| {
@@ -197,10 +197,10 @@ mod tests {
 
     #[test]
     fn a_failed_scenario_runs_once_more_and_is_reported_if_it_passes() {
-        let (unsteady, ran) = retried(&["drain::sigterm", "dev::runs"], &[]);
+        let (flaky, ran) = retried(&["drain::sigterm", "dev::runs"], &[]);
 
         assert!(ran);
-        assert_eq!(unsteady.unwrap(), ["drain::sigterm", "dev::runs"]);
+        assert_eq!(flaky.unwrap(), ["drain::sigterm", "dev::runs"]);
         assert!(!retried(&[], &[]).1);
     }
 

@@ -31,7 +31,7 @@ pub(crate) struct World<'a> {
     /// Whether to repeat the tests of a tier, to find those that fail now and then.
     pub(crate) repeat: Repeat,
     /// The scenarios that failed and then passed, each with the file of the first run's output.
-    pub(crate) unsteady: Vec<(String, PathBuf)>,
+    pub(crate) flaky: Vec<(String, PathBuf)>,
     /// Run the long tests, too, with the optimised programs of a release.
     pub(crate) all: bool,
     /// Whether builds run the lints. The quick tiers by themselves do not, so that they need no clippy.
@@ -71,7 +71,7 @@ impl<'a> World<'a> {
             all: command.all,
             lints,
             repeat: command.repeat.clone(),
-            unsteady: Vec::new(),
+            flaky: Vec::new(),
             xtask: env::current_exe().context("reading the path of this program")?,
             compiled: BTreeMap::new(),
             cluster: None,
