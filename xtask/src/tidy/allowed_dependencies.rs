@@ -8,7 +8,7 @@ use crate::tidy::violation::Violation;
 /// The page with the table.
 pub(crate) const PAGE: &str = "ARCHITECTURE.md";
 /// The first row of the table, by which it is found.
-const HEADER: &str = "| folder | holds | may depend on (ours) |";
+const HEADER: &str = "| Directory | Contents | May depend on |";
 
 /// Maps each crate to the crates it may depend on, by directory name.
 pub(crate) type AllowedDependencies = BTreeMap<String, BTreeSet<String>>;
