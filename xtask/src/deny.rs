@@ -1,4 +1,4 @@
-//! Checks the dependencies with cargo-deny, which is built once into the user's cache folder.
+//! Checks the dependencies with cargo-deny, which is built once into the user's cache directory.
 
 use std::process::Command;
 
@@ -8,19 +8,19 @@ use groupcache_local_kubernetes::tools::cargo;
 use groupcache_local_kubernetes::tools::host;
 use groupcache_local_kubernetes::tools::run;
 
-/// Pinned, because another version may accept and reject other crates.
+/// Pinned, because another version may accept or reject different crates.
 const VERSION: &str = "0.20.2";
 
 /// The checks that run. Advisories are left out: a test run should not depend on their database, a git repository.
 const CHECKS: [&str; 3] = ["bans", "licenses", "sources"];
 
-/// Checks bans, licences and sources as `deny.toml` says.
+/// Checks bans, licenses and sources against `deny.toml`.
 ///
 /// # Errors
 /// When cargo-deny cannot be built, or finds a violation. It prints each with the crates that cause it.
 pub(crate) fn run(progress: &Progress) -> Result<()> {
     let program = cargo::ensure_installed("cargo-deny", VERSION, progress)?;
-    // cargo-deny also reads the crates for other systems, which a build for this one does not download.
+    // cargo-deny also reads the crates for other platforms, which a build for this one does not download.
     run::output(cargo::command().args(["fetch", "--locked"]))?;
     let mut command = Command::new(program);
     command

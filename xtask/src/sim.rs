@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: builds the simulation with optimisations and runs it.
+//! `cargo xtask sim`: builds the simulation with optimizations and runs it.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -37,7 +37,7 @@ pub(crate) fn run(command: &SimCommand) -> Result<()> {
 /// The cargo command that builds the simulation, with the real transport.
 ///
 /// # Errors
-/// When cargo does not report the target of this machine.
+/// When cargo does not report the host target.
 pub(crate) fn build() -> Result<Command> {
     let mut command = cargo::optimised("build")?;
     command.args(["--bin", "sim", "--features", "groupcache-sim/wire", "--package", "groupcache-sim"]);
@@ -52,7 +52,7 @@ pub(crate) fn build() -> Result<Command> {
 /// The path of the binary, after [`build`].
 ///
 /// # Errors
-/// When cargo does not report its target folder.
+/// When cargo does not report its target directory.
 pub(crate) fn program() -> Result<PathBuf> {
     Ok(cargo::programs_folder()?.join("sim"))
 }

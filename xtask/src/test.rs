@@ -51,7 +51,7 @@ pub(crate) struct TestCommand {
     /// Continue with the next tier after a failure
     #[arg(long)]
     keep_going: bool,
-    /// Keep the Kubernetes of the tests running; `cargo xtask cluster down --name groupcache-test` removes it
+    /// Keep the test cluster running; `cargo xtask cluster down --name groupcache-test` removes it
     #[arg(long)]
     keep: bool,
     /// Run only the tests whose name contains this word, including those of --all
@@ -101,7 +101,7 @@ pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
         interrupt.check()?;
         progress.step(&format!("tier {}", tier.name()), || run_tier(tier, &mut world))
     });
-    // Runs also after a failure or an interrupt, so that no cluster of the tests is left behind.
+    // Also runs after a failure or an interrupt, so that no test cluster is left behind.
     let cleaned = if command.keep { Ok(()) } else { world.clean_up() };
     print!("{}", report::table(&rows));
     if !command.all {

@@ -1,4 +1,4 @@
-//! The third-party programs that commands need. Missing ones are installed or built.
+//! Installs or builds the third-party tools that xtask commands need.
 
 pub(crate) mod apt;
 pub mod cached_build;
@@ -19,7 +19,7 @@ use anyhow::{Context, Result};
 use crate::progress::Progress;
 use crate::tools::apt::Package;
 
-/// The paths of the clients, which work with any Kubernetes.
+/// The paths of the clients, which work with any Kubernetes cluster.
 pub struct KubernetesClients {
     /// kubectl.
     pub kubectl: PathBuf,
@@ -27,10 +27,10 @@ pub struct KubernetesClients {
     pub helm: PathBuf,
 }
 
-/// The paths of the programs of a local Kubernetes.
+/// The paths of the binaries of a local cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct KubernetesTools {
-    /// The folder with kube-apiserver, kube-controller-manager, kube-scheduler, kube-proxy, kubelet and pause.
+    /// The directory with kube-apiserver, kube-controller-manager, kube-scheduler, kube-proxy, kubelet and pause.
     pub(crate) components: PathBuf,
     pub kubectl: PathBuf,
     pub(crate) coredns: PathBuf,
@@ -39,7 +39,7 @@ pub(crate) struct KubernetesTools {
 
 /// The Debian packages of a local cluster.
 const CLUSTER_PACKAGES: &[Package] = &[
-    Package { name: "etcd-server", probe: "etcd", why: "keeps the cluster's objects" },
+    Package { name: "etcd-server", probe: "etcd", why: "stores the cluster's objects" },
     Package { name: "containerd", probe: "containerd", why: "runs the nodes' containers" },
     Package { name: "runc", probe: "runc", why: "starts each container" },
     Package { name: "containernetworking-plugins", probe: "/usr/lib/cni/ptp", why: "connects pods" },
@@ -55,19 +55,19 @@ const CLUSTER_PACKAGES: &[Package] = &[
 /// The packages of the tests.
 const TEST_PACKAGES: &[Package] = &[
     Package { name: "python3", probe: "python3", why: "runs the loader of docs/your-own-loader.md" },
-    Package { name: "curl", probe: "curl", why: "runs the commands that the pages show" },
-    Package { name: "procps", probe: "kill", why: "sends signals to programs under test" },
+    Package { name: "curl", probe: "curl", why: "runs the commands in the docs" },
+    Package { name: "procps", probe: "kill", why: "sends signals to processes under test" },
     POSTGRES,
 ];
 
 const POSTGRES: Package =
     Package { name: "postgresql", probe: "pg_createcluster", why: "is the database that loaders query" };
 
-/// The packages of scenarios that cut a node off the network.
+/// The packages of scenarios that partition the network.
 const NETWORK_PACKAGES: &[Package] = &[
     Package { name: "iproute2", probe: "ip", why: "creates the network namespaces" },
     Package { name: "util-linux", probe: "nsenter", why: "starts nodes in the network namespaces" },
-    Package { name: "iptables", probe: "iptables-restore", why: "cuts a node off from its peers" },
+    Package { name: "iptables", probe: "iptables-restore", why: "partitions a node from its peers" },
 ];
 
 /// The packages of clients and loaders in other languages.
@@ -79,28 +79,28 @@ const LANGUAGE_PACKAGES: &[Package] = &[
 
 /// The additional packages of Redis clients.
 const REDIS_PACKAGES: &[Package] =
-    &[Package { name: "redis-tools", probe: "redis-cli", why: "has redis-cli, a client of Redis" }, NPM];
+    &[Package { name: "redis-tools", probe: "redis-cli", why: "provides redis-cli" }, NPM];
 
 const NPM: Package = Package { name: "npm", probe: "npm", why: "installs Node.js packages" };
 
-/// Rails' and Laravel's cache. Their libraries have no program, so the probes are files that every release has.
+/// Rails' and Laravel's cache. Their libraries have no binary, so the probes are files that every release has.
 const RAILS_AND_LARAVEL_PACKAGES: &[Package] = &[
     Package { name: "ruby", probe: "ruby", why: "runs Rails' cache" },
     Package {
         name: "ruby-activesupport",
         probe: "/usr/share/doc/ruby-activesupport/copyright",
-        why: "has Rails' cache",
+        why: "provides Rails' cache",
     },
     Package {
         name: "ruby-redis",
         probe: "/usr/share/doc/ruby-redis/copyright",
-        why: "is Rails' client of Redis",
+        why: "is Rails' Redis client",
     },
     Package { name: "php-cli", probe: "php", why: "runs Laravel's cache" },
     Package {
         name: "php-illuminate-cache",
         probe: "/usr/share/php/Illuminate/Cache/autoload.php",
-        why: "has Laravel's cache",
+        why: "provides Laravel's cache",
     },
     Package {
         name: "php-illuminate-redis",
@@ -110,11 +110,11 @@ const RAILS_AND_LARAVEL_PACKAGES: &[Package] = &[
     Package {
         name: "php-redis",
         probe: "/usr/share/doc/php-redis/copyright",
-        why: "is Laravel's client of Redis",
+        why: "is Laravel's Redis client",
     },
 ];
 
-/// The servers of other projects that benchmarks measure.
+/// The third-party servers that the benchmarks compare against.
 const STORE_PACKAGES: &[Package] = &[
     Package { name: "redis-server", probe: "redis-server", why: "is compared with the cache's Redis port" },
     Package { name: "memcached", probe: "memcached", why: "is compared with the cache" },
@@ -129,30 +129,30 @@ const SKOPEO: Package =
 const REGISTRY: Package = Package {
     name: "docker-registry",
     probe: "docker-registry",
-    why: "is the registry to which a test pushes",
+    why: "is the registry that a test pushes to",
 };
 
 const PROMTOOL: Package =
-    Package { name: "prometheus", probe: "promtool", why: "has promtool, which checks metrics" };
+    Package { name: "prometheus", probe: "promtool", why: "provides promtool, which checks metrics" };
 
-/// Installs the programs that tests start, unless they are installed.
+/// Installs any missing tools that the tests run.
 ///
 /// # Errors
-/// When a program cannot be installed.
+/// When a tool cannot be installed.
 pub fn ensure_test_tools(progress: &Progress) -> Result<()> {
     apt::ensure(TEST_PACKAGES, progress)
 }
 
-/// Installs PostgreSQL, unless it is installed.
+/// Installs PostgreSQL if missing.
 ///
 /// # Errors
 /// When it cannot be installed.
 pub fn ensure_postgres(progress: &Progress) -> Result<()> {
-    // Only Debian keeps this program outside of PATH.
+    // Only Debian keeps this binary outside of PATH.
     if host::find_program("initdb").is_some() { Ok(()) } else { apt::ensure(&[POSTGRES], progress) }
 }
 
-/// Installs npm, unless it is installed.
+/// Installs npm if missing.
 ///
 /// # Errors
 /// When it cannot be installed.
@@ -160,7 +160,7 @@ pub fn ensure_npm(progress: &Progress) -> Result<()> {
     apt::ensure(&[NPM], progress)
 }
 
-/// Installs valgrind, which counts instructions, unless it is installed.
+/// Installs valgrind, which counts instructions, if missing.
 ///
 /// # Errors
 /// When it cannot be installed.
@@ -169,36 +169,39 @@ pub fn ensure_valgrind(progress: &Progress) -> Result<()> {
     apt::ensure(&[package], progress)
 }
 
-/// Installs Chromium and its driver, unless they are installed.
+/// Installs Chromium and its driver if missing.
 ///
 /// # Errors
 /// When they cannot be installed.
 pub fn ensure_chromium(progress: &Progress) -> Result<()> {
-    let package =
-        Package { name: "chromium-driver", probe: "chromedriver", why: "opens a node's page in Chromium" };
+    let package = Package {
+        name: "chromium-driver",
+        probe: "chromedriver",
+        why: "opens a node's status page in Chromium",
+    };
     apt::ensure(&[package], progress)
 }
 
-/// Installs the programs for network namespaces and packet filters, unless they are installed.
+/// Installs the tools for network namespaces and packet filters if missing.
 ///
 /// # Errors
-/// When a program cannot be installed.
+/// When a tool cannot be installed.
 pub fn ensure_network_tools(progress: &Progress) -> Result<()> {
     apt::ensure(NETWORK_PACKAGES, progress)
 }
 
-/// Installs what the clients and loaders in Go, Python and Java need, and nginx. Returns the folder with their
+/// Installs what the clients and loaders in Go, Python and Java need, and nginx. Returns the directory with their
 /// libraries.
 ///
 /// # Errors
-/// When a program or a library cannot be installed or built.
+/// When a tool or a library cannot be installed or built.
 pub fn ensure_languages(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(LANGUAGE_PACKAGES, progress)?;
     apt::ensure(&[NGINX], progress)?;
     languages::ensure_built("languages", "installing gRPC for Go, Python and Java", progress)
 }
 
-/// Installs OpenTelemetry for Python. Returns the folder with its libraries.
+/// Installs OpenTelemetry for Python. Returns the directory with its libraries.
 ///
 /// # Errors
 /// When a library cannot be installed.
@@ -207,27 +210,27 @@ pub fn ensure_opentelemetry(progress: &Progress) -> Result<PathBuf> {
     languages::ensure_built("traces", "installing OpenTelemetry for Python", progress)
 }
 
-/// Installs redis-cli and the Redis clients for Go, Python, Java and JavaScript. Returns the folder with their
+/// Installs redis-cli and the Redis clients for Go, Python, Java and JavaScript. Returns the directory with their
 /// libraries.
 ///
 /// # Errors
-/// When a program or a library cannot be installed or built.
+/// When a tool or a library cannot be installed or built.
 pub fn ensure_redis_clients(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(LANGUAGE_PACKAGES, progress)?;
     apt::ensure(REDIS_PACKAGES, progress)?;
     languages::ensure_built("redis-clients", "installing Redis clients", progress)
 }
 
-/// Installs redis-server, and frameworks for Python, Java and JavaScript with a cache in Redis. Returns the folder with
+/// Installs redis-server, and Python, Java and JavaScript frameworks that cache in Redis. Returns the directory with
 /// their libraries.
 ///
 /// # Errors
-/// When a program or a library cannot be installed.
+/// When a tool or a library cannot be installed.
 pub fn ensure_frameworks(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(LANGUAGE_PACKAGES, progress)?;
     apt::ensure(REDIS_PACKAGES, progress)?;
     apt::ensure(&STORE_PACKAGES[..1], progress)?;
-    languages::ensure_built("frameworks", "installing frameworks with a cache in Redis", progress)
+    languages::ensure_built("frameworks", "installing frameworks that cache in Redis", progress)
 }
 
 /// Installs redis-server, and the caches of Rails and Laravel.
@@ -239,7 +242,7 @@ pub fn ensure_rails_and_laravel(progress: &Progress) -> Result<()> {
     apt::ensure(RAILS_AND_LARAVEL_PACKAGES, progress)
 }
 
-/// Installs redis-server and memcached, unless they are installed.
+/// Installs redis-server and memcached if missing.
 ///
 /// # Errors
 /// When one of them cannot be installed.
@@ -247,7 +250,7 @@ pub fn ensure_stores(progress: &Progress) -> Result<()> {
     apt::ensure(STORE_PACKAGES, progress)
 }
 
-/// Installs skopeo, unless it is installed.
+/// Installs skopeo if missing.
 ///
 /// # Errors
 /// When it cannot be installed.
@@ -255,7 +258,7 @@ pub fn ensure_skopeo(progress: &Progress) -> Result<()> {
     apt::ensure(&[SKOPEO], progress)
 }
 
-/// Installs a registry for images, unless it is installed.
+/// Installs an image registry if missing.
 ///
 /// # Errors
 /// When it cannot be installed.
@@ -263,7 +266,7 @@ pub fn ensure_registry(progress: &Progress) -> Result<()> {
     apt::ensure(&[REGISTRY], progress)
 }
 
-/// Installs promtool, which checks metrics as Prometheus does, unless it is installed.
+/// Installs promtool, which checks metrics as Prometheus does, if missing.
 ///
 /// # Errors
 /// When it cannot be installed.
@@ -274,14 +277,14 @@ pub fn ensure_promtool(progress: &Progress) -> Result<()> {
 /// Installs and builds everything that a local cluster needs.
 ///
 /// # Errors
-/// When this is not root on Linux, or an installation or a build fails; the message names alternatives.
+/// When not running as root on Linux, or an installation or a build fails; the message names alternatives.
 pub(crate) fn ensure_cluster_tools(progress: &Progress) -> Result<KubernetesTools> {
     host::require_root_on_linux()?;
     apt::ensure(CLUSTER_PACKAGES, progress).context(host::ALTERNATIVES)?;
     ensure_kubernetes(progress)
 }
 
-/// Builds the programs of a local Kubernetes, unless they are in the user's cache.
+/// Builds the binaries of a local cluster, unless they are in the user's cache.
 ///
 /// # Errors
 /// When Go is missing or too old, or a build fails.

@@ -10,7 +10,7 @@ use crate::test::compiled::{Build, MAIN_PACKAGES};
 use crate::test::world::World;
 use crate::{deny, tidy};
 
-/// Runs every check, also after a failure, so that a developer sees all problems of a change in one run.
+/// Runs every check, even after a failure, so that a developer sees all problems of a change in one run.
 ///
 /// # Errors
 /// When a check failed; the message names all that did.

@@ -19,10 +19,10 @@ const CRATES: [&str; 5] =
 /// buf's strictest rules: they also protect code that applications have generated from the files.
 const BUF_CONFIG: &str = r#"{"version": "v2", "breaking": {"use": ["FILE"]}}"#;
 
-/// Runs both comparisons, also after a failure.
+/// Runs both comparisons, even after a failure.
 ///
 /// # Errors
-/// When a change breaks a program that was written against the previous release. The tools print each such change.
+/// When a change breaks code that was written against the previous release. The tools print each such change.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let folder = cargo::target_folder()?.join("compatibility");
     let previous = folder.join(previous_release::COMMIT);
@@ -42,7 +42,7 @@ fn check_protocol(previous: &Path, world: &World<'_>) -> Result<()> {
 
 fn check_api(previous: &Path, folder: &Path, world: &World<'_>) -> Result<()> {
     let checker = cargo::ensure_installed("cargo-semver-checks", SEMVER_CHECKS, world.progress)?;
-    // Separate target folders: in a shared one, cargo could mistake the crates of one tree for those of the other.
+    // Separate target directories: in a shared one, cargo could mistake the crates of one tree for those of the other.
     let baseline = rustdoc_json(previous, &previous.join("target"), world)?;
     let current = rustdoc_json(host::workspace(), &folder.join("current"), world)?;
     let mut broken = Vec::new();
@@ -63,7 +63,7 @@ fn check_api(previous: &Path, folder: &Path, world: &World<'_>) -> Result<()> {
     }
 }
 
-/// Describes the API of [`CRATES`] in JSON, and returns the folder of the files. cargo-semver-checks could do that
+/// Describes the API of [`CRATES`] in JSON, and returns the directory of the files. cargo-semver-checks could do that
 /// itself, but it would compile the dependencies again for each crate, and ignore `Cargo.lock`.
 fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<PathBuf> {
     let mut command = cargo::command();

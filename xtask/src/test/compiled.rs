@@ -13,11 +13,11 @@ use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{cargo, run};
 
 /// Compiles the workspace's own crates with clippy-driver, which is rustc with lints. `cargo clippy` would compile
-/// every dependency a second time. Release binaries are compiled without it, because it skips some optimisations.
+/// every dependency a second time. Release binaries are compiled without it, because it skips some optimizations.
 const LINTER: (&str, &str) = ("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
 
-/// One call of cargo. Crates that need different features are built in different calls, because cargo unifies features
-/// within a call.
+/// One cargo invocation. Crates that need different features are built separately, because cargo unifies features
+/// within an invocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Build {
     /// The tests of the default members: what `cargo test` builds.
@@ -58,7 +58,7 @@ impl Build {
         }
     }
 
-    /// The arguments of cargo.
+    /// The cargo arguments.
     fn arguments(self) -> String {
         match self {
             Self::Unit => "build --keep-going --tests".to_owned(),
@@ -86,18 +86,18 @@ pub(crate) fn cargo_command(lints: bool) -> Command {
 #[derive(Default)]
 pub(crate) struct Compiled {
     pub(crate) tests: Vec<TestProgram>,
-    /// The path of each program, by name.
+    /// The path of each binary, by name.
     pub(crate) programs: BTreeMap<String, PathBuf>,
-    /// The number of warnings of the compiler and its lints.
+    /// The number of compiler and lint warnings.
     pub(crate) warnings: usize,
 }
 
-/// A program of tests that cargo has built.
+/// A test binary that cargo has built.
 #[derive(Debug)]
 pub(crate) struct TestProgram {
-    /// The folder of its crate.
+    /// The directory of its crate.
     pub(crate) folder: PathBuf,
-    /// The name of the tested library or program, or of the file in `tests/`.
+    /// The name of the tested library or binary, or of the file in `tests/`.
     pub(crate) name: String,
     path: PathBuf,
 }
@@ -111,7 +111,7 @@ impl Compiled {
         Self::run(cargo_command(lints).args(build.arguments().split(' ')), interrupt)
     }
 
-    /// Runs a build command of cargo, and collects the programs that it reports.
+    /// Runs a cargo build command, and collects the binaries that it reports.
     ///
     /// # Errors
     /// As [`Compiled::build`].
@@ -137,8 +137,11 @@ impl Compiled {
                     let Some(path) = artifact.executable.map(PathBuf::from) else { continue };
                     let name = artifact.target.name;
                     if artifact.profile.test {
-                        let folder =
-                            artifact.manifest_path.parent().context("a manifest has a folder")?.into();
+                        let folder = artifact
+                            .manifest_path
+                            .parent()
+                            .context("the manifest has no parent directory")?
+                            .into();
                         compiled.tests.push(TestProgram { folder, name, path });
                     } else {
                         compiled.programs.insert(name, path);
@@ -150,10 +153,10 @@ impl Compiled {
         Ok(compiled)
     }
 
-    /// The path of a program.
+    /// The path of a binary.
     ///
     /// # Errors
-    /// When the build did not produce the program.
+    /// When the build did not produce the binary.
     pub(crate) fn program(&self, name: &str) -> Result<&PathBuf> {
         self.programs.get(name).with_context(|| format!("{name} was not built"))
     }
@@ -175,10 +178,10 @@ impl TestProgram {
         command
     }
 
-    /// The full names of the tests that have all these words in their names.
+    /// The full names of the tests whose names contain all these words.
     ///
     /// # Errors
-    /// When the program cannot be run.
+    /// When the binary cannot be run.
     pub(crate) fn names(&self, words: &[&str]) -> Result<Vec<String>> {
         let list = run::output(self.command().args(["--list", "--format", "terse"]))?;
         let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
@@ -192,7 +195,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// The program of this tool's own tests.
+    /// xtask's own test binary.
     pub(crate) fn this_program() -> TestProgram {
         let path = env::current_exe().unwrap();
         TestProgram { folder: env!("CARGO_MANIFEST_DIR").into(), name: "groupcache-xtask".into(), path }

@@ -1,8 +1,8 @@
 //! The tier `instructions`: counts the instructions of a cache hit, in process and over each protocol, to catch
 //! performance regressions.
 //!
-//! Unlike time, instructions are the same on a busy machine. Valgrind counts them in two runs of different length. The
-//! difference between the runs does not include the start and the end of the program.
+//! Unlike timings, instruction counts do not depend on system load. Valgrind counts two runs of different length, and
+//! their difference excludes startup and shutdown.
 
 use std::path::Path;
 use std::process::Command;
@@ -21,21 +21,21 @@ struct Way {
     arguments: &'static [&'static str],
     /// The number of Gets in the two runs.
     runs: [u64; 2],
-    /// The instructions of one hit on x86-64, with the compiler of the images. Update this number with a change that
+    /// The instruction count of one hit on x86-64, with the pinned compiler. Update this number with a change that
     /// makes a hit cheaper, or more expensive for a good reason.
     expected: u64,
 }
 
-/// `Group::get`, optimised as in a release. The first 100,000 hits in half a minute cost more, because more are noted.
+/// `Group::get`, in a release build. The first 100,000 hits in 30 seconds cost more, because more are recorded.
 const IN_THE_PROCESS: Way =
-    Way { name: "in the process", arguments: &[], runs: [110_000, 210_000], expected: 630 };
+    Way { name: "in process", arguments: &[], runs: [110_000, 210_000], expected: 630 };
 
-/// Gets over the protocols of a node, through a connection in memory. The program is the one that was compiled with the
-/// tests: an optimised node takes minutes to build. So these numbers are only comparable with each other.
+/// Gets over a node's protocols, through an in-memory connection. These use the debug binary compiled with the tests,
+/// because an optimized node takes minutes to build, so the counts are only comparable with each other.
 const OVER_PROTOCOLS: [Way; 3] = [
     Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 45_600 },
     Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 198_500 },
-    Way { name: "over the protocol of Redis", arguments: &["redis"], runs: [100, 1_100], expected: 49_700 },
+    Way { name: "over the Redis protocol", arguments: &["redis"], runs: [100, 1_100], expected: 49_700 },
 ];
 
 const TOLERANCE_PERCENT: u64 = 5;
@@ -43,16 +43,14 @@ const TOLERANCE_PERCENT: u64 = 5;
 /// Counts the instructions of a hit for each way.
 ///
 /// # Errors
-/// When a number differs from the expected one, in either direction.
+/// When a count differs from the expected one, in either direction.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if !cfg!(target_arch = "x86_64") {
-        world
-            .progress
-            .say("the instructions of a hit are not checked: the expected numbers are known only for x86-64");
+        world.progress.say("skipping the instruction counts: the expected counts are known only for x86-64");
         return Ok(());
     }
     if let Err(missing) = tools::ensure_valgrind(world.progress) {
-        world.progress.say(&format!("the instructions of a hit are not checked: {missing:#}"));
+        world.progress.say(&format!("skipping the instruction counts: {missing:#}"));
         return Ok(());
     }
     let mut command = cargo::command();

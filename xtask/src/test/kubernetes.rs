@@ -20,7 +20,7 @@ use crate::test::{minutes, packaged, rbac, registry, release};
 /// Installs the operator and runs the scenarios. Each prints its result in one line.
 ///
 /// # Errors
-/// When a scenario fails; the message names the folder with the logs and the state of the cluster. Also when the
+/// When a scenario fails; the message names the directory with the logs and the state of the cluster. Also when the
 /// operator has too few RBAC permissions, or more than it needs.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let progress = world.progress;

@@ -10,7 +10,7 @@ use crate::test::world::World;
 /// Installs the tools that the selected scenarios need, and runs them. Each prints its result in one line.
 ///
 /// # Errors
-/// When a binary does not build or a scenario fails; the message names the folder of the logs.
+/// When a binary does not build or a scenario fails; the message names the directory of the logs.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if world.only.is_none() {
         // Only the scenarios that create network namespaces need root. With `--only`, they may not be selected.

@@ -17,11 +17,11 @@ use crate::test::world::World;
 /// are cores. With 16, two cores were so busy that nodes timed out.
 const WAITING: [&str; 4] = ["node", "postgres", "spread", "cluster"];
 const WAITING_THREADS: &str = "8";
-/// The file in `tests/` that waits about as long as all others take together.
+/// The file in `tests/` that takes about as long as all others combined.
 const LONGEST: &str = "node";
-/// The folder of the model checker. It shares no code with the cache, so only its own changes can affect the result.
+/// The directory of the model checker. It shares no code with the cache, so only its own changes can affect the result.
 const MODEL: &str = "model";
-/// The modules of tests that run under many thread interleavings, in a binary of their own.
+/// The modules of tests that run under many thread interleavings, in a separate binary.
 const SCHEDULES: &str = "schedules";
 /// Files in `tests/` that have tiers of their own.
 const SCENARIOS: [&str; 2] = ["process", "kubernetes"];
@@ -59,7 +59,7 @@ pub(crate) fn model(world: &mut World<'_>) -> Result<()> {
     run(MODEL, compiled.tests.iter().filter(|program| program.folder.ends_with(MODEL)), "", world)
 }
 
-/// Runs the tests whose names contain `module` and the word of `--only`, and continues after a failure.
+/// Runs the tests whose names contain `module` and the `--only` filter, and continues after a failure.
 fn run<'a>(
     tier: &str,
     programs: impl Iterator<Item = &'a TestProgram>,
@@ -80,7 +80,7 @@ fn run<'a>(
     run_once(&batches, &logs, &world.interrupt)
 }
 
-/// The tests of a program, with the number of threads that suits them.
+/// The tests of a binary, with the number of threads that suits them.
 fn batch(program: &TestProgram, tests: Vec<String>) -> Batch<'_> {
     let threads =
         if WAITING.contains(&program.name.as_str()) { &["--test-threads", WAITING_THREADS][..] } else { &[] };
@@ -88,7 +88,7 @@ fn batch(program: &TestProgram, tests: Vec<String>) -> Batch<'_> {
     Batch { name: program.name.clone(), program, tests, arguments, variables: &[] }
 }
 
-/// Runs the batches one after another, except [`LONGEST`], which runs beside them.
+/// Runs the batches sequentially, except [`LONGEST`], which runs in parallel with them.
 fn run_once(batches: &[Batch<'_>], logs: &Path, interrupt: &Interrupt) -> Result<()> {
     let (longest, others): (Vec<_>, Vec<_>) = batches.iter().partition(|batch| batch.name == LONGEST);
     let announce =
@@ -149,7 +149,7 @@ mod tests {
 
     use groupcache_local_kubernetes::tools::host;
 
-    /// Catches: a crate of the product that is missing from the default members, so that `cargo test` skips it.
+    /// Catches: a product crate that is missing from the default members, so that `cargo test` skips it.
     #[test]
     fn only_examples_and_test_tools_are_not_default_members() {
         let metadata = MetadataCommand::new().current_dir(host::workspace()).no_deps().exec().unwrap();

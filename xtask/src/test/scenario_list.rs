@@ -15,7 +15,7 @@ struct Entry {
     module: &'static str,
     /// Whether the scenario runs in CI.
     always: bool,
-    /// Whether the scenario mostly waits, so that others may run at the same time.
+    /// Whether the scenario mostly waits, so that others may run in parallel.
     waits: bool,
     kind: Kind,
     /// What no other scenario of the tier proves. P1 to P8 are the guarantees in `docs/reliability.md`.
@@ -69,13 +69,13 @@ const PROCESS: &[Entry] = &[
     always(
         "frameworks",
         Behavior,
-        "Django, Express, Keyv and Spring work as with Redis, and random commands get the replies of redis-server",
+        "Django, Express, Keyv and Spring work as with Redis, and random commands get the same replies as from redis-server",
     ),
     always("garbage", Behavior, "invalid bytes do not crash a node").waits(),
     always(
         "go_fleet",
         Behavior,
-        "nodes and Go processes form one ring: one load for each key, and Removes reach all members",
+        "nodes and Go processes form one ring: one load per key, and Removes reach all members",
     ),
     with_all(
         "go_fleet::many",
@@ -115,7 +115,7 @@ const PROCESS: &[Entry] = &[
     with_all(
         "memory::mixed",
         Guarantee,
-        "P6: the same for a minute at full speed, with values of 1 byte to 8 MiB",
+        "P6: the same for a minute at full load, with values of 1 byte to 8 MiB",
     ),
     always("metrics", Behavior, "Prometheus accepts a node's metrics").waits(),
     always(
@@ -168,9 +168,9 @@ const PROCESS: &[Entry] = &[
     always(
         "traces",
         Behavior,
-        "a caller's trace goes through node, owner and loader; no call waits for the collector",
+        "a caller's trace propagates through node, owner and loader; no call waits for the collector",
     ),
-    with_all("traces::from_go", Behavior, "the same from a client in Go, over HTTP and gRPC"),
+    with_all("traces::from_go", Behavior, "the same from a Go client, over HTTP and gRPC"),
     with_all(
         "upgrade",
         Guarantee,
@@ -188,7 +188,11 @@ const KUBERNETES: &[Entry] = &[
         "P1, and versions keep increasing after the ledger is lost, or restored from an older copy",
     ),
     with_all("alone::machine_lost", Guarantee, "P1, P2: one host is partitioned, and another one drained"),
-    with_all("alone::node_killed", Guarantee, "P8: a restarted node serves with the membership that it stored"),
+    with_all(
+        "alone::node_killed",
+        Guarantee,
+        "P8: a restarted node serves with the membership that it stored",
+    ),
     with_all("alone::operator_down", Guarantee, "P8: a minute without an operator"),
     always(
         "alone::operator_killed",
@@ -213,7 +217,11 @@ const KUBERNETES: &[Entry] = &[
         "a wrong image in the operator's chart affects one node of the canary cluster",
     ),
     always("together::bad_input", Behavior, "invalid requests through Kubernetes get the documented errors"),
-    with_all("together::broken_spec", Guarantee, "P1, and a revision that cannot start stops at most one node"),
+    with_all(
+        "together::broken_spec",
+        Guarantee,
+        "P1, and a revision that cannot start stops at most one node",
+    ),
     with_all("together::certificates", Guarantee, "P1, and certificates and their CA are rotated"),
     with_all("together::data_port", Guarantee, "P1, with TLS and tokens at the data port"),
     always("together::deletion", Behavior, "all objects of a CacheCluster are deleted with it"),
@@ -239,7 +247,7 @@ const KUBERNETES: &[Entry] = &[
     with_all(
         "together::secrets",
         Behavior,
-        "a new database or login restarts no pod and fails no load, with a PostgreSQL",
+        "a new database or login restarts no pod and fails no load, with PostgreSQL",
     ),
     with_all(
         "together::upkeep",
@@ -268,7 +276,7 @@ pub(crate) fn scenarios(tier: &str) -> Result<Vec<Scenario>> {
     for (module, tests) in files(&host::workspace().join("e2e/tests").join(tier))? {
         let entry = entries(tier).iter().find(|entry| entry.module == module);
         let entry = entry.with_context(|| {
-            format!("{module} of tier {tier} is missing in xtask/src/test/scenario_list.rs: add a line")
+            format!("{module} of tier {tier} is missing from xtask/src/test/scenario_list.rs: add a line")
         })?;
         found.extend(tests.iter().map(|test| Scenario {
             name: format!("{module}::{test}"),
@@ -294,7 +302,7 @@ fn entries(tier: &str) -> &'static [Entry] {
     if tier == "process" { PROCESS } else { KUBERNETES }
 }
 
-/// The modules with tests below a folder, each with the names of its tests.
+/// The modules with tests under a directory, each with the names of its tests.
 fn files(folder: &Path) -> Result<Vec<(String, Vec<String>)>> {
     let mut found = Vec::new();
     for entry in WalkDir::new(folder).sort_by_file_name() {
@@ -324,7 +332,7 @@ fn tests(text: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// Catches: a scenario that is missing in the list, or an entry without a file.
+    /// Catches: a scenario that is missing from the list, or an entry without a file.
     #[test]
     fn every_scenario_is_listed_once_with_what_it_proves() {
         for tier in ["process", "kubernetes"] {

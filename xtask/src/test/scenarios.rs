@@ -29,10 +29,10 @@ pub(crate) struct Scenarios {
 
 impl Scenarios {
     /// Selects the scenarios to run, and creates an empty directory for their logs. This needs no build, so that a
-    /// misspelt name is reported before it.
+    /// misspelled name is reported early.
     ///
     /// # Errors
-    /// When no scenario matches: a misspelt name must not look like success.
+    /// When no scenario matches: a misspelled name must not look like success.
     pub(crate) fn find(tier: &'static str, world: &World<'_>) -> Result<Self> {
         let selected = select(scenario_list::scenarios(tier)?, world.only.as_deref(), world.all);
         if selected.is_empty() {

@@ -51,7 +51,7 @@ pub(crate) fn transport(world: &mut World<'_>) -> Result<()> {
     world.run(&mut command).context("a seed violated a guarantee over the real transport")
 }
 
-/// The simulation's binary. The long runs of `--all` need an optimised one.
+/// The simulation's binary. The long runs of `--all` need an optimized one.
 fn program(world: &mut World<'_>, build: Build) -> Result<PathBuf> {
     if world.all {
         world.run(&mut sim::build()?)?;

@@ -22,7 +22,7 @@ pub(crate) enum Tier {
     Unit,
     /// Doc tests
     Docs,
-    /// Whole clusters in virtual time, with injected faults
+    /// Simulated clusters in virtual time, with fault injection
     Simulation,
     /// Format, lints, tidy, dependencies, generated files (--system)
     Checks,
@@ -38,7 +38,7 @@ pub(crate) enum Tier {
     Process,
     /// The Helm chart and the examples, validated by a real API server (--system)
     Chart,
-    /// Scenarios on a real Kubernetes (--system)
+    /// Scenarios on a real Kubernetes cluster (--system)
     Kubernetes,
     /// Model checking of the invalidation protocol (--all)
     Model,

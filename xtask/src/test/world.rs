@@ -1,4 +1,4 @@
-//! The resources that the tiers share: compiled tests and programs, and a Kubernetes with the images.
+//! The resources that the tiers share: compiled tests and binaries, and a Kubernetes cluster with the images.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -17,7 +17,7 @@ use crate::test::TestCommand;
 use crate::test::compiled::{Build, Compiled};
 use crate::test::repeat::Repeat;
 
-/// The local Kubernetes of the tests, which does not disturb that of a running demo.
+/// The name of the test cluster, which is separate from the demo's cluster.
 pub(crate) const CLUSTER: &str = "groupcache-test";
 const NODES: u8 = 2;
 
@@ -28,18 +28,18 @@ pub(crate) struct World<'a> {
     pub(crate) interrupt: Interrupt,
     /// Run only tests with this word in their name.
     pub(crate) only: Option<String>,
-    /// Whether to repeat the tests of a tier, to find those that fail now and then.
+    /// Whether to repeat the tests of a tier, to find flaky tests.
     pub(crate) repeat: Repeat,
     /// The scenarios that failed and then passed, each with the file of the first run's output.
     pub(crate) flaky: Vec<(String, PathBuf)>,
-    /// Run the long tests, too, with the optimised programs of a release.
+    /// Also run the long tests, with release binaries.
     pub(crate) all: bool,
     /// Whether builds run the lints. The quick tiers by themselves do not, so that they need no clippy.
     pub(crate) lints: bool,
-    /// Whether Rust has the version of the Dockerfile. Only then does a warning fail the run, and is the number of
-    /// instructions of a hit checked.
+    /// Whether rustc is the version pinned in the Dockerfile. Warnings and changed instruction counts fail the run only
+    /// with that version.
     pub(crate) is_pinned_compiler: bool,
-    /// The path of this program. It is read at the start, because the build of the tests replaces the file.
+    /// The path of the xtask binary. It is read at startup, because building the tests replaces the file.
     pub(crate) xtask: PathBuf,
     compiled: BTreeMap<Build, Rc<Compiled>>,
     cluster: Option<Cluster>,
@@ -50,7 +50,7 @@ pub(crate) struct World<'a> {
 
 impl<'a> World<'a> {
     /// # Errors
-    /// When the path of this program or the version of the compiler cannot be read.
+    /// When the path of this binary or the compiler version cannot be read.
     pub(crate) fn new(
         progress: &'a Progress,
         interrupt: Interrupt,
@@ -60,7 +60,7 @@ impl<'a> World<'a> {
         let other_compiler = cargo::other_compiler()?;
         if lints && let Some((installed, pinned)) = &other_compiler {
             progress.say(&format!(
-                "this is Rust {installed}, the Dockerfile has {pinned}: warnings and the instructions of a hit are shown, but do not fail the run"
+                "Rust {installed} is installed, but the Dockerfile pins {pinned}: warnings and instruction counts are shown, but do not fail the run"
             ));
         }
         Ok(Self {
@@ -72,7 +72,7 @@ impl<'a> World<'a> {
             lints,
             repeat: command.repeat.clone(),
             flaky: Vec::new(),
-            xtask: env::current_exe().context("reading the path of this program")?,
+            xtask: env::current_exe().context("reading the path of the xtask binary")?,
             compiled: BTreeMap::new(),
             cluster: None,
             images: None,
@@ -80,10 +80,10 @@ impl<'a> World<'a> {
         })
     }
 
-    /// Runs a program and shows its output, until it ends or the user interrupts it.
+    /// Runs a command and shows its output, until it exits or the user interrupts it.
     ///
     /// # Errors
-    /// When the program fails.
+    /// When the command fails.
     pub(crate) fn run(&self, command: &mut Command) -> Result<()> {
         self.interrupt.run(command)
     }
@@ -103,11 +103,11 @@ impl<'a> World<'a> {
         Ok(compiled)
     }
 
-    /// The paths of the images' programs, by name: those compiled with the tests, or with `--all` the static, optimised
-    /// programs of a release.
+    /// The paths of the images' binaries, by name: those compiled with the tests, or with `--all` the static, optimized
+    /// binaries of a release.
     ///
     /// # Errors
-    /// When a program does not build.
+    /// When a binary does not build.
     pub(crate) fn programs(&mut self) -> Result<BTreeMap<&'static str, PathBuf>> {
         self.interrupt.check()?;
         if self.all {
@@ -120,10 +120,10 @@ impl<'a> World<'a> {
             .collect()
     }
 
-    /// The Kubernetes of the tests, which is started the first time.
+    /// The test cluster, which is started on first use.
     ///
     /// # Errors
-    /// When this machine cannot run a cluster.
+    /// When this host cannot run a cluster.
     pub(crate) fn cluster(&mut self) -> Result<&Cluster> {
         if self.cluster.is_none() {
             self.interrupt.check()?;
@@ -134,10 +134,10 @@ impl<'a> World<'a> {
         self.cluster.as_ref().context("the cluster was just brought up")
     }
 
-    /// The Kubernetes of the tests, with the images on its nodes.
+    /// The test cluster, with the images on its nodes.
     ///
     /// # Errors
-    /// When an image does not build or a node refuses it.
+    /// When an image does not build or a node rejects it.
     pub(crate) fn cluster_with_images(&mut self) -> Result<(&Cluster, &Images)> {
         if self.images.is_none() {
             let (progress, programs) = (self.progress, self.programs()?);

@@ -1,4 +1,4 @@
-//! Builds that are kept in the user's cache folder, and repeated only when their sources change.
+//! Caches builds in the user's cache directory, and rebuilds only when their sources change.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt;
@@ -10,18 +10,18 @@ use sha2::{Digest, Sha256};
 use crate::progress::Progress;
 use crate::tools::host;
 
-/// A build and its folder in the cache.
+/// A build and its directory in the cache.
 pub(crate) struct CachedBuild<'a> {
-    /// The first part of the folder's name. Builds with the same name run one at a time.
+    /// The first part of the directory's name. Builds with the same name run one at a time.
     pub name: &'a str,
-    /// The fingerprint of everything that influences the build.
+    /// The fingerprint of everything that affects the build.
     pub version: &'a str,
     /// The title of the step that the build prints.
     pub title: &'a str,
 }
 
 impl CachedBuild<'_> {
-    /// Returns the folder. If it is not in the cache, `build` fills it first.
+    /// Returns the directory. If it is not in the cache, `build` fills it first.
     ///
     /// # Errors
     /// When the cache cannot be written, or the build fails.
@@ -38,12 +38,12 @@ impl CachedBuild<'_> {
         fs::create_dir_all(&cache).with_context(|| format!("creating {}", cache.display()))?;
         progress.step(self.title, || {
             let lock = File::create(cache.join(format!("{}.lock", self.name)))?;
-            lock.lock().context("locking the cache folder")?;
+            lock.lock().context("locking the cache directory")?;
             // Another command may have built it while this one waited for the lock.
             if target.is_dir() {
                 return Ok(());
             }
-            progress.say(&format!("kept in {}", target.display()));
+            progress.say(&format!("cached in {}", target.display()));
             let fresh = tempfile::Builder::new().prefix("building-").tempdir_in(&cache)?;
             build(fresh.path())?;
             publish(&fresh.keep(), &target)
@@ -52,14 +52,14 @@ impl CachedBuild<'_> {
     }
 }
 
-/// Moves a finished build to its place. A rename is atomic, so that no process sees half a build.
+/// Moves a finished build into place. The rename is atomic, so no process sees a partial build.
 fn publish(fresh: &Path, target: &Path) -> Result<()> {
-    // Only its owner can read the temporary folder. Every user who can read the cache may use the build.
+    // Only its owner can read the temporary directory. Every user who can read the cache may use the build.
     fs::set_permissions(fresh, PermissionsExt::from_mode(0o755))?;
     fs::rename(fresh, target).with_context(|| format!("moving the build to {}", target.display()))
 }
 
-/// A short hash of the machine's architecture, the content of these files, and these texts.
+/// A short hash of the host architecture, the contents of these files, and these strings.
 ///
 /// # Errors
 /// When a file cannot be read.

@@ -11,10 +11,10 @@ use crate::progress::Progress;
 use crate::tools::host;
 use crate::tools::run;
 
-/// Prefixes of the variables that `cargo run` sets to describe the running program, here xtask.
+/// Prefixes of the variables that `cargo run` sets to describe the running binary, here xtask.
 const XTASK_VARIABLES: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_"];
 
-/// The cargo command that runs this program, in the folder of the workspace.
+/// A command for the cargo that started xtask, in the workspace root.
 pub fn command() -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(host::workspace());
@@ -28,7 +28,7 @@ pub fn command() -> Command {
     command
 }
 
-/// The path of a tool from crates.io. It is built into the user's cache folder on first use.
+/// The path of a tool from crates.io. It is built into the user's cache directory on first use.
 ///
 /// # Errors
 /// When the tool cannot be downloaded or built.
@@ -40,21 +40,21 @@ pub fn ensure_installed(name: &str, version: &str, progress: &Progress) -> Resul
     }
     progress.step(&format!("building {name} {version} (once)"), || {
         let mut install = command();
-        // Unoptimised, the tools build in half the time and are still fast enough.
+        // Unoptimized, the tools build in half the time and are still fast enough.
         install.args(["install", "--quiet", "--locked", "--debug", "--root"]).arg(&root);
         install.arg(format!("{name}@{version}"));
         install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
-        // Cargo then builds in a temporary folder, not in that of the workspace.
+        // Cargo then builds in a temporary directory, not in the workspace's.
         install.env_remove("CARGO_TARGET_DIR");
         run::inherit_output(&mut install)
     })?;
     Ok(program)
 }
 
-/// Builds programs for this machine, each given as a package and the program's name. Returns their paths.
+/// Builds binaries for the host, each given as a package name and a binary name. Returns their paths.
 ///
 /// # Errors
-/// When a program does not build.
+/// When a binary does not build.
 pub fn local_programs(programs: &[(&str, &str)], optimised: bool) -> Result<Vec<PathBuf>> {
     let mut command = command();
     command.args(["build", "--locked"]);
@@ -69,11 +69,11 @@ pub fn local_programs(programs: &[(&str, &str)], optimised: bool) -> Result<Vec<
     Ok(programs.iter().map(|(_, program)| folder.join(program)).collect())
 }
 
-/// A cargo command that builds programs as for the images: optimised, and on Linux static. All optimised builds use it,
+/// A cargo command that builds binaries as for the images: optimized, and static on Linux. All optimized builds use it,
 /// so that shared crates are compiled once.
 ///
 /// # Errors
-/// When rustc does not report the target of this machine.
+/// When rustc does not report the host target.
 pub fn optimised(subcommand: &str) -> Result<Command> {
     let target = host_target()?;
     let mut command = command();
@@ -87,15 +87,15 @@ pub fn optimised(subcommand: &str) -> Result<Command> {
     Ok(command)
 }
 
-/// The folder with the programs that [`optimised`] has built.
+/// The directory with the binaries that [`optimised`] has built.
 ///
 /// # Errors
-/// When cargo does not report its target folder.
+/// When cargo does not report its target directory.
 pub fn programs_folder() -> Result<PathBuf> {
     Ok(target_folder()?.join(host_target()?).join("release"))
 }
 
-/// Cargo's target folder.
+/// Cargo's target directory.
 ///
 /// # Errors
 /// When cargo does not report it.
@@ -109,7 +109,7 @@ fn static_flags(user_flags: &str) -> String {
     format!("{user_flags} -C target-feature=+crt-static").trim().to_owned()
 }
 
-/// This machine's own target, such as `x86_64-unknown-linux-gnu`.
+/// The host target, such as `x86_64-unknown-linux-gnu`.
 ///
 /// # Errors
 /// When rustc does not report it.
@@ -124,8 +124,8 @@ fn rustc_field(field: &str) -> Result<String> {
     Ok(value.with_context(|| format!("`rustc -vV` prints no {field}"))?.to_owned())
 }
 
-/// The versions of this machine's rustc and of the Dockerfile's, if they differ. Warnings and the speed of the code are
-/// only checked with the Dockerfile's.
+/// The installed rustc version and the one pinned in the Dockerfile, if they differ. Warnings and instruction counts
+/// are enforced only with the pinned version.
 ///
 /// # Errors
 /// When one of the versions cannot be read.

@@ -16,7 +16,7 @@ const PROGRAMS: [&str; 2] = ["groupcache-node", "groupcache-operator"];
 const PROFILE: [(&str, &str); 2] =
     [("CARGO_PROFILE_DEV_OPT_LEVEL", "1"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
 
-/// Returns a folder with the binaries of the release, and with its chart in `chart`.
+/// Returns a directory with the binaries of the release, and with its chart in `chart`.
 ///
 /// # Errors
 /// When the git history does not contain the commit, or the build fails.
@@ -26,7 +26,7 @@ pub fn ensure_built(progress: &Progress) -> Result<PathBuf> {
     CachedBuild { name: "release", version: &version, title }.ensure(progress, build)
 }
 
-/// Writes the sources of the release into a folder, which is created if necessary.
+/// Writes the sources of the release into a directory, which is created if necessary.
 ///
 /// # Errors
 /// When the git history does not contain the commit.
