@@ -7,6 +7,7 @@ mod fed_cluster;
 mod feed_outages;
 mod feed_setup;
 mod feeds;
+#[expect(dead_code, reason = "the node's other tests use the rest")]
 #[path = "../node/fixtures.rs"]
 mod fixtures;
 mod postgres_server;
