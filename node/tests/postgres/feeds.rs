@@ -185,7 +185,9 @@ async fn the_groups_of_a_large_transaction_are_emptied_before_its_commit_has_arr
              do $$ begin while not exists (select from go) loop perform pg_sleep(0.01); end loop; end $$; commit",
         )
     });
-    let sender = "select pid from pg_stat_replication where sent_lsn > pg_current_wal_insert_lsn() - 100000
+    // Only an idle sender may be frozen: a busy one could hold locks or unsent rows.
+    let sender = "select pid from pg_stat_replication join pg_stat_activity using (pid)
+        where sent_lsn > pg_current_wal_insert_lsn() - 100000 and wait_event ilike 'WalSenderWaitForWal'
         and exists (select from pg_locks where locktype = 'advisory')";
     let sender = loop {
         if let Ok(pid) = server.run(sender).parse::<u32>() {

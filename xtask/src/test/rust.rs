@@ -15,7 +15,7 @@ use crate::test::world::World;
 
 /// Files in `tests/` whose tests mostly wait for sockets and timers, so that more of them run in parallel than there
 /// are cores. With 16, two cores were so busy that nodes timed out.
-const WAITING: [&str; 4] = ["node", "postgres", "spread", "cluster"];
+const WAITING: [&str; 3] = ["node", "spread", "cluster"];
 const WAITING_THREADS: &str = "8";
 /// The file in `tests/` that takes about as long as all others combined.
 const LONGEST: &str = "node";
