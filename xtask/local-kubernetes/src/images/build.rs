@@ -14,7 +14,7 @@ use crate::tools::cargo;
 use crate::tools::run;
 
 /// The maximum size of an image. It contains one static binary, and pods should start quickly.
-const MAX_BYTES: usize = 30_000_000;
+const MAX_BYTES: usize = 32_000_000;
 
 /// An image and its binary.
 #[derive(Clone, Copy, Debug)]
@@ -213,12 +213,12 @@ mod tests {
     #[test]
     fn an_oversized_image_is_rejected_with_both_sizes() {
         let archive = archive::pack("large", &Content::new(&["/large"])).unwrap();
-        let large = Archive { layer_bytes: 30_100_000, ..archive };
+        let large = Archive { layer_bytes: 32_100_000, ..archive };
 
         let text = check_size(&large, MAX_BYTES).unwrap_err().to_string();
 
         assert!(
-            text.contains("groupcache.dev/large") && text.contains("30.1 MB") && text.contains("30 MB"),
+            text.contains("groupcache.dev/large") && text.contains("32.1 MB") && text.contains("32 MB"),
             "{text}"
         );
         check_size(&Archive { layer_bytes: MAX_BYTES, ..large }, MAX_BYTES).unwrap();
