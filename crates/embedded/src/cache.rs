@@ -158,8 +158,8 @@ impl Cache {
 
     /// Starts the cache and returns a handle that keeps it running.
     ///
-    /// Read-through groups can be used immediately. Until the instance has joined the cluster, which takes several
-    /// seconds, every Get calls the loader and nothing is cached. Use [`Running::ready`] to wait for the join.
+    /// With [`Cache::join`], wait for [`Running::ready`] before using a group. Joining takes several seconds, and until
+    /// the instance has received its first membership, operations fail with [`Error::NotStarted`].
     ///
     /// # Errors
     /// Returns [`Error::Start`] if the port is in use, or if the instance name, an address or the shared key is

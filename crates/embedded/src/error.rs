@@ -11,8 +11,8 @@ pub enum Error {
     /// The cache failed to start, or a group could not be added to a running cache.
     #[error("the cache could not start: {0:#}")]
     Start(anyhow::Error),
-    /// A group was used before its cache was started, or after it was removed.
-    #[error("the group {0} is not running: call Cache::start first, and keep the value that it returns")]
+    /// A group was used before its cache had started and joined a cluster, or after it was removed.
+    #[error("the group {0} is not running: call Cache::start, keep its result, and wait for Running::ready")]
     NotStarted(String),
     /// This instance has not joined a cluster yet, or its cluster has lost quorum.
     #[error("this instance is not ready: {0}")]

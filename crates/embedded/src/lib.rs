@@ -24,6 +24,7 @@
 //! // `find` runs once per cache miss, even if many instances request the same ID concurrently.
 //! let users = cache.group("users", 64 << 20, |id| async move { find(id).await });
 //! let running = cache.start().await?;
+//! running.ready().await?;
 //!
 //! let ada = users.get("ada").await?;
 //! // Update the data source first, then invalidate the key. Later Gets on any instance see the update.

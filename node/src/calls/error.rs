@@ -24,7 +24,7 @@ pub enum CallError {
     #[error(transparent)]
     Denied(Denied),
     /// The configuration has no such group.
-    #[error("there is no group {0:?} in this cluster; groups are named in its CacheCluster")]
+    #[error("there is no group {0:?} in this cluster; groups are defined in spec.groups")]
     UnknownGroup(String),
     /// The Get failed.
     #[error(transparent)]

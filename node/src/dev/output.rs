@@ -40,7 +40,7 @@ impl Output {
         self.without_effect(spec)?;
         let nodes = spec.replicas;
         self.line(
-            &format!("starting {nodes} nodes of {}", spec.name),
+            &format!("starting cluster {} with {nodes} nodes", spec.name),
             &json!({"event": "starting", "nodes": nodes}),
         )
     }
@@ -144,7 +144,7 @@ impl Output {
         );
         if let Some(names) = self.names {
             text += &format!(
-                "  curl http://{names}/loads?key={key}    # how often the source was asked\n  \
+                "  curl http://{names}/loads?key={key}    # the number of loader calls\n  \
                    curl -X PUT -d FERRIS http://{names}/names/{key}    # change the source, then\n"
             );
         }
@@ -164,7 +164,7 @@ impl Output {
 }
 
 fn table(nodes: &[NodeStatus]) -> String {
-    let mut text = format!("{} nodes serve:", nodes.len());
+    let mut text = format!("{} nodes are serving:", nodes.len());
     for node in nodes {
         text += &format!("\n  {:<12} applications {}    metrics {}", node.name, node.data, node.admin);
     }

@@ -92,7 +92,7 @@ pub(crate) fn parse_path(uri: &Uri) -> Result<KeyPath<'_>, CallError> {
         }
     };
     if uri.query().is_some() {
-        return Err(invalid("write a ? in a key as %3F"));
+        return Err(invalid("query parameters are not supported; encode a ? in a key as %3F"));
     }
     let (group, key) = (percent_decoded(group)?, key.map(percent_decoded).transpose()?);
     let group = match group {

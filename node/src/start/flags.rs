@@ -65,7 +65,7 @@ pub struct Args {
     )]
     pub name: Option<String>,
 
-    /// The pod's uid. A push for another pod of the same name is rejected.
+    /// The pod's uid. A snapshot that is pushed for another pod of the same name is rejected.
     #[arg(long, value_name = "UID", env = "POD_UID", default_value = "")]
     pub pod_uid: String,
 
@@ -93,31 +93,31 @@ pub struct Args {
 
     /// Directory with tls.crt, tls.key and ca.crt. Enables mutual TLS on the cluster port: callers need a certificate
     /// of this cluster. Changed files are reloaded.
-    #[arg(long, value_name = "FOLDER", help_heading = "Ports")]
+    #[arg(long, value_name = "DIR", help_heading = "Ports")]
     pub tls_dir: Option<PathBuf>,
 
     /// Directory with tls.crt and tls.key. Enables TLS on the data port, without client certificates. Changed files are
     /// reloaded.
-    #[arg(long, value_name = "FOLDER", help_heading = "Ports")]
+    #[arg(long, value_name = "DIR", help_heading = "Ports")]
     pub data_tls_dir: Option<PathBuf>,
 
     /// Directory with one token per file. The data port then requires a token, sent as "Authorization: Bearer TOKEN",
     /// and allows what the configuration grants to the file of that name ("access" in --config); health checks and
     /// reflection need none. Until the rules are known, all other calls are rejected. Changed files are reloaded.
-    #[arg(long, value_name = "FOLDER", help_heading = "Ports")]
+    #[arg(long, value_name = "DIR", help_heading = "Ports")]
     pub token_dir: Option<PathBuf>,
 
     /// Directory with the values of the Secrets that databases and loaders reference, one per file named SECRET_KEY:
     /// shop_password holds the key password of the Secret shop. Changed files are reloaded.
-    #[arg(long, value_name = "FOLDER", default_value = config::DEFAULT_SECRET_DIR, help_heading = "Loaders")]
+    #[arg(long, value_name = "DIR", default_value = config::DEFAULT_SECRET_DIR, help_heading = "Loaders")]
     pub secret_dir: PathBuf,
 
     /// Directory for the newest snapshot, so that a restarted node serves before the operator reaches it. Created if
     /// missing.
-    #[arg(long, value_name = "FOLDER", help_heading = "Membership")]
+    #[arg(long, value_name = "DIR", help_heading = "Membership")]
     pub snapshot_dir: Option<PathBuf>,
 
-    /// File with the ledger's snapshot, from which a new node starts while the operator is unavailable.
+    /// The snapshot file from which a new node starts while the operator is unavailable.
     #[arg(long, value_name = "FILE", help_heading = "Membership")]
     pub ledger: Option<PathBuf>,
 
