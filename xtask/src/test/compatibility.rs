@@ -47,6 +47,7 @@ fn check_api(previous: &Path, folder: &Path, world: &World<'_>) -> Result<()> {
     let current = rustdoc_json(host::workspace(), &folder.join("current"), world)?;
     let mut broken = Vec::new();
     for name in CRATES {
+        world.progress.say(name);
         let file = format!("{}.json", name.replace('-', "_"));
         let mut command = Command::new(&checker);
         // A minor release may add to the API, but not break it.
