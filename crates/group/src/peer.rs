@@ -1,6 +1,6 @@
 //! The peer protocol: requests, responses, and the interface that sends them.
 //!
-//! A new request needs a line in `requests!`, a branch in [`Groups::answer`], and a conversion to wire messages.
+//! A new request needs a line in `requests!`, a branch in `Groups::answer`, and a conversion to wire messages.
 //!
 //! Internal: shared between this project's crates, with no stable API.
 
@@ -180,7 +180,7 @@ pub struct Reply<A = Answer> {
     pub answer: A,
 }
 
-/// Sends calls to other nodes. [`Groups::answer`] answers them there.
+/// Sends calls to other nodes. `Groups::answer` answers them there.
 pub trait Peers: Send + Sync + 'static {
     /// Sends a call to `peer`, and returns its answer before the call's deadline. It never retries and never forwards.
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>>;

@@ -15,7 +15,7 @@ const MAX_HEADERS: usize = 8;
 pub const MAX_HEADER_BYTES: usize = 8 << 10;
 
 /// Headers that nodes or the transport set, or that change the format of the response. Headers that start with one of
-/// [`RESERVED_PREFIXES`] are reserved too.
+/// `RESERVED_PREFIXES` are reserved too.
 pub const RESERVED: [&str; 17] = [
     "accept-encoding",
     "cache-control",

@@ -40,7 +40,7 @@ impl Timestamp {
         self.0 as usize
     }
 
-    /// `None` for [`Timestamp::NEVER`].
+    /// `None` for `Timestamp::NEVER`.
     #[inline]
     pub fn unless_never(self) -> Option<Instant> {
         (self != Self::NEVER).then(|| self.instant())

@@ -80,7 +80,7 @@ impl Group {
         }
     }
 
-    /// Announces a change to all nodes. `basis`: see [`Change::basis`].
+    /// Announces a change to all nodes. `basis`: see `Change::basis`.
     pub(super) async fn announce_change(
         self: &Arc<Self>,
         what: PurgeTarget,
