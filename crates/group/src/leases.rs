@@ -272,6 +272,12 @@ impl Leases {
         HeartbeatReply { outcome, uptime: Some(self.uptime()) }
     }
 
+    /// As a voter: true while this process is too new to renew leases (G4).
+    #[must_use]
+    pub fn withholds_renewals(&self) -> bool {
+        !self.is_standalone() && !self.voter.lock().remaining_startup_delay(self.clock.now()).is_zero()
+    }
+
     /// As a voter: fences or unfences nodes for a Remove (R2, R4). Returns how long the last renewal to any of the
     /// nodes may still be valid.
     pub fn fence(&self, id: RemoveId, nodes: &[String], unfence: bool) -> Duration {

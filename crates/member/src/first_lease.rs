@@ -1,12 +1,14 @@
-//! Delays the readiness of a new node until it holds a read lease, up to a timeout.
+//! Delays the readiness of a new node until it holds a read lease and, if it is a voter, renews those of others.
 //!
-//! Without a lease, a node loads on every Get and caches nothing, so clients are better served elsewhere. It must
-//! become ready eventually, though: if no node can get a lease, the whole cluster would otherwise stay unready.
+//! Without a lease, a node loads on every Get and caches nothing, so clients are better served elsewhere. And a rolling
+//! restart stops the next voter as soon as this one is ready, which must leave a majority. The wait has a timeout: if
+//! no node can get a lease, the whole cluster would otherwise stay unready.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::groups::Groups;
+use groupcache_group::view::View;
 use groupcache_process::readiness::Condition;
 use tokio::time::{Instant, sleep};
 
@@ -16,7 +18,7 @@ const MAX_BOUNDS: u32 = 3;
 /// Interval for checking the lease.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Meets the condition once the node holds a lease, or has been a member for `MAX_BOUNDS` staleness bounds.
+/// Meets the condition once the node holds a lease and can vote, or has been a member for `MAX_BOUNDS` staleness bounds.
 pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
     let mut adopted = groups.subscribe();
     while groups.view().is_none_or(|view| view.my_state().is_none()) {
@@ -25,11 +27,13 @@ pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
         }
     }
     let (leases, start) = (groups.leases(), Instant::now());
-    while !leases.serves(leases.clock().now()) {
+    while !leases.serves_now() || is_starting_voter(&groups) {
         if start.elapsed() >= leases.bound() * MAX_BOUNDS {
-            tracing::warn!(
-                "ready, but still without a read lease: every Get causes a load, and nothing is cached"
-            );
+            if !leases.serves_now() {
+                tracing::warn!(
+                    "ready, but still without a read lease: every Get causes a load, and nothing is cached"
+                );
+            }
             break;
         }
         sleep(CHECK_INTERVAL).await;
@@ -40,12 +44,17 @@ pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
     drop(condition);
 }
 
+/// True while other nodes count on this node's vote, and it cannot renew their leases yet (G4).
+fn is_starting_voter(groups: &Groups) -> bool {
+    let is_voter = |view: Arc<View>| view.snapshot().voters().iter().any(|voter| voter == view.me());
+    groups.view().is_some_and(is_voter) && groups.leases().withholds_renewals()
+}
+
 #[cfg(test)]
 mod tests {
     use groupcache_group::clock::Clock;
     use groupcache_group::leases::Leases;
     use groupcache_group::peer::NoPeers;
-    use groupcache_group::view::View;
     use groupcache_process::readiness::Readiness;
     use tokio::time::timeout;
 
@@ -63,6 +72,29 @@ mod tests {
         groups.adopt(Arc::new(View::alone("a").unwrap()));
         timeout(longest - CHECK_INTERVAL, readiness.ready()).await.expect_err("no lease was granted");
         timeout(2 * CHECK_INTERVAL, readiness.ready()).await.expect("it has waited long enough");
+        waiting.abort();
+    }
+
+    /// Catches: a restarted voter that is ready with a lease from the others. Stopping one of them then ends all leases.
+    #[tokio::test(start_paused = true)]
+    async fn a_voter_with_a_lease_is_ready_only_when_it_renews_leases_itself() {
+        let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime())));
+        let readiness = Readiness::new();
+        let waiting = tokio::spawn(wait(readiness.condition("grants", "none yet"), Arc::clone(&groups)));
+        groups.adopt(Arc::new(View::alone("a").unwrap()));
+        let (leases, bound) = (groups.leases(), groups.leases().bound());
+        sleep(bound / 2).await;
+        leases.add_lease(
+            "a",
+            leases.heartbeat_plan().unwrap().term,
+            leases.clock().now(),
+            bound,
+            || {},
+            || {},
+        );
+        assert!(leases.serves_now());
+        timeout(bound / 2, readiness.ready()).await.expect_err("it withholds renewals");
+        timeout(bound / 4, readiness.ready()).await.expect("it renews leases");
         waiting.abort();
     }
 }

@@ -179,7 +179,7 @@ impl Voter {
     }
 
     /// How long this process must still withhold renewals, because its predecessor's may still be valid (G4).
-    fn remaining_startup_delay(&self, now: Instant) -> Duration {
+    pub(super) fn remaining_startup_delay(&self, now: Instant) -> Duration {
         after(self.started_at, with_drift(self.longest_ever.max(self.bound))).saturating_duration_since(now)
     }
 
