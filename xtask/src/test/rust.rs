@@ -2,9 +2,10 @@
 
 use std::fs::File;
 use std::path::Path;
+use std::sync::{Mutex, mpsc};
 use std::{io, thread};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{self, cargo};
 
@@ -17,8 +18,8 @@ use crate::test::world::World;
 /// are cores. With 16, two cores were so busy that nodes timed out.
 const WAITING: [&str; 3] = ["node", "spread", "cluster"];
 const WAITING_THREADS: &str = "8";
-/// The file in `tests/` that takes about as long as all others combined.
-const LONGEST: &str = "node";
+/// Test binaries that run at the same time.
+const WORKERS: usize = 2;
 /// The directory of the model checker. It shares no code with the cache, so only its own changes can affect the result.
 const MODEL: &str = "model";
 /// The modules of tests that run under many thread interleavings, in a separate binary.
@@ -85,38 +86,36 @@ fn batch(program: &TestProgram, tests: Vec<String>) -> Batch<'_> {
     let threads =
         if WAITING.contains(&program.name.as_str()) { &["--test-threads", WAITING_THREADS][..] } else { &[] };
     let arguments = threads.iter().map(ToString::to_string).collect();
-    Batch { name: program.name.clone(), program, tests, arguments, variables: &[] }
+    // Two crates can have test files of the same name.
+    let name = format!("{}-{}", program.folder.file_name().unwrap_or_default().display(), program.name);
+    Batch { name, program, tests, arguments, variables: &[] }
 }
 
-/// Runs the batches sequentially, except [`LONGEST`], which runs in parallel with them.
+/// Runs [`WORKERS`] batches at a time, and prints the output of each when it ends.
 fn run_once(batches: &[Batch<'_>], logs: &Path, interrupt: &Interrupt) -> Result<()> {
-    let (longest, others): (Vec<_>, Vec<_>) = batches.iter().partition(|batch| batch.name == LONGEST);
-    let announce =
-        |batch: &Batch<'_>| eprintln!("\ntests of {} in {}", batch.name, batch.program.folder.display());
+    let mut queue: Vec<&Batch<'_>> = batches.iter().collect();
+    // The batches that mostly wait take longest, so they start first.
+    queue.sort_by_key(|batch| WAITING.iter().rev().position(|name| *name == batch.program.name));
+    let (queue, (results, finished)) = (Mutex::new(queue), mpsc::channel());
+    let next = || queue.lock().ok()?.pop().filter(|_| interrupt.check().is_ok());
     let mut failed = Vec::new();
     thread::scope(|scope| -> Result<()> {
-        let background =
-            longest.first().map(|batch| (batch, scope.spawn(|| batch.run(logs, false, interrupt))));
-        for batch in others {
-            announce(batch);
-            if interrupt.run(&mut batch.command()).is_err() {
-                interrupt.check()?;
-                failed.push(batch.name.as_str());
-            }
+        for results in vec![results; WORKERS] {
+            scope.spawn(move || {
+                while let Some(batch) = next() {
+                    results.send((batch, batch.run(logs, false, interrupt))).ok();
+                }
+            });
         }
-        if let Some((batch, thread)) = background {
-            announce(batch);
-            let passed = thread.join().is_ok_and(|failures| failures.is_ok_and(|names| names.is_empty()));
-            interrupt.check()?;
+        for (batch, failures) in finished {
+            eprintln!("\ntests of {} in {}", batch.program.name, batch.program.folder.display());
             io::copy(&mut File::open(batch.output(logs))?, &mut io::stdout())?;
-            failed.extend((!passed).then_some(batch.name.as_str()));
+            failed.extend(failures.unwrap_or_else(|error| vec![format!("{error:#}")]));
         }
-        Ok(())
+        interrupt.check()
     })?;
-    match failed.as_slice() {
-        [] => Ok(()),
-        names => bail!("tests failed in {}; the failures are above", names.join(", ")),
-    }
+    ensure!(failed.is_empty(), "these tests failed; their output is above: {}", failed.join(", "));
+    Ok(())
 }
 
 /// Runs the doc tests. With `--all`, also builds the documentation, without warnings.
