@@ -18,7 +18,7 @@ const MAX_BOUNDS: u32 = 3;
 /// Interval for checking the lease.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Meets the condition once the node holds a lease and can vote, or has been a member for `MAX_BOUNDS` staleness bounds.
+/// Meets the condition once the node holds a lease and can vote, or after `MAX_BOUNDS` staleness bounds as a member.
 pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
     let mut adopted = groups.subscribe();
     while groups.view().is_none_or(|view| view.my_state().is_none()) {
@@ -75,7 +75,7 @@ mod tests {
         waiting.abort();
     }
 
-    /// Catches: a restarted voter that is ready with a lease from the others. Stopping one of them then ends all leases.
+    /// Catches: a restarted voter that is ready with a lease from the others. Stopping one then ends all leases.
     #[tokio::test(start_paused = true)]
     async fn a_voter_with_a_lease_is_ready_only_when_it_renews_leases_itself() {
         let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime())));
