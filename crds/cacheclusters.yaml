@@ -389,7 +389,9 @@ spec:
                   rule: self.library != 'Galaxycache' || !has(self.processes)
               groups:
                 default: []
-                description: Groups (keyspaces) that the cluster serves. Changes are applied without a restart.
+                description: |-
+                  Groups (keyspaces) that the cluster serves. Changes are applied without a restart. The API server checks the
+                  sizes of the first 15 groups; the operator checks all, and reports errors in the status.
                 items:
                   description: A named keyspace with its own loader, memory budget and TTL.
                   properties:
@@ -551,15 +553,6 @@ spec:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - fieldPath: .maxBytes
-                    message: 'maxBytes must be greater than 0: a group with no memory caches nothing'
-                    rule: quantity(string(self.maxBytes)).isGreaterThan(quantity('0'))
-                  - fieldPath: .maxValueBytes
-                    message: maxValueBytes must be greater than 0 and at most 8Mi
-                    rule: quantity(string(self.maxValueBytes)).isGreaterThan(quantity('0')) && !quantity(string(self.maxValueBytes)).isGreaterThan(quantity('8Mi'))
-                  - fieldPath: .maxValueBytes
-                    message: 'maxValueBytes must not be greater than maxBytes: such a value could never be cached (maxValueBytes defaults to 1Mi)'
-                    rule: '!quantity(string(self.maxBytes)).isGreaterThan(quantity(''0'')) || !quantity(string(self.maxValueBytes)).isGreaterThan(quantity(string(self.maxBytes)))'
                   - fieldPath: .mode
                     message: 'mode must not change, nor whether a Replicated group has a loaderName: its nodes would misread each other''s entries; remove the group, or add one with another name'
                     rule: self.mode == oldSelf.mode && (self.mode != 'Replicated' || has(self.loaderName) == has(oldSelf.loaderName))
@@ -1195,10 +1188,6 @@ spec:
                     maxProperties: 8
                     type: object
                 type: object
-                x-kubernetes-validations:
-                - fieldPath: .requests
-                  message: 'requests must not be greater than limits of the same resource: Kubernetes rejects such a pod'
-                  rule: '!has(self.requests) || !has(self.limits) || self.requests.all(r, !(r in self.limits) || !quantity(string(self.requests[r])).isGreaterThan(quantity(string(self.limits[r]))))'
               scheduling:
                 default:
                   spread: Preferred
@@ -2146,8 +2135,20 @@ spec:
               message: 'resources.limits.memory must be set if there are groups: their maxBytes are checked against it'
               rule: size(self.groups) == 0 || (has(self.resources) && has(self.resources.limits) && 'memory' in self.resources.limits)
             - fieldPath: .groups
-              messageExpression: '''groups[].maxBytes together must not be greater than memory.cachePercent (%d) of resources.limits.memory: they are %dMi and need a limit of %dMi''.format([self.memory.cachePercent, self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() / 1048576, self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() * 100 / self.memory.cachePercent / 1048576 + 1])'
-              rule: '!has(self.resources) || !has(self.resources.limits) || !(''memory'' in self.resources.limits) || !quantity(''0'').add(self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() * 100 / self.memory.cachePercent).isGreaterThan(quantity(string(self.resources.limits[''memory''])))'
+              message: 'groups[].maxBytes must be greater than 0: a group with no memory caches nothing'
+              rule: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].all(i, i >= size(self.groups) || (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? quantity(self.groups[i].maxBytes).asInteger() : int(self.groups[i].maxBytes)) > 0)'
+            - fieldPath: .groups
+              message: groups[].maxValueBytes must be greater than 0 and at most 8Mi
+              rule: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].all(i, i >= size(self.groups) || [(self.groups[i].maxValueBytes in [''%s''.format([self.groups[i].maxValueBytes])] ? quantity(self.groups[i].maxValueBytes).asInteger() : int(self.groups[i].maxValueBytes))].all(n, n > 0 && n <= 8388608))'
+            - fieldPath: .groups
+              message: 'groups[].maxValueBytes must not be greater than maxBytes: such a value could never be cached (maxValueBytes defaults to 1Mi)'
+              rule: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].all(i, i >= size(self.groups) || [(self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? quantity(self.groups[i].maxBytes).asInteger() : int(self.groups[i].maxBytes))].all(n, n == 0 || (self.groups[i].maxValueBytes in [''%s''.format([self.groups[i].maxValueBytes])] ? quantity(self.groups[i].maxValueBytes).asInteger() : int(self.groups[i].maxValueBytes)) <= n))'
+            - fieldPath: .groups
+              messageExpression: '''groups[].maxBytes together must not be greater than memory.cachePercent (%d) of resources.limits.memory: they are %dMi and need a limit of %dMi''.format([self.memory.cachePercent, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].map(i, i < size(self.groups) ? (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? quantity(self.groups[i].maxBytes).asInteger() : int(self.groups[i].maxBytes)) : 0).sum() / 1048576, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].map(i, i < size(self.groups) ? (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? quantity(self.groups[i].maxBytes).asInteger() : int(self.groups[i].maxBytes)) : 0).sum() * 100 / self.memory.cachePercent / 1048576 + 1])'
+              rule: '!has(self.resources) || !has(self.resources.limits) || !(''memory'' in self.resources.limits) || !quantity(''0'').add([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].map(i, i < size(self.groups) ? (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? quantity(self.groups[i].maxBytes).asInteger() : int(self.groups[i].maxBytes)) : 0).sum() * 100 / self.memory.cachePercent).isGreaterThan((self.resources.limits[''memory''] in [''%s''.format([self.resources.limits[''memory'']])] ? quantity(self.resources.limits[''memory'']) : quantity(''0'').add(int(self.resources.limits[''memory'']))))'
+            - fieldPath: .resources.requests
+              message: 'requests must not be greater than limits of the same resource: Kubernetes rejects such a pod'
+              rule: '!has(self.resources) || !has(self.resources.requests) || !has(self.resources.limits) || self.resources.requests.all(r, !(r in self.resources.limits) || !(self.resources.requests[r] in [''%s''.format([self.resources.requests[r]])] ? quantity(self.resources.requests[r]) : quantity(''0'').add(int(self.resources.requests[r]))).isGreaterThan((self.resources.limits[r] in [''%s''.format([self.resources.limits[r]])] ? quantity(self.resources.limits[r]) : quantity(''0'').add(int(self.resources.limits[r])))))'
             - fieldPath: .tls
               message: 'tls.peer.mode must not be changed to or from Disabled: TLS and plaintext nodes cannot form one ring; delete and recreate the object'
               rule: (self.tls.peer.mode == 'Disabled') == (oldSelf.tls.peer.mode == 'Disabled')

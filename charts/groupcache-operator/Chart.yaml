@@ -4,7 +4,7 @@ description: Kubernetes operator for groupcache, a distributed read-through cach
 type: application
 version: 0.1.0
 appVersion: "0.1.0"
-kubeVersion: ">=1.33.0-0"
+kubeVersion: ">=1.30.0-0"
 home: https://groupcache.dev
 keywords: [cache, groupcache, operator]
 annotations:

@@ -15,23 +15,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::kubernetes;
 use crate::management::{ManagementState, Monitoring, NetworkPolicy, PodDisruptionBudget};
 use crate::metadata::OwnMetadata;
 use crate::scheduling::Scheduling;
 use crate::service::BalancedService;
 use crate::status::CacheClusterStatus;
 use crate::tls::Tls;
+use crate::{kubernetes, sizes};
 
 /// Maximum length of a `CacheCluster` name, so that derived names (`<name>-members-…`) fit in 63 characters.
 pub const MAX_NAME_LENGTH: usize = 40;
-
-/// The error message for memory budgets that exceed the memory limit. It uses `format`, because the API server rejects
-/// expressions that concatenate strings of unbounded length.
-const BUDGETS_TOO_LARGE: &str = "'groups[].maxBytes together must not be greater than memory.cachePercent (%d) of \
-    resources.limits.memory: they are %dMi and need a limit of %dMi'.format([self.memory.cachePercent, \
-    self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() / 1048576, \
-    self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() * 100 / self.memory.cachePercent / 1048576 + 1])";
 
 /// Specification of the desired state of the cluster.
 #[derive(CustomResource, Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -147,9 +140,11 @@ const BUDGETS_TOO_LARGE: &str = "'groups[].maxBytes together must not be greater
     validation = Rule::new("size(self.groups) == 0 || (has(self.resources) && has(self.resources.limits) && 'memory' in self.resources.limits)")
         .message("resources.limits.memory must be set if there are groups: their maxBytes are checked against it")
         .field_path(".resources"),
-    validation = Rule::new("!has(self.resources) || !has(self.resources.limits) || !('memory' in self.resources.limits) || !quantity('0').add(self.groups.map(g, quantity(string(g.maxBytes)).asInteger()).sum() * 100 / self.memory.cachePercent).isGreaterThan(quantity(string(self.resources.limits['memory'])))")
-        .message(Message::Expression(BUDGETS_TOO_LARGE.to_owned()))
-        .field_path(".groups"),
+    validation = sizes::budgets_are_positive(),
+    validation = sizes::value_limits_are_in_range(),
+    validation = sizes::values_fit_their_groups(),
+    validation = sizes::budgets_fit_the_limit(),
+    validation = sizes::requests_fit_the_limits(),
     validation = Rule::new("(self.tls.peer.mode == 'Disabled') == (oldSelf.tls.peer.mode == 'Disabled')")
         .message("tls.peer.mode must not be changed to or from Disabled: TLS and plaintext nodes cannot form one ring; delete and recreate the object")
         .field_path(".tls"),
@@ -189,7 +184,8 @@ pub struct CacheClusterSpec {
     #[serde(default)]
     pub memory: Memory,
 
-    /// Groups (keyspaces) that the cluster serves. Changes are applied without a restart.
+    /// Groups (keyspaces) that the cluster serves. Changes are applied without a restart. The API server checks the
+    /// sizes of the first 15 groups; the operator checks all, and reports errors in the status.
     #[serde(default)]
     #[schemars(length(max = 64))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]

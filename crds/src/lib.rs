@@ -31,6 +31,7 @@ pub mod reference;
 pub mod scheduling;
 pub mod schema;
 pub mod service;
+mod sizes;
 pub mod status;
 pub mod tls;
 

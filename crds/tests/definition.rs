@@ -106,6 +106,12 @@ fn every_rule_has_a_message_and_every_field_a_description() {
     assert!(rules >= 10, "the walk found {rules} rules");
 }
 
+/// Catches: a rule that API servers before 1.34 reject, because they cannot estimate its cost.
+#[test]
+fn no_rule_converts_a_quantity_to_a_string() {
+    assert!(!schema().to_string().contains("quantity(string("), "see crds/src/sizes.rs");
+}
+
 /// Catches: a definition whose only short name is also that of another kind. Cluster API's ClusterClass is `cc`, too.
 #[test]
 fn there_is_a_short_name_that_no_other_kind_has() {

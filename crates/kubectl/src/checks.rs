@@ -9,8 +9,8 @@ use kube::{Api, Client, Resource, ResourceExt};
 
 use crate::api::{is_missing, may_create, plain};
 
-/// The oldest Kubernetes that the chart accepts is 1.33.
-const OLDEST_MINOR: u32 = 33;
+/// The oldest Kubernetes that the chart accepts is 1.30.
+const OLDEST_MINOR: u32 = 30;
 
 /// The labels of the chart's Deployment.
 const OPERATOR: &str = "app.kubernetes.io/part-of=groupcache,app.kubernetes.io/component=operator";

@@ -35,21 +35,6 @@ pub const DEFAULT_HOT_CACHE_PERCENT: i32 = 11;
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
     {
-        "rule": "quantity(string(self.maxBytes)).isGreaterThan(quantity('0'))",
-        "message": "maxBytes must be greater than 0: a group with no memory caches nothing",
-        "fieldPath": ".maxBytes",
-    },
-    {
-        "rule": "quantity(string(self.maxValueBytes)).isGreaterThan(quantity('0')) && !quantity(string(self.maxValueBytes)).isGreaterThan(quantity('8Mi'))",
-        "message": "maxValueBytes must be greater than 0 and at most 8Mi",
-        "fieldPath": ".maxValueBytes",
-    },
-    {
-        "rule": "!quantity(string(self.maxBytes)).isGreaterThan(quantity('0')) || !quantity(string(self.maxValueBytes)).isGreaterThan(quantity(string(self.maxBytes)))",
-        "message": "maxValueBytes must not be greater than maxBytes: such a value could never be cached (maxValueBytes defaults to 1Mi)",
-        "fieldPath": ".maxValueBytes",
-    },
-    {
         "rule": "self.mode == oldSelf.mode && (self.mode != 'Replicated' || has(self.loaderName) == has(oldSelf.loaderName))",
         "message": "mode must not change, nor whether a Replicated group has a loaderName: its nodes would misread each other's entries; remove the group, or add one with another name",
         "fieldPath": ".mode",

@@ -10,13 +10,6 @@ use crate::quantity::Quantity;
 /// Resource requests and limits of each cache node, such as `cpu`, `memory` and `ephemeral-storage`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[schemars(extend("x-kubernetes-validations" = [
-    {
-        "rule": "!has(self.requests) || !has(self.limits) || self.requests.all(r, !(r in self.limits) || !quantity(string(self.requests[r])).isGreaterThan(quantity(string(self.limits[r]))))",
-        "message": "requests must not be greater than limits of the same resource: Kubernetes rejects such a pod",
-        "fieldPath": ".requests",
-    },
-]))]
 pub struct Resources {
     /// Resources reserved for each node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

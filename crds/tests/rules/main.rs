@@ -261,6 +261,21 @@ fn a_name_that_services_cannot_have_is_rejected() {
 }
 
 #[test]
+fn the_sizes_of_the_first_fifteen_groups_are_checked() {
+    let last_of = |count: usize, size: Value| {
+        let mut groups: Vec<Value> =
+            (0..count).map(|n| json!({"name": format!("g{n}"), "maxBytes": "1Mi"})).collect();
+        groups[count - 1]["maxBytes"] = size;
+        [("/spec/groups", json!(groups))]
+    };
+    assert_accepted(&[&last_of(64, json!("1Mi"))]);
+    assert_rejected(&[
+        (&last_of(15, json!("1Gi")), "together must not be greater"),
+        (&last_of(15, json!(1024)), "maxValueBytes must not be greater than maxBytes"),
+    ]);
+}
+
+#[test]
 fn the_largest_sums_do_not_overflow() {
     let group = |n: usize| json!({"name": format!("g{n}"), "maxBytes": "999999999999999"});
     let many: Vec<Value> = (0..64).map(group).collect();

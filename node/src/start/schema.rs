@@ -81,7 +81,7 @@ mod tests {
             "{errors:?}"
         );
         assert!(
-            errors[1].starts_with("spec.groups[0].maxValueBytes: Invalid value: maxValueBytes must not be"),
+            errors[1].starts_with("spec.groups: Invalid value: groups[].maxValueBytes must not be"),
             "{errors:?}"
         );
         assert_eq!(errors.len(), 2, "{errors:?}");
