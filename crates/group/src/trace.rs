@@ -6,7 +6,6 @@
 //! Internal: shared between this project's crates, with no stable API.
 
 use std::borrow::Cow;
-use std::fmt::Display;
 use std::time::SystemTime;
 
 use futures::future::Either;
@@ -17,14 +16,24 @@ use opentelemetry::trace::{
 use opentelemetry::{Context, global};
 use tokio::task::JoinHandle;
 
+use crate::loader::LoadError;
+use crate::peer::PeerError;
+
 pub use opentelemetry::KeyValue;
 pub use opentelemetry::trace::SpanKind;
 
 /// The name of the library that made a span.
 const SCOPE: &str = "groupcache";
 
-/// A longer `tracestate` is dropped, as W3C Trace Context allows. Every span of the trace has a copy of it.
-const MAX_STATE_BYTES: usize = 512;
+/// A longer `tracestate` is truncated, because every span of the trace has a copy of it. W3C Trace Context asks for at
+/// least 512 bytes.
+const MAX_STATE_BYTES: usize = 2048;
+
+/// Longer entries of a `tracestate` are the first to be dropped (W3C Trace Context, 3.3.1.5).
+const LONG_ENTRY_BYTES: usize = 128;
+
+/// The flags that W3C Trace Context defines: sampled, and random trace id. Others must be cleared.
+const KNOWN_FLAGS: u8 = 0b11;
 
 /// The attribute with the name of a group.
 pub const GROUP: &str = "groupcache.group";
@@ -54,8 +63,8 @@ impl Headers {
             if !span.is_valid() {
                 return Headers::default();
             }
-            let parent =
-                format!("00-{}-{}-0{}", span.trace_id(), span.span_id(), u8::from(span.is_sampled()));
+            let flags = span.trace_flags().to_u8() & KNOWN_FLAGS;
+            let parent = format!("00-{}-{}-{flags:02x}", span.trace_id(), span.span_id());
             Headers { parent, state: span.trace_state().header() }
         })
     }
@@ -72,9 +81,8 @@ impl Headers<&str> {
         if version == "ff" || (version == "00" && parts.next().is_some()) {
             return None;
         }
-        let flags = TraceFlags::new(u8::from_str_radix(flags, 16).ok()?) & TraceFlags::SAMPLED;
-        let state = Some(self.state).filter(|state| state.len() <= MAX_STATE_BYTES);
-        let state = state.and_then(|state| state.parse().ok()).unwrap_or_default();
+        let flags = TraceFlags::new(u8::from_str_radix(flags, 16).ok()? & KNOWN_FLAGS);
+        let state = truncated(self.state).parse().unwrap_or_default();
         let span = SpanContext::new(
             TraceId::from_hex(trace).ok()?,
             SpanId::from_hex(span).ok()?,
@@ -84,6 +92,55 @@ impl Headers<&str> {
         );
         span.is_valid().then_some(span)
     }
+}
+
+/// A `tracestate` of at most [`MAX_STATE_BYTES`]. It loses whole entries: first the long ones, then the last ones.
+fn truncated(state: &str) -> String {
+    let mut entries: Vec<&str> = state.split(',').map(str::trim).filter(|entry| !entry.is_empty()).collect();
+    let mut bytes: usize = entries.iter().map(|entry| entry.len() + 1).sum();
+    for longer_than in [LONG_ENTRY_BYTES, 0] {
+        for entry in entries.iter_mut().rev().filter(|entry| entry.len() > longer_than) {
+            if bytes > MAX_STATE_BYTES + 1 {
+                bytes -= std::mem::take(entry).len() + 1;
+            }
+        }
+    }
+    entries.retain(|entry| !entry.is_empty());
+    entries.join(",")
+}
+
+/// An error that a span can record. Its message is never recorded: that of a loader often quotes the key.
+pub trait Failure {
+    /// The attribute `error.type`: one of a few fixed texts.
+    fn error_type(&self) -> Cow<'static, str>;
+}
+
+impl Failure for LoadError {
+    fn error_type(&self) -> Cow<'static, str> {
+        match self {
+            LoadError::Failed { code, .. } => code_name(*code).into(),
+            LoadError::Overloaded { .. } => "OVERLOADED".into(),
+        }
+    }
+}
+
+impl Failure for PeerError {
+    fn error_type(&self) -> Cow<'static, str> {
+        Cow::Borrowed(match self {
+            PeerError::Unreachable(_) => "UNREACHABLE",
+            PeerError::Refused(_) => "REFUSED",
+            PeerError::DeadlineExceeded => "DEADLINE_EXCEEDED",
+        })
+    }
+}
+
+/// The name of a gRPC status code.
+#[must_use]
+pub fn code_name(code: i32) -> &'static str {
+    const NAMES: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS \
+        PERMISSION_DENIED RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL \
+        UNAVAILABLE DATA_LOSS UNAUTHENTICATED";
+    usize::try_from(code).ok().and_then(|code| NAMES.split(' ').nth(code)).unwrap_or("UNKNOWN")
 }
 
 /// A span, which ends when it is dropped. Outside a sampled trace it is empty, and its methods do nothing.
@@ -144,14 +201,15 @@ impl Span {
     }
 
     /// Marks the span as failed.
-    pub fn fail(&self, why: impl Display) {
+    pub fn fail(&self, error: &impl Failure) {
         if let Some(span) = self.recorded() {
-            span.set_status(Status::error(why.to_string()));
+            span.set_attribute(KeyValue::new("error.type", error.error_type()));
+            span.set_status(Status::error(error.error_type()));
         }
     }
 
     /// Marks the span as failed if the result is an error.
-    pub fn note_result<T>(&self, result: &Result<T, impl Display>) {
+    pub fn note_result<T>(&self, result: &Result<T, impl Failure>) {
         if let Err(error) = result {
             self.fail(error);
         }
@@ -240,7 +298,7 @@ mod tests {
 
     #[tokio::test]
     async fn without_a_tracer_the_callers_headers_are_passed_on() {
-        for (flags, passed) in [("00", "00"), ("01", "01"), ("03", "01"), ("02", "00")] {
+        for (flags, passed) in [("00", "00"), ("01", "01"), ("03", "03"), ("02", "02"), ("ff", "03")] {
             let headers = passed_on(&format!("00-{TRACE}-{SPAN}-{flags}"), "shop=1,pay=2").await;
             assert_eq!(
                 headers,
@@ -251,9 +309,34 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_later_version_is_read_as_far_as_it_is_known_and_a_long_state_is_dropped() {
-        let headers = passed_on(&format!("07-{TRACE}-{SPAN}-01-more"), &"a=b,".repeat(200)).await;
+    async fn a_later_version_is_read_as_far_as_it_is_known() {
+        let headers = passed_on(&format!("07-{TRACE}-{SPAN}-01-more"), "").await;
         assert_eq!(headers, Headers { parent: format!("00-{TRACE}-{SPAN}-01"), state: String::new() });
+    }
+
+    #[tokio::test]
+    async fn a_state_that_is_too_long_loses_its_long_entries_and_then_its_last() {
+        let entries = |name: &str, count: usize, bytes: usize| {
+            let entries = (0..count).map(|n| format!("{name}{n:02}={}", "v".repeat(bytes - 4)));
+            entries.collect::<Vec<_>>().join(",")
+        };
+        for (state, passed) in [
+            (entries("a", 32, 60), entries("a", 32, 60)),
+            (entries("a", 32, 100), entries("a", 20, 100)),
+            (entries("a", 9, 250) + ",shop=1", entries("a", 8, 250) + ",shop=1"),
+            (" a=1 ,, b=2".to_owned(), "a=1,b=2".to_owned()),
+        ] {
+            assert_eq!(passed_on(&format!("00-{TRACE}-{SPAN}-01"), &state).await.state, passed);
+        }
+    }
+
+    #[test]
+    fn a_failure_is_recorded_without_its_message() {
+        for (code, name) in
+            [(7, "PERMISSION_DENIED"), (14, "UNAVAILABLE"), (16, "UNAUTHENTICATED"), (-1, "UNKNOWN")]
+        {
+            assert_eq!(LoadError::Failed { code, message: "no user ada".into() }.error_type(), name);
+        }
     }
 
     #[tokio::test]

@@ -122,7 +122,7 @@ fn a_trace_goes_through_node_owner_and_loader() {
     });
     for (attempt, span) in (1..).zip(attempts.unwrap()) {
         assert_eq!(span["attributes"]["groupcache.attempt"], attempt);
-        assert!(span["error"].to_string().contains("the database is down"), "{span}");
+        assert_eq!(span["error"], "UNAVAILABLE", "{span}");
     }
     assert_eq!(
         unsampled.body,
@@ -196,12 +196,13 @@ fn calls_succeed_whatever_the_collector_does() {
         nodes.stop(0).unwrap();
         answers[0].body.clone()
     };
+    let unchanged = format!("00-{}-{CALLER}-01", trace_id(1));
     assert_eq!(
         run("off", &["--otlp-endpoint", ""], "serving"),
-        "none",
-        "without a collector no header is read"
+        unchanged,
+        "without a collector it is passed on"
     );
-    assert_eq!(run("invalid", &["--otlp-endpoint", "collector:4317"], "must be a URL such as"), "none");
+    assert_eq!(run("invalid", &["--otlp-endpoint", "collector:4317"], "must be a URL such as"), unchanged);
     let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", frozen.local_addr().unwrap());
     run("frozen", &["--otlp-endpoint", &url], "failed to export spans");

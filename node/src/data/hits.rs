@@ -24,7 +24,7 @@ use crate::calls::{Calls, LargeHit};
 use crate::grpc::unary_body::PREFIX_BYTES;
 use crate::http::key_response::KeyResponse;
 use crate::http::request::{self, KeyPath, TIMEOUT_HEADER};
-use crate::traces;
+use crate::traces::{self, Call};
 
 /// The path of a Get over gRPC.
 const GRPC_GET: &str = "/groupcache.v1.CacheService/Get";
@@ -93,7 +93,7 @@ impl CachedKeys {
         let KeyPath { group, key } = request::parse_path(uri).ok()?;
         request::requested_timeout(headers).ok()?;
         deadlines::grpc_timeout(headers).ok()?;
-        self.hit(headers, &group, &key?, since.map(|since| (since, "GET")))
+        self.hit(headers, &group, &key?, since.map(|since| (since, Call::HTTP_GET)))
     }
 
     fn http_response(&self, hit: &Answer, headers: &HeaderMap) -> Response<SmallBody> {
@@ -111,25 +111,25 @@ impl CachedKeys {
         deadlines::grpc_timeout(headers).ok()?;
         let GetRequest { group, key, fill_token_wanted } =
             GetRequest::decode(message.slice(PREFIX_BYTES..)).ok()?;
-        let span = since.map(|since| (since, &GRPC_GET[1..]));
+        let span = since.map(|since| (since, Call::Grpc(&GRPC_GET[1..])));
         if fill_token_wanted { None } else { self.hit(headers, &group, &key, span) }
     }
 
-    /// Looks up a key. `span`: the start and the name of the call's span, if it is sampled.
+    /// Looks up a key. `span`: the start of the call's span and the call, if it is sampled.
     #[inline(always)]
     fn hit(
         &self,
         headers: &HeaderMap,
         group: &str,
         key: &[u8],
-        span: Option<(SystemTime, &str)>,
+        span: Option<(SystemTime, Call<'_>)>,
     ) -> Option<Answer> {
         let hit = self.calls.hit(headers, group, key);
         // A large value falls through to the router, which creates its span.
         if let Some(span) = span
             && let Some(hit) = hit.as_ref().filter(|hit| hit.entry.value_bytes() < SMALL_BYTES)
         {
-            traces::hit(headers, span, group, hit);
+            traces::hit(headers, span, group, hit, KeyResponse::new(hit, self.calls.now(), headers).status);
         }
         hit
     }

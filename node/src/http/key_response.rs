@@ -30,7 +30,7 @@ static NO_BODY: Bytes = Bytes::new();
 pub(crate) struct KeyResponse<'a> {
     answer: &'a Answer,
     now: Instant,
-    status: StatusCode,
+    pub(crate) status: StatusCode,
     body: &'a Bytes,
 }
 

@@ -1,9 +1,10 @@
 //! Sends batches of spans to a collector by OTLP, over HTTP or gRPC.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, anyhow};
 use bytes::Bytes;
 use groupcache_process::causes::causes;
 use groupcache_process::log_limiter::LogLimiter;
@@ -27,12 +28,10 @@ use tonic::transport::Endpoint;
 
 use crate::start::file_text;
 use crate::traces::flags::TraceArgs;
+use crate::traces::variables::Variables;
 
 /// The port at which collectors serve gRPC.
 const GRPC_PORT: u16 = 4317;
-
-/// Timeout for exporting one batch, including retries.
-const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Longest response of a collector that is read.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
@@ -50,6 +49,8 @@ pub(super) struct Collector {
     /// Host and port, for warnings. The rest of a URL may have a secret in it.
     address: String,
     network_error: NetworkError,
+    /// Timeout for exporting one batch, including retries.
+    timeout: Duration,
     runtime: Handle,
     warnings: LogLimiter,
 }
@@ -59,7 +60,7 @@ impl Collector {
     ///
     /// # Errors
     /// If a flag is invalid.
-    pub(super) fn new(args: &TraceArgs) -> anyhow::Result<Option<Self>> {
+    pub(super) fn new(args: &TraceArgs, variables: &Variables<'_>) -> anyhow::Result<Option<Self>> {
         let given =
             |flag: &Option<String>| Some(flag.as_deref()?.trim().to_owned()).filter(|text| !text.is_empty());
         let (url, path) = match (given(&args.otlp_traces_endpoint), given(&args.otlp_endpoint)) {
@@ -73,15 +74,10 @@ impl Collector {
         )?;
         let host = uri.host().unwrap_or_default();
         let address = uri.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
-        let is_grpc = match given(&args.otlp_protocol).as_deref() {
-            None => uri.port_u16() == Some(GRPC_PORT),
-            Some("grpc") => true,
-            Some("http/protobuf" | "http") => false,
-            Some(other) => {
-                bail!("--otlp-protocol (OTEL_EXPORTER_OTLP_PROTOCOL) is {other:?}; use grpc or http/protobuf")
-            }
-        };
-        let tls = HttpsConnectorBuilder::new().with_tls_config(tls(args, &address)?).https_or_http();
+        let is_grpc =
+            variables.is_grpc(args.otlp_protocol.as_deref()).unwrap_or(uri.port_u16() == Some(GRPC_PORT));
+        let tls =
+            HttpsConnectorBuilder::new().with_tls_config(tls(args, variables, &address)?).https_or_http();
         let (builder, network_error) = (opentelemetry_otlp::SpanExporter::builder(), NetworkError::default());
         let exporter = if is_grpc {
             let channel = Endpoint::from(uri).connect_with_connector_lazy(tls.enable_http2().build());
@@ -96,14 +92,23 @@ impl Collector {
         };
         tracing::info!(collector = address, grpc = is_grpc, "sending traces");
         let (runtime, warnings) = (Handle::current(), LogLimiter::new(WARNING_PAUSE));
-        Ok(Some(Collector { exporter: Arc::new(exporter?), address, network_error, runtime, warnings }))
+        let timeout = variables.timeout();
+        Ok(Some(Collector {
+            exporter: Arc::new(exporter?),
+            address,
+            network_error,
+            timeout,
+            runtime,
+            warnings,
+        }))
     }
 }
 
-fn tls(args: &TraceArgs, address: &str) -> anyhow::Result<rustls::ClientConfig> {
-    let file = args.otlp_ca_file.as_deref().filter(|file| !file.as_os_str().is_empty());
-    let read =
-        |file: &std::path::Path| file_text::read(file).with_context(|| format!("reading {}", file.display()));
+fn tls(args: &TraceArgs, variables: &Variables<'_>, address: &str) -> anyhow::Result<rustls::ClientConfig> {
+    let for_traces = variables.text("OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE").map(PathBuf::from);
+    let file =
+        for_traces.as_deref().or(args.otlp_ca_file.as_deref()).filter(|file| !file.as_os_str().is_empty());
+    let read = |file: &Path| file_text::read(file).with_context(|| format!("reading {}", file.display()));
     let expected = ServerRequirements::parse(file.map(read).transpose()?.as_deref(), None, address);
     let errors = |errors: Vec<_>| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
     let expected =
@@ -113,12 +118,12 @@ fn tls(args: &TraceArgs, address: &str) -> anyhow::Result<rustls::ClientConfig> 
 
 impl SpanExporter for Collector {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        let (exporter, spans) = (Arc::clone(&self.exporter), batch.len());
+        let (exporter, spans, limit) = (Arc::clone(&self.exporter), batch.len(), self.timeout);
         // The caller is a thread without a runtime.
-        let export = self.runtime.spawn(async move { timeout(EXPORT_TIMEOUT, exporter.export(batch)).await });
+        let export = self.runtime.spawn(async move { timeout(limit, exporter.export(batch)).await });
         let result = match export.await {
             Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(OTelSdkError::Timeout(EXPORT_TIMEOUT)),
+            Ok(Err(_)) => Err(OTelSdkError::Timeout(limit)),
             Err(_) => return Err(OTelSdkError::AlreadyShutdown),
         };
         if let Err(error) = &result

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use opentelemetry::{KeyValue, global};
 use opentelemetry_sdk::Resource;
-use opentelemetry_sdk::resource::EnvResourceDetector;
-use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
+use opentelemetry_sdk::trace::SdkTracerProvider;
 
-use crate::traces::IS_ON;
 use crate::traces::collector::Collector;
 use crate::traces::flags::TraceArgs;
+use crate::traces::variables::Variables;
+use crate::traces::{IS_ON, PROPAGATES};
 
 /// How long to wait at shutdown for the last spans to be exported.
 const LAST_EXPORT: Duration = Duration::from_secs(1);
@@ -25,7 +25,12 @@ impl Export {
     /// Invalid settings are logged and leave tracing off: platforms set these variables in all pods, and a tracing
     /// problem must not stop the cache.
     pub fn start(args: &TraceArgs, instance: &str) -> Self {
-        let collector = match Collector::new(args) {
+        let variables = Variables(&|name| std::env::var(name).ok());
+        PROPAGATES.store(variables.propagates(), Ordering::Relaxed);
+        if !variables.exports() {
+            return Export(None);
+        }
+        let collector = match Collector::new(args, &variables) {
             Ok(Some(collector)) => collector,
             Ok(None) => return Export(None),
             Err(error) => {
@@ -38,11 +43,11 @@ impl Export {
             .with_service_name("groupcache")
             .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
             .with_attribute(KeyValue::new("service.instance.id", instance.to_owned()))
-            .with_detector(Box::new(EnvResourceDetector::new()))
+            .with_attributes(variables.resource_attributes())
             .with_attributes(named.map(|name| KeyValue::new("service.name", name)));
         let provider = SdkTracerProvider::builder()
             .with_resource(resource.build())
-            .with_sampler(Sampler::ParentBased(Box::new(Sampler::AlwaysOff)))
+            .with_sampler(variables.sampler())
             .with_batch_exporter(collector)
             .build();
         global::set_tracer_provider(provider.clone());
