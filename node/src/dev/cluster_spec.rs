@@ -237,7 +237,8 @@ spec:
         assert_eq!(
             error,
             "the CacheCluster \"shop\" is invalid:\n\
-             * unknown field \"spec.groups[0].negativeTtl\"\n\
+             * unknown field \"spec.groups[0].negativeTtl\"\n  \
+             hint: did you mean negativeTtlSeconds? It is a number of seconds\n\
              * spec.groups[0].ttlSeconds: Invalid value: 0: spec.groups[0].ttlSeconds in body should be greater than or equal to 1"
         );
         assert!(parse("kind: Service").unwrap_err().contains("no object of the kind CacheCluster"));

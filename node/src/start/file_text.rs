@@ -55,23 +55,52 @@ pub(crate) fn decode(bytes: &[u8]) -> anyhow::Result<String> {
     }
 }
 
-/// Parses the documents of a YAML or JSON text, without empty ones.
+/// Parses the documents of a YAML or JSON text, without empty ones. Merge keys (`<<`) are resolved, as by kubectl.
 ///
 /// # Errors
-/// If the text is neither; the message names line and column.
+/// If the text is neither, or has a key twice; the message names line and column.
 pub(crate) fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
+    // Both are read as a YAML value, because a JSON value keeps only the last of two equal keys.
     // JSON may be indented with tabs, which YAML does not allow.
-    if let Ok(value) = serde_json::from_str(text) {
-        return Ok(vec![value]);
+    match serde_json::from_str::<serde_yaml::Value>(text) {
+        Ok(value) => return Ok(vec![serde_json::to_value(value)?]),
+        Err(error) if error.is_data() => return Err(error).context("it is not valid JSON"),
+        Err(_) => {}
     }
     let mut documents = Vec::new();
     for document in serde_yaml::Deserializer::from_str(text) {
-        let value = Value::deserialize(document).context("it is neither YAML nor JSON")?;
+        let value = serde_yaml::Value::deserialize(document).context("it is not valid YAML or JSON")?;
+        let mut value = serde_json::to_value(value)?;
+        merge(&mut value)?;
         if !value.is_null() {
             documents.push(value);
         }
     }
     Ok(documents)
+}
+
+/// Resolves merge keys. The library's own function misses those within a merged mapping.
+fn merge(value: &mut Value) -> anyhow::Result<()> {
+    match value {
+        Value::Array(items) => items.iter_mut().try_for_each(merge),
+        Value::Object(fields) => {
+            fields.values_mut().try_for_each(merge)?;
+            let sources = match fields.remove("<<") {
+                Some(Value::Array(sources)) => sources,
+                source => source.into_iter().collect(),
+            };
+            for source in sources {
+                let Value::Object(source) = source else {
+                    bail!("a merge key (<<) needs a mapping or a list of mappings, such as <<: *defaults");
+                };
+                for (name, value) in source {
+                    fields.entry(name).or_insert(value);
+                }
+            }
+            Ok(())
+        }
+        _ => Ok(()),
+    }
 }
 
 #[cfg(test)]
@@ -103,6 +132,25 @@ mod tests {
         let error = decode(b"a: 1\nname: K\xE4se\n").unwrap_err().to_string();
         assert!(error.starts_with("line 2 has an invalid UTF-8 byte (0xe4)"), "{error}");
         assert!(decode(&[0xFF, 0xFE, 0x00, 0xD8, 0x41, 0x00]).unwrap_err().to_string().contains("UTF-16"));
+    }
+
+    #[test]
+    fn a_duplicate_key_is_rejected() {
+        for text in ["spec:\n  groups: [a]\n  groups: [b]\n", "{\n\t\"groups\": [1],\n\t\"groups\": [2]}"] {
+            let error = format!("{:#}", parse(text).unwrap_err());
+            assert!(
+                error.contains("duplicate entry with key \"groups\"") && error.contains("line"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn merge_keys_add_the_fields_that_are_missing() {
+        let text = "- &a { x: 1, y: 1 }\n- &b { <<: *a, y: 2 }\n- { z: 3, <<: [*b, { x: 3, z: 4, 80: 5 }] }";
+        let merged = json!([{"x": 1, "y": 1}, {"x": 1, "y": 2}, {"x": 1, "y": 2, "z": 3, "80": 5}]);
+        assert_eq!(parse(text).unwrap(), [merged]);
+        assert!(parse("<<: defaults").unwrap_err().to_string().contains("needs a mapping"));
     }
 
     #[test]

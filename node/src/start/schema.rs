@@ -4,6 +4,7 @@
 //!
 //! The definition is generated from the types in `crates/settings/` and `crds/`, so nothing is defined twice.
 
+mod hints;
 mod structure;
 
 use std::sync::LazyLock;
@@ -25,7 +26,9 @@ static RULES: LazyLock<CompiledSchema> = LazyLock::new(|| compile_schema(&PARSED
 /// All validation errors, formatted as an API server would.
 pub(crate) fn check(object: &Value, before: Option<&Value>) -> Result<Value, Vec<String>> {
     let schema = &*PARSED;
-    let object = kube_cel::apply_defaults(schema, object);
+    let (written, mut object) = (&object["spec"], object.clone());
+    remove_nulls(&mut object);
+    let object = kube_cel::apply_defaults(schema, &object);
     let errors = structure::errors(schema, &object);
     // Like an API server: rules are evaluated only if the structure is valid.
     if !errors.is_empty() {
@@ -36,8 +39,23 @@ pub(crate) fn check(object: &Value, before: Option<&Value>) -> Result<Value, Vec
         // Rules about whole objects, like all of ours, do not repeat the value.
         Err(broken) => Err(broken
             .iter()
-            .map(|rule| format!("{}: Invalid value: {}", rule.field_path, rule.message))
+            .map(|rule| {
+                let error = format!("{}: Invalid value: {}", rule.field_path, rule.message);
+                hints::with(error, hints::broken_rule(&rule.field_path, &rule.message, written))
+            })
             .collect()),
+    }
+}
+
+/// Removes fields without a value, such as `http:` in YAML. For an API server they are absent, too.
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, value| !value.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
     }
 }
 
@@ -86,7 +104,36 @@ mod tests {
         );
         assert_eq!(errors.len(), 2, "{errors:?}");
         let errors = check(&object(&json!({"replica": 3})), None).unwrap_err();
-        assert_eq!(errors, ["unknown field \"spec.replica\""]);
+        assert_eq!(errors, ["unknown field \"spec.replica\"\n  hint: did you mean replicas?"]);
+    }
+
+    #[test]
+    fn common_mistakes_get_a_hint() {
+        for (list, field, value, hint) in [
+            ("groups", "maxBytes", json!("32MB"), "such as 32Mi"),
+            ("groups", "ttl", json!("5m"), "did you mean ttlSeconds? It is a number of seconds"),
+            ("groups", "maxbytes", json!(1), "did you mean maxBytes?"),
+            ("groups", "ttlSeconds", json!("5m"), "a number of seconds without a unit, such as 300"),
+            ("groups", "loaderName", json!("poeple"), "the loader \"poeple\"; did you mean \"people\"?"),
+            ("groups", "loaderName", json!("api"), "the loaders are [\"people\"]"),
+            ("groups", "loader", json!("people"), "write loaderName: people"),
+            ("loaders", "http", Value::Null, "http is empty: indent its url below it"),
+            ("loaders", "url", json!("http://people/{key}"), "url is a field of http"),
+            ("loaders", "timeoutMilliseconds", json!("2s"), "such as 2000"),
+        ] {
+            let mut spec = valid_spec();
+            spec[list][0][field] = value;
+            let errors = check(&object(&spec), None).unwrap_err().join("\n");
+            assert!(errors.split_once("\n  hint: ").is_some_and(|(_, text)| text.contains(hint)), "{errors}");
+            assert!(!errors.contains("Arc<") && !errors.contains("[0-9]"), "{errors}");
+        }
+    }
+
+    #[test]
+    fn a_field_without_a_value_gets_its_default() {
+        let mut spec = valid_spec();
+        spec["groups"][0]["mode"] = Value::Null;
+        assert_eq!(check(&object(&spec), None).unwrap()["spec"]["groups"][0]["mode"], "Owned");
     }
 
     #[test]

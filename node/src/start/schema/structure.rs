@@ -8,6 +8,8 @@ use std::fmt::Display;
 use regex::Regex;
 use serde_json::{Map, Value};
 
+use crate::start::schema::hints;
+
 /// Fields of every object, which a definition need not contain.
 const COMMON_FIELDS: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
@@ -25,12 +27,14 @@ pub(super) fn errors(schema: &Value, object: &Value) -> Vec<String> {
 fn check(schema: &Value, value: &Value, path: &str, errors: &mut Vec<String>) {
     if let Some(expected) = wrong_type(schema, value) {
         let kind = kind(value);
-        errors.push(invalid(path, &format!("{kind:?}"), &format!("must be of type {expected}: {kind:?}")));
+        let error = invalid(path, &format!("{kind:?}"), &format!("must be of type {expected}: {kind:?}"));
+        errors.push(hints::with(error, hints::wrong_value(path, value)));
         return;
     }
     if let Some(allowed) = schema["enum"].as_array().filter(|allowed| !allowed.contains(value)) {
         let allowed: Vec<String> = allowed.iter().map(Value::to_string).collect();
-        errors.push(format!("{path}: Unsupported value: {value}: supported values: {}", allowed.join(", ")));
+        let error = format!("{path}: Unsupported value: {value}: supported values: {}", allowed.join(", "));
+        errors.push(hints::with(error, hints::wrong_value(path, value)));
     }
     match value {
         Value::Object(fields) => check_fields(schema, fields, path, errors),
@@ -93,7 +97,10 @@ fn check_fields(schema: &Value, fields: &Map<String, Value>, path: &str, errors:
         match known.and_then(|known| known.get(name)).or(others) {
             Some(schema) => check(schema, value, &at(name), errors),
             None if keeps_all => {}
-            None => errors.push(format!("unknown field \"{}\"", at(name))),
+            None => {
+                let hint = known.and_then(|known| hints::unknown_field(name, known));
+                errors.push(hints::with(format!("unknown field \"{}\"", at(name)), hint));
+            }
         }
     }
 }
@@ -142,7 +149,11 @@ fn check_text(schema: &Value, text: &str, path: &str, errors: &mut Vec<String>) 
     if let Some(pattern) = schema["pattern"].as_str()
         && !Regex::new(pattern).is_ok_and(|pattern| pattern.is_match(text))
     {
-        errors.push(invalid(path, &quoted, &format!("should match '{pattern}'")));
+        errors.push(if schema["x-kubernetes-int-or-string"] == true && pattern.contains("Mi") {
+            hints::with(format!("{path}: Invalid value: {quoted}"), Some(hints::SIZE.to_owned()))
+        } else {
+            invalid(path, &quoted, &format!("should match '{pattern}'"))
+        });
     }
 }
 
@@ -201,7 +212,7 @@ mod tests {
                 r#""size": []"#,
                 r#"size: Invalid value: "array": size in body must be of type integer,string: "array""#,
             ),
-            (r#""more": 1"#, r#"unknown field "more""#),
+            (r#""other": 1"#, r#"unknown field "other""#),
         ] {
             assert_eq!(errors_of(fields), error, "{fields}");
         }
