@@ -24,6 +24,7 @@ use std::process::ExitCode;
 
 use crate::cli::args::{Command, SharedArgs};
 use crate::cli::output::Outcome;
+use crate::cli::screen::without_controls;
 
 /// Runs one command.
 ///
@@ -64,9 +65,11 @@ pub fn exit_code(program: &str, shared: &SharedArgs, result: anyhow::Result<Outc
         Ok(Outcome::ConditionFailed) => ExitCode::from(output::CONDITION_FAILED),
         Err(error) if is_broken_pipe(&error) => ExitCode::from(output::BROKEN_PIPE),
         Err(error) => {
-            let hint = shared.hint(&format!("{error:#}")).unwrap_or_default();
+            // A message may quote a loader.
+            let error = format!("{error:#}").lines().map(without_controls).collect::<Vec<_>>().join("\n");
+            let hint = shared.hint(&error).unwrap_or_default();
             // If stderr is closed, only the exit code remains.
-            let _ = writeln!(stderr(), "{program}: {error:#}{hint}");
+            let _ = writeln!(stderr(), "{program}: {error}{hint}");
             ExitCode::FAILURE
         }
     }

@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::args::SharedArgs;
 use crate::cli::output::{Outcome, Output, bytes_field, source_name};
+use crate::cli::screen::without_controls;
 use crate::client::{Answer, Client, ETag};
 use crate::error::GetError;
 
@@ -52,7 +53,9 @@ pub(crate) async fn get_many(shared: &SharedArgs, group: &str, keys: &[String]) 
             Output::Text => match bytes {
                 Ok(Some(bytes)) => writeln!(stdout(), "{key}\t{}", String::from_utf8_lossy(&bytes))?,
                 Ok(None) => writeln!(stdout(), "{key}\t(no such key)")?,
-                Err(error) => writeln!(stdout(), "{key}\t(failed: {error})")?,
+                Err(error) => {
+                    writeln!(stdout(), "{key}\t(failed: {})", without_controls(&error.to_string()))?
+                }
             },
         }
     }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::cli::args::SharedArgs;
 use crate::cli::fanout::{Fanout, Reply};
 use crate::cli::output::{Outcome, Output};
+use crate::cli::screen::without_controls;
 
 pub(crate) async fn describe(shared: &SharedArgs) -> anyhow::Result<Outcome> {
     let call = async |channel, request| ClusterServiceClient::new(channel).describe(request).await;
@@ -18,7 +19,9 @@ pub(crate) async fn describe(shared: &SharedArgs) -> anyhow::Result<Outcome> {
     for Reply { address, answer } in replies {
         match (shared.output, answer) {
             (Output::Text, Ok(answer)) => print_text(&address, &answer)?,
-            (Output::Text, Err(error)) => writeln!(stdout(), "{address}\tfailed: {}", error.message)?,
+            (Output::Text, Err(error)) => {
+                writeln!(stdout(), "{address}\tfailed: {}", without_controls(&error.message))?
+            }
             (Output::Json, Ok(answer)) => reports.push(as_json(&address, &answer)),
             (Output::Json, Err(error)) => reports.push(json!({ "address": address, "error": error.message })),
         }

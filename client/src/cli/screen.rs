@@ -103,8 +103,10 @@ impl Screen {
     }
 }
 
-fn without_controls(text: &str) -> String {
-    text.chars().map(|character| if character.is_control() { ' ' } else { character }).collect()
+/// Text of another program, without the characters that control a terminal, break a line or reorder text.
+pub(crate) fn without_controls(text: &str) -> String {
+    let moves_text = |c| matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.replace(|c: char| c.is_control() || moves_text(c), " ")
 }
 
 /// Returns the longest prefix of `text` that fits in `columns`.
@@ -178,6 +180,13 @@ mod tests {
         let mut screen = Screen { width: 20, lines: Vec::new() };
         screen.item("> ", &format!("a sentence that is too long {}", "x".repeat(20)));
         assert_eq!(screen.lines, ["> a sentence that is", "  too long", "  xxxxxxxxxxxxxxxxxx", "  xx"]);
+    }
+
+    #[test]
+    fn foreign_text_cannot_reorder_a_line() {
+        let mut screen = Screen { width: 80, lines: Vec::new() };
+        screen.line("no\u{202e}such\u{2067}user\u{200f}שלום");
+        assert_eq!(screen.lines, ["no such user שלום"]);
     }
 
     #[test]

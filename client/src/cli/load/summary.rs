@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::cli::load::record::{LiveCounters, Record};
+use crate::cli::screen::without_controls;
 use crate::client::Attempts;
 
 /// The data of the report.
@@ -94,7 +95,7 @@ impl Summary {
         let mut text = String::new();
         let mut line = |name: &str, value: String| {
             // Writing into a String cannot fail.
-            let _ = writeln!(text, "{name:<10}{value}");
+            let _ = writeln!(text, "{name:<10}{}", without_controls(&value));
         };
         line("Gets", format!("{} in {seconds:.1} s, {:.0} per second", record.gets(), self.per_second()));
         line("callers", format!("{}, connected to {} nodes", self.callers, self.nodes));

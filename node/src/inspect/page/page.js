@@ -15,7 +15,9 @@ const byId = (id) => document.getElementById(id);
 
 function element(name, ...children) {
   const made = document.createElement(name);
-  made.append(...children);
+  // A loader's or a database's message must not reorder the text around it.
+  const plain = (child) => (typeof child === "string" ? child.replace(/\p{Bidi_Control}/gu, " ") : child);
+  made.append(...children.map(plain));
   return made;
 }
 
