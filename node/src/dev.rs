@@ -11,6 +11,7 @@ mod slot;
 mod watched_file;
 
 use std::io::{BufRead, ErrorKind, IsTerminal, Write};
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 /// same rules as in Kubernetes.
 ///
 /// Without a file, it runs three nodes that cache the names of Unicode characters. Edits to the file are applied while
-/// it runs, as with `kubectl apply`. All ports listen on 127.0.0.1. Ctrl-C stops everything and cleans up.
+/// it runs, as with `kubectl apply`. Ctrl-C stops everything and cleans up.
 #[derive(Clone, Debug, Args)]
 pub struct DevArgs {
     /// YAML or JSON file with a CacheCluster or just its spec, plus the Secrets it references. `-` reads standard
@@ -57,6 +58,11 @@ pub struct DevArgs {
     /// Print an example file.
     #[arg(long, conflicts_with_all = ["file", "check"])]
     example: bool,
+
+    /// The IP address of the data, Redis and admin ports. Use 0.0.0.0 in a container. Everyone who can reach it can
+    /// read and change the cache, unless the file has `access`.
+    #[arg(long, value_name = "IP", default_value_t = Ipv4Addr::LOCALHOST.into())]
+    listen: IpAddr,
 
     /// The first node's data port; the other nodes use the following ports.
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
@@ -134,7 +140,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<()> {
     {
         output.message(&format!("no loader of {} calls http://{names}/names/{{key}}", file.name()))?;
     }
-    let ports = Ports { data: args.port, admin: args.admin_port };
+    let ports = Ports { host: args.listen, data: args.port, admin: args.admin_port };
     let mut ring = Ring::new(spec, ports, log)?;
     let result = tokio::select! {
         result = serve(&mut ring, &mut file, &loaders, &mut output) => result,

@@ -1,7 +1,7 @@
 //! The output of `groupcache-node dev`: human-readable text, or one JSON object per line.
 
 use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use clap::ValueEnum;
 use serde_json::{Value, json};
@@ -140,7 +140,8 @@ impl Output {
         let last = nodes.last().unwrap_or(first);
         let mut text = format!(
             "\nTry:\n  curl {scheme}://{}{path}\n  curl -i {scheme}://{}{path}    # from another node, without another load\n",
-            first.data, last.data
+            local(first.data),
+            local(last.data)
         );
         if let Some(names) = self.names {
             text += &format!(
@@ -154,13 +155,23 @@ impl Output {
                groupcachectl --address {} status    # or top, hot, explain\n\n\
              Open http://{admin}/ to see the ring, the rates and the hot keys.\n\
              Type `kill {}` here (not in a shell) to simulate a node crash. Ctrl-C stops everything.",
-            first.data,
-            nodes.iter().map(|node| node.data.to_string()).collect::<Vec<_>>().join(","),
+            local(first.data),
+            nodes.iter().map(|node| local(node.data).to_string()).collect::<Vec<_>>().join(","),
             nodes.len() - 1,
-            admin = first.admin
+            admin = local(first.admin)
         );
         text
     }
+}
+
+/// The address at which this host reaches a port.
+fn local(mut address: SocketAddr) -> SocketAddr {
+    match address.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ => {}
+    }
+    address
 }
 
 fn table(nodes: &[NodeStatus]) -> String {

@@ -5,6 +5,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use tempfile::TempDir;
 
 use groupcache_control::secrets::Values as Files;
@@ -17,7 +18,11 @@ pub(super) struct Secrets(TempDir);
 
 impl Secrets {
     pub(super) fn write(spec: &ClusterSpec) -> anyhow::Result<Self> {
-        let secrets = Secrets(tempfile::Builder::new().prefix("groupcache-dev-").tempdir()?);
+        let create = |parent: &Path| tempfile::Builder::new().prefix("groupcache-dev-").tempdir_in(parent);
+        // The node's image has no /tmp, but container runtimes mount /dev/shm.
+        let folder =
+            create(&std::env::temp_dir()).or_else(|error| create(Path::new("/dev/shm")).or(Err(error)));
+        let secrets = Secrets(folder.context("cannot create a temporary directory: set TMPDIR")?);
         secrets.update(spec)?;
         Ok(secrets)
     }

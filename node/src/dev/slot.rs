@@ -1,6 +1,6 @@
 //! A slot for a node, with the name, uid and ports that a pod would have. It is empty while the node restarts.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ const IDLE_TIMEOUT: IdleTimeout = IdleTimeout { first: Duration::from_secs(1), n
 /// The ports of the first node; the others use the following ones.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ports {
+    /// The address that they listen on. The cluster ports have no TLS, so they stay on loopback.
+    pub(super) host: IpAddr,
     pub(super) data: u16,
     pub(super) admin: u16,
 }
@@ -79,7 +81,7 @@ impl Slot {
             let port = usize::from(first) + ordinal;
             let port =
                 u16::try_from(port).map_err(|_| anyhow::anyhow!("{name} would need the port {port}"))?;
-            anyhow::Ok(SocketAddr::from(([127, 0, 0, 1], port)))
+            anyhow::Ok(SocketAddr::new(ports.host, port))
         };
         Ok(Slot {
             name: name.to_owned(),
@@ -123,7 +125,8 @@ impl Slot {
             token_dir: self.settings.tokens.clone(),
             secret_dir: self.settings.secrets.clone(),
             feed_slots_stay: false,
-            page_shows_keys: true,
+            // With tokens, other hosts must not see keys without one.
+            page_shows_keys: self.admin.ip().is_loopback() || self.settings.tokens.is_none(),
             ..local
         };
         let node = Node::start(config, Shutdown::new(), Some(log)).await?;

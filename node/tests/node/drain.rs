@@ -310,7 +310,7 @@ async fn idle_http_1_connections_stay_open_for_more_than_90_seconds() {
 }
 
 /// A child process, which is killed when this value is dropped.
-struct Process(std::process::Child);
+pub(crate) struct Process(pub(crate) std::process::Child);
 
 impl Drop for Process {
     fn drop(&mut self) {

@@ -9,6 +9,7 @@ mod clocks;
 mod cluster;
 mod cluster_tls;
 mod data_tls;
+mod dev;
 mod drain;
 mod fills;
 mod fixed;
