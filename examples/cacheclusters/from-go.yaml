@@ -15,3 +15,4 @@ spec:
     - name: users
       maxBytes: 64Mi
       ttlSeconds: 300
+      flush: Forbidden

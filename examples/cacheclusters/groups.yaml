@@ -17,6 +17,7 @@ spec:
       ttlSeconds: 600
       negativeTtlSeconds: 10
       earlyRefreshPercent: 10
+      flush: Forbidden
       loaderName: shop
     # Large values of up to 4 MiB that are rarely read twice. The hot cache is disabled.
     - name: pictures
@@ -24,6 +25,7 @@ spec:
       maxValueBytes: 4Mi
       hotCachePercent: 0
       ttlSeconds: 86400
+      flush: Forbidden
       loaderName: shop
     # Prefers stale data to errors: while the loader is slow or failing, expired values are served for up to an hour.
     - name: prices

@@ -59,6 +59,8 @@ spec:
       sourceLagSeconds: 5
       abandonedLoads: Finish
       onQuorumLoss: PassThrough
+      # No client can empty the group, which would send all traffic to the loader.
+      flush: Forbidden
       loaderName: sessions
     # Read just as often, but updated manually. Without a TTL, values stay cached until they are invalidated.
     - name: features

@@ -12,6 +12,7 @@ spec:
       ttlSeconds: 300
       negativeTtlSeconds: 10
       loaderName: users
+      flush: Forbidden
   loaders:
     - name: users
       http:

@@ -33,6 +33,8 @@ pub struct Access {
     token_check: Option<Arc<TokenCheck>>,
     /// Whether the node has warned that the port is open although the configuration has rules.
     has_warned: Arc<AtomicBool>,
+    /// The names of the groups that no caller may flush.
+    flush_forbidden: Arc<ArcSwap<Vec<String>>>,
 }
 
 #[derive(Debug)]
@@ -99,7 +101,7 @@ impl Access {
     /// Requires no token.
     #[must_use]
     pub fn open() -> Self {
-        Access { token_check: None, has_warned: Arc::default() }
+        Access { token_check: None, has_warned: Arc::default(), flush_forbidden: Arc::default() }
     }
 
     /// Requires a token of the directory for each call. Until the rules are known, all calls are rejected.
@@ -129,6 +131,16 @@ impl Access {
             token_check.policy.store(Some(Arc::new(policy)));
             token_check.warn_of_unusable_rules();
         }
+    }
+
+    /// Replaces the names of the groups that no caller may flush.
+    pub(crate) fn forbid_flush(&self, groups: Vec<String>) {
+        self.flush_forbidden.store(Arc::new(groups));
+    }
+
+    /// Whether no caller may flush the group with this canonical name.
+    pub(crate) fn forbids_flush(&self, group: &str) -> bool {
+        self.flush_forbidden.load().iter().any(|name| name == group)
     }
 
     /// Reloads the tokens whenever the directory changes.

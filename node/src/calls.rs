@@ -187,9 +187,16 @@ impl CallerCalls<'_> {
     /// # Errors
     /// As [`CallerCalls::remove`].
     pub async fn flush(&self, group: &str, deadline: Instant) -> Result<(), CallError> {
+        let group = self.flushable(group)?;
+        call_result(timeout_at(with_grace(deadline), group.flush(deadline)).await)
+    }
+
+    /// The group, if the caller may flush it.
+    pub(crate) fn flushable(&self, group: &str) -> Result<Arc<Group>, CallError> {
         self.allow(Verb::Remove, group)?;
         let group = self.group(group)?;
-        call_result(timeout_at(with_grace(deadline), group.flush(deadline)).await)
+        let name = Arc::clone(&group.settings().name);
+        if self.calls.access.forbids_flush(&name) { Err(CallError::FlushForbidden(name)) } else { Ok(group) }
     }
 
     /// Stores a value on the key's owner and invalidates older values on every node. The group's TTL caps `ttl`.

@@ -39,6 +39,8 @@ reasons! {
     BadRequest = "BAD_REQUEST",
     /// The token does not allow the call.
     NotAllowed = "NOT_ALLOWED",
+    /// The group's settings forbid a Flush.
+    FlushForbidden = "FLUSH_FORBIDDEN",
     /// There is no token, or an unknown one.
     Unauthenticated = "UNAUTHENTICATED",
     /// There is no such group.

@@ -13,6 +13,7 @@ pub use groupcache_settings::access::{MAX_TOKENS, Token};
 use groupcache_settings::change_feed::ChangeFeed;
 use groupcache_settings::credentials::Credentials;
 use groupcache_settings::go_peers::GoPeers;
+use groupcache_settings::group::Flush;
 pub use groupcache_settings::group::{MAX_KEY_BYTES, MAX_VALUE_BYTES, is_group_name};
 use groupcache_settings::invalidation::MAX_PURGE_TIMEOUT_MILLISECONDS;
 use groupcache_settings::redis_port::RedisPort;
@@ -38,6 +39,8 @@ pub struct ValidConfiguration {
     pub longest_bound: Duration,
     /// The access rules of the data port.
     pub access: AccessPolicy,
+    /// The names of the groups that clients may not flush.
+    pub flush_forbidden: Vec<String>,
     /// The change feeds that invalidate entries, each with its database.
     pub change_feeds: Vec<(Database, ChangeFeed)>,
     /// Settings for Go processes that are peers of this node.
@@ -190,7 +193,9 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
     let with_database = |feed: &ChangeFeed| {
         databases.get(feed.database.as_str()).map(|database| (database.clone(), feed.clone()))
     };
+    let protected = settings.groups.iter().filter(|group| group.flush == Some(Flush::Forbidden));
     Ok(ValidConfiguration {
+        flush_forbidden: protected.map(|group| group.name.clone()).collect(),
         groups: groups.collect(),
         staleness_bound,
         longest_bound: longest_bound.max(staleness_bound),

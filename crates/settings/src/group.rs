@@ -175,6 +175,12 @@ pub struct Group {
     #[serde(default)]
     pub on_quorum_loss: OnQuorumLoss,
 
+    /// Whether clients may flush the group: `DELETE` on its keys, the gRPC call `Flush`, and `FLUSHDB` or `FLUSHALL`.
+    /// A flush sends all traffic to the source, and an HTTP client can request one by accident, with an empty key.
+    /// Change feeds flush the group in any case. Defaults to `Allowed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flush: Option<Flush>,
+
     /// Alternative names by which clients can address the group. Any characters are allowed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(min = 1, max = 253)))]
@@ -302,6 +308,15 @@ pub enum AbandonedLoads {
     Finish,
     /// Cancel the load.
     Cancel,
+}
+
+/// Whether clients may flush a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Flush {
+    /// Every client that may remove keys may also flush the group.
+    Allowed,
+    /// No client may flush the group.
+    Forbidden,
 }
 
 fn default_hot_cache_percent() -> i32 {

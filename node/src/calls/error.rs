@@ -1,5 +1,7 @@
 //! The errors of application calls.
 
+use std::sync::Arc;
+
 use groupcache_group::group::{FillError, GetError, NodeFailure, RemoveError, SetError};
 use groupcache_group::operation::AddError;
 use groupcache_group::value::KeyError;
@@ -23,6 +25,9 @@ pub enum CallError {
     /// The caller has no valid token, or its token does not allow the call.
     #[error(transparent)]
     Denied(Denied),
+    /// The group's settings forbid a Flush.
+    #[error("the group {0} has flush: Forbidden; remove keys by name, or change that setting")]
+    FlushForbidden(Arc<str>),
     /// The configuration has no such group.
     #[error("there is no group {0:?} in this cluster; groups are defined in spec.groups")]
     UnknownGroup(String),

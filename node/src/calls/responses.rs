@@ -58,6 +58,9 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
         CallError::Denied(_) => {
             (Code::Unauthenticated, 401, Reason::Unauthenticated, "Missing or unknown token")
         }
+        CallError::FlushForbidden(_) => {
+            (Code::PermissionDenied, 403, Reason::FlushForbidden, "Flush is forbidden")
+        }
         CallError::UnknownGroup(_) => {
             (Code::FailedPrecondition, 400, Reason::UnknownGroup, "There is no such group")
         }
@@ -93,23 +96,26 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
         CallError::TooLarge => {
             (Code::ResourceExhausted, 413, Reason::TooLarge, "The response would be too large")
         }
-        CallError::Get(GetError::NotReady) => {
-            (Code::Unavailable, 503, Reason::NotReady, "This node has no membership yet")
-        }
-        CallError::Get(GetError::DeadlineExceeded) => {
-            (Code::DeadlineExceeded, 504, Reason::Deadline, "Deadline exceeded")
-        }
-        CallError::Get(GetError::Load(LoadError::Overloaded { .. })) => {
+        CallError::Get(error) => get_codes(error),
+    };
+    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    ErrorCodes { code, status, reason, title }
+}
+
+/// The gRPC code, HTTP status, reason and title for a Get that failed.
+fn get_codes(error: &GetError) -> (Code, u16, Reason, &'static str) {
+    match error {
+        GetError::NotReady => (Code::Unavailable, 503, Reason::NotReady, "This node has no membership yet"),
+        GetError::DeadlineExceeded => (Code::DeadlineExceeded, 504, Reason::Deadline, "Deadline exceeded"),
+        GetError::Load(LoadError::Overloaded { .. }) => {
             (Code::ResourceExhausted, 503, Reason::Overloaded, "Too many loads")
         }
-        CallError::Get(GetError::Load(LoadError::Failed { code, .. })) => match Code::from(*code) {
+        GetError::Load(LoadError::Failed { code, .. }) => match Code::from(*code) {
             // The key is at fault, not the loader.
             code @ Code::InvalidArgument => (code, 400, Reason::LoaderFailed, "The loader rejected the key"),
             code => (code, 502, Reason::LoaderFailed, "The loader failed"),
         },
-    };
-    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    ErrorCodes { code, status, reason, title }
+    }
 }
 
 /// Retry delay after the budget was exhausted. Clients that are making progress have finished sending by then.

@@ -50,7 +50,7 @@ impl Reply {
     pub(super) fn failure(error: &CallError) -> Self {
         let kind = match error {
             CallError::Denied(Denied::Missing) => return Reply::error("NOAUTH Authentication required."),
-            CallError::Denied(_) => "NOPERM",
+            CallError::Denied(_) | CallError::FlushForbidden(_) => "NOPERM",
             CallError::Get(GetError::NotReady) => "LOADING",
             CallError::Add(AddError::NotANumber) => {
                 return Reply::error("ERR value is not an integer or out of range");

@@ -14,6 +14,7 @@ mod drain;
 mod fills;
 mod fixed;
 mod fixtures;
+mod flush;
 mod frames;
 mod go_peers;
 mod go_processes;

@@ -19,7 +19,7 @@ async fn start_owned(count: usize, copies: usize) -> Cluster {
     start_with(count, &format!(r#"{{"groups":[{group}]}}"#)).await
 }
 
-async fn start_with(count: usize, settings: &str) -> Cluster {
+pub(crate) async fn start_with(count: usize, settings: &str) -> Cluster {
     let settings = settings.to_owned();
     let configuration = Configuration { settings, staleness_bound_ms: 2_000, ..Configuration::default() };
     let cluster = Cluster::start(count, configuration).await;

@@ -799,7 +799,8 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("groupcache.v1.CacheService", "RemoveMany"));
             self.inner.unary(req, path, codec).await
         }
-        /// Flush is Remove for all keys of one group.
+        /// Flush is Remove for all keys of one group. It fails with PERMISSION_DENIED (FLUSH_FORBIDDEN) if the group's
+        /// settings forbid it.
         pub async fn flush(
             &mut self,
             request: impl tonic::IntoRequest<super::FlushRequest>,
@@ -969,7 +970,8 @@ pub mod cache_service_server {
             tonic::Response<super::RemoveManyResponse>,
             tonic::Status,
         >;
-        /// Flush is Remove for all keys of one group.
+        /// Flush is Remove for all keys of one group. It fails with PERMISSION_DENIED (FLUSH_FORBIDDEN) if the group's
+        /// settings forbid it.
         async fn flush(
             &self,
             request: tonic::Request<super::FlushRequest>,

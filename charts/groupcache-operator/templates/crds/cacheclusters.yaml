@@ -437,6 +437,13 @@ spec:
                       maximum: 50.0
                       minimum: 0.0
                       type: integer
+                    flush:
+                      description: Whether clients may flush a group.
+                      enum:
+                      - Allowed
+                      - Forbidden
+                      nullable: true
+                      type: string
                     hotCachePercent:
                       default: 11
                       description: |-

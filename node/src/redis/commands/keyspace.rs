@@ -59,6 +59,10 @@ async fn flush(call: Call, groups: Vec<Arc<Group>>) -> CallResult {
     if !call.words[1..].iter().all(is_mode) {
         return Err(Reply::error("ERR syntax error").into());
     }
+    // A command that is refused flushes no group.
+    for group in &groups {
+        call.calls().flushable(&group.settings().name)?;
+    }
     for group in groups {
         call.calls().flush(&group.settings().name, deadlines::deadline(None)).await?;
     }
