@@ -58,6 +58,12 @@ fn generate(protos: &Path, out: &Path) -> Result<()> {
         .out_dir(out)
         // `Bytes` for keys and values, which are not copied between a socket and the cache.
         .bytes(".")
+        // Most messages between nodes lack these fields, and are moved several times.
+        .boxed(".groupcache.cluster.v1.Entry.metadata")
+        .boxed(".groupcache.cluster.v1.NotFound.metadata")
+        .boxed(".groupcache.cluster.v1.PeekResponse.not_found")
+        .boxed(".groupcache.cluster.v1.LoaderError.source_status")
+        .boxed(".groupcache.cluster.v1.Overloaded.source_status")
         .emit_rerun_if_changed(false)
         .compile_fds(descriptors.clone())
         .context("generating Rust")?;

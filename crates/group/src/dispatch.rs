@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use groupcache_store::value::{Entry, Outcome};
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Outcome;
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::ValueBudget;
@@ -42,7 +43,7 @@ impl Groups {
             Request::Purge(request) => Answer::Purge(self.purge(&name, &request)),
             Request::Store(StoreRequest { key, entry, generation }) => Answer::Store(match group {
                 Some(group) => {
-                    let stored = group.check_key(&key)?.store(&key, &entry, generation);
+                    let stored = group.check_key(&key)?.store_item(&key, &entry, generation);
                     stored.map_err(|error| PeerError::Refused(error.to_string().into()))?
                 }
                 // A node that does not know the group has nothing cached for it.
@@ -50,12 +51,12 @@ impl Groups {
             }),
             Request::Peek(PeekRequest { key }) => {
                 self.wait_for_leases().await;
-                Answer::Peek(group.and_then(|group| group.held(key.as_bytes())).filter(has_value))
+                Answer::Peek(group.and_then(|group| group.held_item(key.as_bytes())))
             }
             Request::PeekMany(PeekManyRequest { keys }) => {
                 self.wait_for_leases().await;
                 let entries =
-                    group.map_or_else(|| Some(vec![None; keys.len()]), |group| group.held_of(&keys));
+                    group.map_or_else(|| Some(vec![None; keys.len()]), |group| group.held_items(&keys));
                 let entries = entries.ok_or_else(no_lease_error)?.into_iter();
                 Answer::PeekMany(entries.map(|entry| entry.filter(has_value)).collect())
             }
@@ -100,8 +101,8 @@ impl Groups {
     }
 }
 
-/// Peeks return only values, not negative entries.
-fn has_value(entry: &Entry) -> bool {
+/// A handoff takes only values, not negative entries.
+fn has_value(entry: &Item) -> bool {
     matches!(entry.outcome, Outcome::Value(_))
 }
 

@@ -12,8 +12,9 @@ use tokio::time::Instant;
 
 use crate::activity::Activity;
 use crate::activity::recent::Event;
-use crate::flight::{Flights, WaitError, Waiter};
+use crate::flight::{Flights, Waiter};
 use crate::generation::{Generations, PurgeEffect};
+use crate::group::answer::{FromHit, without_metadata};
 use crate::group::counting::{count_for_answer, count_for_result, miss_count};
 use crate::group::fetch::{FetchContext, OWNERS_ASKED};
 use crate::group::handoff::HandoffTask;
@@ -25,7 +26,6 @@ use crate::group::whole::KeyValueEngine;
 use crate::hot::RecentKeys;
 use crate::leases::Leases;
 use crate::loader::{LoadError, Loader};
-use crate::named::GroupName;
 use crate::peer::{NoPeers, Peers};
 use crate::purges::PurgeNotifier;
 use crate::rules;
@@ -55,6 +55,7 @@ mod previous_rings;
 mod purge;
 mod refresh;
 mod remove;
+mod revalidation;
 mod scan;
 mod set;
 mod settings;
@@ -63,7 +64,7 @@ mod state;
 mod stats;
 mod whole;
 
-pub use answer::{Answer, GetError, Origin, Source};
+pub use answer::{Answer, GetError, Origin, ServeError, Served, Source};
 pub use deprecated::*;
 pub use gather::ValueBudget;
 pub use remove::failure::{NodeFailure, RemoveError};
@@ -76,7 +77,7 @@ pub use whole::{Expiry, FillError, FillLock, GetOrLock, Update, UpdateError};
 const MAX_FLIGHTS: usize = 16_384;
 
 /// The result of a flight, and of each Get that waits for it.
-type FlightResult = Result<Answer, GetError>;
+type FlightResult = Result<Served, ServeError>;
 
 /// A Get that waits for a flight; or its result, if no flight could be started for it.
 type PendingGet = Result<Waiter<FlightResult>, FlightResult>;
@@ -149,6 +150,7 @@ impl Group {
                 named: settings.named(key_value.is_none()),
                 settings: Arc::new(settings),
                 loader,
+                revalidates_since: now,
                 view: None,
                 caches,
                 leases: leases.clone(),
@@ -216,8 +218,38 @@ impl Group {
         origin: Origin,
         deadline: Instant,
     ) -> Result<Answer, GetError> {
+        without_metadata(self.serve_uncached(key, origin, deadline).await)
+    }
+
+    /// Like [`Group::get`], with the value's metadata, or with what the source said instead of a value.
+    ///
+    /// # Errors
+    /// See [`ServeError`].
+    pub async fn serve(
+        self: &Arc<Self>,
+        key: impl IntoKey,
+        origin: Origin,
+        deadline: Instant,
+    ) -> Result<Served, ServeError> {
+        if let Some(answer) = self.serve_cached(key.bytes(), origin) {
+            return Ok(answer);
+        }
+        let key = key.into_key(self.settings().max_key_bytes).map_err(LoadError::invalid_key)?;
+        Box::pin(self.serve_uncached(key, origin, deadline)).await
+    }
+
+    /// Continues a Get for which [`Group::serve_cached`] has just returned `None`.
+    ///
+    /// # Errors
+    /// See [`ServeError`].
+    pub async fn serve_uncached(
+        self: &Arc<Self>,
+        key: Key,
+        origin: Origin,
+        deadline: Instant,
+    ) -> Result<Served, ServeError> {
         if self.wait_for_new_leases(&key, origin, deadline).await
-            && let Some(answer) = self.cached(key.as_bytes(), origin)
+            && let Some(answer) = self.serve_cached(key.as_bytes(), origin)
         {
             return Ok(answer);
         }
@@ -236,10 +268,23 @@ impl Group {
         self.cached_at(&state, key, origin, state.lookup_time(origin)?)
     }
 
+    /// Like [`Group::cached`], with the value's metadata.
+    #[must_use]
+    pub fn serve_cached(&self, key: &[u8], origin: Origin) -> Option<Served> {
+        let state = self.state.load();
+        self.cached_at(&state, key, origin, state.lookup_time(origin)?)
+    }
+
     /// Like [`Group::cached`], for one of several keys that share one reading of the clock.
     #[inline(always)]
-    fn cached_at(&self, state: &GroupState, key: &[u8], origin: Origin, at: LookupTime) -> Option<Answer> {
-        let (mut hit, source) = state.look_up(key, origin, at)?;
+    fn cached_at<A: FromHit>(
+        &self,
+        state: &GroupState,
+        key: &[u8],
+        origin: Origin,
+        at: LookupTime,
+    ) -> Option<A> {
+        let ((mut hit, extra), source) = state.look_up::<A>(key, origin, at)?;
         let mut keep = true;
         if let Some(engine) = &self.key_value {
             if !state.answers_whole(self) {
@@ -261,13 +306,13 @@ impl Group {
             self.note_sampled_hit(key);
         }
         // Built last, so that the compiler constructs the entry in place of the return value.
-        Some(Answer { entry: hit.entry(), source, keep })
+        Some(A::from_hit(hit.entry(), source, keep, extra))
     }
 
     /// The slow path: joins or starts the key's flight, and waits until the deadline.
     async fn miss(self: &Arc<Self>, key: Key, origin: Origin, deadline: Instant) -> (FlightResult, Count) {
         if deadline <= Instant::now() {
-            return (Err(GetError::DeadlineExceeded), Count::DeadlineExceeded);
+            return (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded);
         }
         if self.key_value.is_some() {
             return self.answer_whole(&key, origin, deadline).await;
@@ -296,7 +341,7 @@ impl Group {
         // The generations are read before the view: see `load_conditions`.
         let (requests, state) = (self.key_requests(keys), self.state.load_full());
         let Some(view) = &state.view else {
-            return requests.iter().map(|_| Err(Err(GetError::NotReady))).collect();
+            return requests.iter().map(|_| Err(Err(GetError::NotReady.into()))).collect();
         };
         let serves = state.may_serve_to(origin, self.leases.clock().now());
         if !serves {
@@ -321,43 +366,6 @@ impl Group {
             self.spawn_fetches(fetches, &FetchContext::new(&state, view.clone(), serves));
         }
         pending
-    }
-
-    /// Waits for a Get's flight until the Get's own deadline. Also returns how the Get is counted.
-    async fn wait(&self, pending: PendingGet, deadline: Instant) -> (FlightResult, Count) {
-        let waiter = match pending {
-            Ok(waiter) => waiter,
-            Err(result) => {
-                let end = count_for_result(&result);
-                return (result, end);
-            }
-        };
-        let joined = waiter.joined;
-        let result = match waiter.wait(deadline).await {
-            Ok(result) => result,
-            Err(WaitError::FlightLost) => Err(GetError::lost(&self.name)),
-            Err(WaitError::Deadline) => return (Err(GetError::DeadlineExceeded), Count::DeadlineExceeded),
-        };
-        let end = if joined { Count::Joined } else { count_for_result(&result) };
-        (result, end)
-    }
-
-    /// The name by which nodes refer to this group in requests to each other.
-    #[must_use]
-    pub fn named(&self) -> GroupName {
-        self.state.load().named.clone()
-    }
-
-    /// The group's settings.
-    #[must_use]
-    pub fn settings(&self) -> Arc<Settings> {
-        self.state.load().settings.clone()
-    }
-
-    /// The current view.
-    #[must_use]
-    pub fn view(&self) -> Option<Arc<View>> {
-        self.state.load().view.clone()
     }
 }
 

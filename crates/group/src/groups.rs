@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::broadcast::Receiver;
 use tokio::time::Instant;
 
-use crate::group::{Answer, Group, Origin, Settings};
+use crate::group::{Answer, Group, Origin, Served, Settings};
 use crate::leases::Leases;
 use crate::loader::Loader;
 use crate::named::{GroupName, GroupRef};
@@ -117,6 +117,17 @@ impl Groups {
     #[must_use]
     pub fn cached<'a>(&self, wanted: impl Into<GroupRef<'a>>, key: &[u8], origin: Origin) -> Option<Answer> {
         self.table.load().find(wanted.into())?.cached(key, origin)
+    }
+
+    /// Like [`Groups::cached`], with the value's metadata.
+    #[must_use]
+    pub fn serve_cached<'a>(
+        &self,
+        wanted: impl Into<GroupRef<'a>>,
+        key: &[u8],
+        origin: Origin,
+    ) -> Option<Served> {
+        self.table.load().find(wanted.into())?.serve_cached(key, origin)
     }
 
     /// All groups, in order of their names.

@@ -37,7 +37,7 @@
 //!
 //! * [`group`]: a cache group, its settings and its errors. Create one with [`group::Group::alone`].
 //! * [`loader`]: the interface to the source of truth.
-//! * [`value`]: keys, values and entries.
+//! * [`value`]: keys, values and entries. [`metadata`]: content types, validators and limits for stale use.
 //! * [`operation`]: conditional writes, increments and the other atomic operations.
 //! * [`stats`]: counters and metrics.
 //! * [`explanation`]: diagnostics about hot keys and cache misses.
@@ -91,4 +91,4 @@ pub mod trace;
 pub mod view;
 
 pub use deprecated::*;
-pub use groupcache_store::value;
+pub use groupcache_store::{metadata, value};

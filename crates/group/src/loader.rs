@@ -3,10 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
+use groupcache_store::metadata::Metadata;
 use groupcache_store::value::{Key, KeyError, Outcome};
 use thiserror::Error;
 use tokio::time::Instant;
+
+mod answer;
+
+pub use answer::{SourceAnswer, SourceError, SourceStatus};
 
 /// Loads keys that no node has cached. To use a closure, see [`FnLoader`].
 pub trait Loader: Send + Sync + 'static {
@@ -48,6 +54,31 @@ pub trait Loader: Send + Sync + 'static {
             request.group
         );
         Box::pin(std::future::ready(Err(LoadError::Failed { code: UNIMPLEMENTED, message: message.into() })))
+    }
+
+    /// Like [`Loader::load`], for a source that has metadata, validators or answers other than values. The group calls
+    /// only this method, which calls `load` by default.
+    ///
+    /// If the group has a value with validators, `cached` is its metadata, and the loader may answer
+    /// [`SourceAnswer::not_modified`]. Otherwise `cached` is empty.
+    fn load_with_metadata(
+        &self,
+        request: LoadRequest,
+        cached: Metadata,
+    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+        let _ = cached;
+        Box::pin(self.load(request).ok_into().err_into())
+    }
+
+    /// Relates to [`Loader::load_many`] as [`Loader::load_with_metadata`] does to `load`. Batches are unconditional.
+    fn load_many_with_metadata(
+        &self,
+        request: LoadManyRequest,
+    ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
+        Box::pin(async move {
+            let results = self.load_many(request).await?.into_iter();
+            Ok(results.map(|result| Ok(result?.into())).collect())
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_ring::{Member, Version};
+use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key};
 use thiserror::Error;
 use tokio::time::Instant;
@@ -71,11 +72,11 @@ requests! {
     Purge(PurgeRequest) -> PurgeAck, "purge";
     /// Stores a value that a client Set at the key's owner. False if a later Remove or Set has won.
     Store(StoreRequest) -> bool, "store";
-    /// A key's value in the receiver's main cache, if it has one and may serve it.
-    Peek(PeekRequest) -> Option<Entry>, "peek";
+    /// A key's entry in the receiver's main cache, if it has one and may serve it. Older releases return only values.
+    Peek(PeekRequest) -> Option<Item>, "peek";
     /// The values of several keys in the receiver's main cache, in their order. If not all fit into one answer, there
     /// are fewer entries than keys, but at least one, and the sender asks again for the rest.
-    PeekMany(PeekManyRequest) -> Vec<Option<Entry>>, "peek_many";
+    PeekMany(PeekManyRequest) -> Vec<Option<Item>>, "peek_many";
     /// The keys in the receiver's main cache that the sender owns by the receiver's view, the most recently used first.
     Keys(KeysRequest) -> Vec<Key>, "keys_of";
     /// A heartbeat, which asks a voter to renew the sender's read lease.
@@ -102,7 +103,7 @@ impl Request {
             | Request::Purge(PurgeRequest {
                 change: Some(Change { step: Step::Store(entry), .. }), ..
             }) => {
-                vec![entry]
+                vec![&mut entry.entry]
             }
             _ => Vec::new(),
         }
@@ -115,12 +116,14 @@ impl Answer {
         match self {
             Answer::Fetch(outcome) => outcome.entry_mut().into_iter().collect(),
             Answer::FetchMany(outcomes) => outcomes.iter_mut().filter_map(FetchOutcome::entry_mut).collect(),
-            Answer::Peek(entry) => entry.iter_mut().collect(),
-            Answer::PeekMany(entries) => entries.iter_mut().flatten().collect(),
+            Answer::Peek(entry) => entry.iter_mut().map(|item| &mut item.entry).collect(),
+            Answer::PeekMany(entries) => entries.iter_mut().flatten().map(|item| &mut item.entry).collect(),
             Answer::Replica(ReplicaAnswer::Entry(entry)) => vec![entry],
-            Answer::Replica(ReplicaAnswer::Reading(Reading { entry, .. })) => entry.iter_mut().collect(),
+            Answer::Replica(ReplicaAnswer::Reading(Reading { entry, .. })) => {
+                entry.iter_mut().map(|item| &mut item.entry).collect()
+            }
             Answer::Replica(ReplicaAnswer::Part(Part { entries, .. })) => {
-                entries.iter_mut().map(|(_, entry)| entry).collect()
+                entries.iter_mut().map(|(_, item)| &mut item.entry).collect()
             }
             _ => Vec::new(),
         }

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key, Outcome};
 
 /// A write, as it is sent with the purges of a Set, Remove or Flush.
@@ -54,7 +55,7 @@ pub enum Step {
     /// Only announces the write: the node learns its version, and responds with the highest version that it knows (W2).
     Announce,
     /// Stores the entry in place of the current one.
-    Store(Entry),
+    Store(Item),
     /// In an Owned group: the key's replicas have stored the entry. Removes older entries (S1).
     Stored,
     /// Removes the current entries.
@@ -135,7 +136,7 @@ pub struct RecentChanges {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reading {
     /// The key's value, if the node has one, with the version of its write.
-    pub entry: Option<Entry>,
+    pub entry: Option<Item>,
     /// The basis for an atomic write that is computed from this read.
     pub basis: Basis,
     /// True if no other node needs to be asked for a missing value (S2).
@@ -216,7 +217,7 @@ pub struct Part {
     /// The highest write version that the node knows.
     pub highest: u64,
     /// Keys and entries. Each entry has the version of its write.
-    pub entries: Vec<(Key, Entry)>,
+    pub entries: Vec<(Key, Item)>,
 }
 
 /// A fill lock: one caller fills a missing key while all others wait for it.

@@ -16,7 +16,7 @@ use opentelemetry::trace::{
 use opentelemetry::{Context, global};
 use tokio::task::JoinHandle;
 
-use crate::loader::LoadError;
+use crate::loader::{LoadError, SourceError};
 use crate::peer::PeerError;
 
 pub use opentelemetry::KeyValue;
@@ -121,6 +121,12 @@ impl Failure for LoadError {
             LoadError::Failed { code, .. } => code_name(*code).into(),
             LoadError::Overloaded { .. } => "OVERLOADED".into(),
         }
+    }
+}
+
+impl Failure for SourceError {
+    fn error_type(&self) -> Cow<'static, str> {
+        self.error.error_type()
     }
 }
 

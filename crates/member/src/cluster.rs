@@ -201,7 +201,11 @@ impl ClusterService for ClusterServer {
                     }
                     Progress::Keepalive(fetching) => {
                         let outcome = Some(fetch_response::Outcome::Pending(wire::Pending {}));
-                        let keepalive = wire::FetchResponse { version: server.wire_version(), outcome };
+                        let keepalive = wire::FetchResponse {
+                            version: server.wire_version(),
+                            outcome,
+                            ..Default::default()
+                        };
                         (Ok(keepalive), Some(fetching))
                     }
                 })

@@ -1,11 +1,13 @@
 //! Converts calls between nodes, and their responses, to and from wire messages.
 //!
 //! * `fetches`, `invalidation` and `handoff`: requests with a dedicated message.
+//! * `metadata`: what the source says about an entry or a load, as a part of those messages.
 //! * `ask`: all other requests. They share the `AskRequest` message, which is where new ones belong.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_group::metadata::Item;
 use groupcache_group::named::GroupRef;
 use groupcache_group::peer::{Ask, PeerError, Reply, Request};
 use groupcache_group::value::{Entry, Outcome};
@@ -18,10 +20,13 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
+use crate::wire::metadata::{metadata_from_wire, metadata_to_wire};
+
 mod ask;
 pub mod fetches;
 mod handoff;
 mod invalidation;
+mod metadata;
 
 /// Larger values use a separate call on another connection, so that they do not delay small responses.
 pub(crate) const LARGE_BYTES: usize = 64 << 10;
@@ -212,6 +217,7 @@ pub fn entry_to_wire(entry: &Entry, now: Instant) -> wire::Entry {
         ttl_remaining_ms: entry.remaining(now).map(millis),
         age_ms: millis(now.saturating_duration_since(entry.loaded)),
         source_version: entry.source_version,
+        metadata: None,
     }
 }
 
@@ -224,6 +230,28 @@ pub fn entry_from_wire(entry: wire::Entry, now: Instant) -> Entry {
         expires: entry.ttl_remaining_ms.map(|ms| after_millis(now, ms)),
         source_version: entry.source_version,
     }
+}
+
+/// Like [`entry_to_wire`], with the entry's metadata.
+fn item_to_wire(item: &Item, now: Instant) -> wire::Entry {
+    wire::Entry { metadata: metadata_to_wire(&item.metadata), ..entry_to_wire(item, now) }
+}
+
+/// Like [`entry_from_wire`], with the entry's metadata.
+fn item_from_wire(mut entry: wire::Entry, now: Instant) -> Item {
+    Item { metadata: metadata_from_wire(entry.metadata.take()), entry: entry_from_wire(entry, now) }
+}
+
+/// Converts a negative entry. `keep`: the receiver may cache it.
+fn not_found_to_wire(item: &Item, keep: bool, now: Instant) -> wire::NotFound {
+    let ttl_remaining_ms = item.remaining(now).filter(|_| keep).map(millis);
+    wire::NotFound { ttl_remaining_ms, metadata: metadata_to_wire(&item.metadata) }
+}
+
+fn not_found_from_wire(absent: wire::NotFound, now: Instant) -> Item {
+    let expires = absent.ttl_remaining_ms.map(|ms| after_millis(now, ms));
+    let entry = Entry { outcome: Outcome::NotFound, loaded: now, expires, source_version: None };
+    Item { entry, metadata: metadata_from_wire(absent.metadata) }
 }
 
 /// Adds `ms` to `now`, capped to avoid overflowing the clock.

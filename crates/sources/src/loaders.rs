@@ -57,7 +57,7 @@ pub mod metrics;
 pub mod pool;
 pub mod resolver;
 mod retry;
-mod source;
+pub(crate) mod source;
 mod sql;
 
 /// The User-Agent header of requests to loaders.

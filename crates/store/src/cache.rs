@@ -12,9 +12,10 @@ use std::time::Duration;
 use ahash::RandomState;
 use tokio::time::Instant;
 
-use crate::cache::entry::{Account, Age, Charge, ENTRY_OVERHEAD};
+use crate::cache::entry::{Account, Age, Charge, ENTRY_OVERHEAD, stored_bytes};
 use crate::cache::store::Store;
 use crate::freshness::{AgingPolicy, Freshness};
+use crate::metadata::Item;
 use crate::timestamp::Timestamp;
 use crate::value::{Entry, Key, Outcome};
 
@@ -89,10 +90,28 @@ impl Cache {
     /// use. `now` is called only for entries that expire.
     #[inline]
     pub fn get(&self, key: &[u8], second: u32, now: impl Fn() -> Timestamp) -> Option<Hit> {
+        self.get_with(key, second, now, |_| ()).map(|(hit, ())| hit)
+    }
+
+    /// Like [`Cache::get`], and also returns what `read` takes from the entry.
+    #[inline]
+    pub fn get_with<T>(
+        &self,
+        key: &[u8],
+        second: u32,
+        now: impl Fn() -> Timestamp,
+        read: impl FnOnce(&StoredEntry) -> T,
+    ) -> Option<(Hit, T)> {
         self.store.read(key, |entry| {
             entry.note_use(second);
-            entry.freshness.is_plain_hit(&now).then(|| entry.hit())
+            entry.freshness.is_plain_hit(&now).then(|| (entry.hit(), read(entry)))
         })
+    }
+
+    /// The key's value if it has validators, however long ago it expired. This does not count as a use of the entry.
+    pub fn with_validators(&self, key: &[u8]) -> Option<Item> {
+        let item = self.store.read(key, |entry| entry.metadata().has_validators().then(|| entry.item()));
+        item.filter(|item| item.value().is_some())
     }
 
     /// The key's entry, fresh or stale, unless it is too old for any use.
@@ -101,8 +120,8 @@ impl Cache {
     }
 
     /// The key's entry if it has not expired. This does not count as a use of the entry.
-    pub fn peek(&self, key: &[u8], now: Instant) -> Option<Entry> {
-        self.store.read(key, |entry| (!entry.freshness.is_expired(now)).then(|| entry.entry()))
+    pub fn peek(&self, key: &[u8], now: Instant) -> Option<Item> {
+        self.store.read(key, |entry| (!entry.freshness.is_expired(now)).then(|| entry.item()))
     }
 
     /// The source's version of the key's entry, also if the entry has expired.
@@ -162,7 +181,7 @@ impl Cache {
     pub fn prepare(
         &self,
         key: &Key,
-        entry: &Entry,
+        entry: &Item,
         policy: AgingPolicy,
         second: u32,
         now: Instant,
@@ -171,6 +190,8 @@ impl Cache {
         if bytes > self.max_entry_bytes {
             return None;
         }
+        // Metadata is charged, but does not count for the limit, so that a value of the maximum size fits.
+        let bytes = bytes + stored_bytes(&entry.metadata) as u64;
         // Charged before anything is copied, so that concurrent inserts see each other's bytes.
         let charge = Charge::new(bytes, &self.account);
         let bound = self.capacity + self.capacity / OVERSHOOT_SHARE + OVERSHOOT_BYTES;
@@ -330,7 +351,7 @@ impl Caches {
     }
 
     /// The key's entry with the highest version, unless it has expired. This does not count as a use of the entry.
-    pub fn peek(&self, key: &[u8], now: Instant) -> Option<Entry> {
+    pub fn peek(&self, key: &[u8], now: Instant) -> Option<Item> {
         self.both().filter_map(|cache| cache.peek(key, now)).max_by_key(|entry| entry.source_version)
     }
 

@@ -55,12 +55,12 @@ impl GoPeers {
             StatusCode::NOT_FOUND if has_precise_status => {
                 let entry =
                     Entry { outcome: Outcome::NotFound, loaded: now, expires: None, source_version: None };
-                Ok(FetchOutcome::Found(Answer { entry, source: Source::Peer, keep: true }))
+                Ok(FetchOutcome::Found(Answer { entry, source: Source::Peer, keep: true }.into()))
             }
             // Its loader has failed. Like the clients of these libraries, the node does not load the key again.
             StatusCode::SERVICE_UNAVAILABLE if has_precise_status => {
                 let message = format!("{url}: {}", text()).into();
-                Ok(FetchOutcome::LoadError(LoadError::Failed { code: UNKNOWN, message }))
+                Ok(FetchOutcome::LoadError(LoadError::Failed { code: UNKNOWN, message }.into()))
             }
             // golang/groupcache uses this status for missing keys and for failures of the loader.
             StatusCode::INTERNAL_SERVER_ERROR => {
@@ -101,7 +101,7 @@ impl GoPeers {
         };
         let outcome = Outcome::Value(response.value.unwrap_or_default());
         let entry = Entry { outcome, loaded: now, expires, source_version: None };
-        Ok(FetchOutcome::Found(Answer { entry, source: Source::Peer, keep }))
+        Ok(FetchOutcome::Found(Answer { entry, source: Source::Peer, keep }.into()))
     }
 
     /// Reports a response that does not follow the protocol.

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use groupcache_group::clock::Clock;
-use groupcache_group::group::{Answer, Settings};
+use groupcache_group::group::{Served, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::loader::{FnLoader, Loaded};
@@ -138,7 +138,7 @@ async fn nodes_send_each_other_the_remaining_ttl_of_entries() {
         let many = peers.ask(&node.member, fetch_many_request(&["k", "l"])).await.unwrap();
         for outcome in many.answer.into_iter().chain([fetched.answer]) {
             match outcome {
-                FetchOutcome::Found(Answer { entry, keep: true, .. }) => assert_is_new(&entry, &clock),
+                FetchOutcome::Found(Served { entry, keep: true, .. }) => assert_is_new(&entry, &clock),
                 other => panic!("{other:?}"),
             }
         }
@@ -156,7 +156,7 @@ async fn nodes_send_each_other_the_remaining_ttl_of_entries() {
             expires: Some(now + TTL),
             source_version: None,
         };
-        let store = StoreRequest { key: key.clone(), entry, generation: u64::MAX };
+        let store = StoreRequest { key: key.clone(), entry: entry.into(), generation: u64::MAX };
         assert!(peers.ask(&node.member, call(store)).await.unwrap().answer);
         let held = node.groups.get("users").unwrap().held(key.as_bytes()).unwrap();
         assert_is_new(&held, &clock_after_sleep());

@@ -10,7 +10,7 @@ use axum::middleware::{self, Next};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use groupcache_group::clock::Clock;
-use groupcache_group::group::Answer;
+use groupcache_group::group::Served;
 use groupcache_group::peer::{
     Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, PeekRequest, PeerError, Peers,
     PurgeRequest, PurgeTarget, RemoveId, Reply, StoreRequest,
@@ -79,7 +79,7 @@ pub(crate) fn fetch_many_request(keys: &[&str]) -> Call<FetchManyRequest> {
 /// The value in the result of a fetch.
 pub(crate) fn fetched_value(reply: Result<Reply<FetchOutcome>, PeerError>) -> Bytes {
     match reply.unwrap().answer {
-        FetchOutcome::Found(Answer { entry: Entry { outcome: Outcome::Value(value), .. }, .. }) => value,
+        FetchOutcome::Found(Served { entry: Entry { outcome: Outcome::Value(value), .. }, .. }) => value,
         other => panic!("no value but {other:?}"),
     }
 }

@@ -521,6 +521,9 @@ pub struct FetchResponse {
     /// The receiver's version.
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<Version>,
+    /// True if the receiver had the value or the "not found" cached.
+    #[prost(bool, tag = "9")]
+    pub hit: bool,
     #[prost(oneof = "fetch_response::Outcome", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub outcome: ::core::option::Option<fetch_response::Outcome>,
 }
@@ -550,6 +553,45 @@ pub mod fetch_response {
         #[prost(message, tag = "8")]
         OversizeValue(super::Entry),
     }
+}
+/// What the source said instead of a value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourceStatus {
+    /// True for an answer about the key, not a failure. The caller drops its copy and serves no stale value.
+    #[prost(bool, tag = "1")]
+    pub about_key: bool,
+    /// The status of an HTTP source; 0: none.
+    #[prost(uint32, tag = "2")]
+    pub http_status: u32,
+    /// Where a redirect points to: at most 2,048 bytes of printable ASCII. Empty: nowhere.
+    #[prost(string, tag = "3")]
+    pub location: ::prost::alloc::string::String,
+    /// How long the source has asked its callers to wait, in milliseconds.
+    #[prost(uint64, optional, tag = "4")]
+    pub retry_after_ms: ::core::option::Option<u64>,
+}
+/// What the source says about an entry. Texts have at most 255 bytes of printable ASCII, and are empty if unknown. The
+/// receiver ignores invalid ones.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Metadata {
+    #[prost(string, tag = "1")]
+    pub content_type: ::prost::alloc::string::String,
+    /// The source's validators, as it sent them.
+    #[prost(string, tag = "2")]
+    pub etag: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub last_modified: ::prost::alloc::string::String,
+    /// The source's HTTP status; 0 if it was 200 for a value or 404 for a "not found".
+    #[prost(uint32, tag = "4")]
+    pub http_status: u32,
+    /// The freshness lifetime that the source stated, in milliseconds.
+    #[prost(uint64, optional, tag = "5")]
+    pub max_age_ms: ::core::option::Option<u64>,
+    /// The source's limits for serving the value after its expiry, in milliseconds. Absent: the group's settings apply.
+    #[prost(uint64, optional, tag = "6")]
+    pub stale_while_revalidate_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "7")]
+    pub stale_if_error_ms: ::core::option::Option<u64>,
 }
 /// FetchManyRequest asks for several keys of one owner.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -594,13 +636,19 @@ pub struct Entry {
     /// The version that the loader, or a Set, gave this value. Absent: none.
     #[prost(uint64, optional, tag = "4")]
     pub source_version: ::core::option::Option<u64>,
+    /// Absent: none.
+    #[prost(message, optional, boxed, tag = "5")]
+    pub metadata: ::core::option::Option<::prost::alloc::boxed::Box<Metadata>>,
 }
 /// NotFound means that the key does not exist.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotFound {
     /// How long this result may be cached, in milliseconds. Absent: it must not be cached.
     #[prost(uint64, optional, tag = "1")]
     pub ttl_remaining_ms: ::core::option::Option<u64>,
+    /// Absent: none.
+    #[prost(message, optional, boxed, tag = "2")]
+    pub metadata: ::core::option::Option<::prost::alloc::boxed::Box<Metadata>>,
 }
 /// LoaderError is the failure of a loader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -611,6 +659,9 @@ pub struct LoaderError {
     /// The name of the loader and its message.
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
+    /// Absent: it is a failure without details.
+    #[prost(message, optional, boxed, tag = "3")]
+    pub source_status: ::core::option::Option<::prost::alloc::boxed::Box<SourceStatus>>,
 }
 /// Overloaded means that the load queue is full.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -621,6 +672,9 @@ pub struct Overloaded {
     /// Suggested delay before a retry, in milliseconds.
     #[prost(uint64, tag = "2")]
     pub retry_after_ms: u64,
+    /// Absent: the source was not asked.
+    #[prost(message, optional, boxed, tag = "3")]
+    pub source_status: ::core::option::Option<::prost::alloc::boxed::Box<SourceStatus>>,
 }
 /// UnknownGroup means that the receiver does not know the group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -645,6 +699,9 @@ pub struct PeekResponse {
     /// Absent: the key is not cached, or the receiver has no read lease.
     #[prost(message, optional, tag = "2")]
     pub value: ::core::option::Option<Entry>,
+    /// Set instead of `value` if the receiver has cached that the key does not exist.
+    #[prost(message, optional, boxed, tag = "3")]
+    pub not_found: ::core::option::Option<::prost::alloc::boxed::Box<NotFound>>,
 }
 /// PurgeRequest deletes entries. During the purge window that follows, the receiver does not cache values for these keys
 /// that come from other nodes, because they may predate the purge.
@@ -1506,6 +1563,9 @@ pub struct Large {
     /// For FetchRequest.ticket, within a second. 0: request it without a ticket.
     #[prost(uint64, tag = "1")]
     pub ticket: u64,
+    /// For a fetch: as in FetchResponse. The separate call cannot tell, because the value is cached by then.
+    #[prost(bool, tag = "2")]
+    pub hit: bool,
 }
 /// Closing announces the end of a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,9 +1,11 @@
 //! The origin, result and errors of a Get.
 
+use groupcache_store::cache::StoredEntry;
+use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::Entry;
 use thiserror::Error;
 
-use crate::loader::LoadError;
+use crate::loader::{LoadError, SourceError, SourceStatus};
 
 /// Where a Get comes from. A client's Get may be fetched from the owner; a peer's Get is always answered here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +42,93 @@ pub struct Answer {
     pub keep: bool,
 }
 
+/// An [`Answer`] with the value's metadata: the result of [`Group::serve`](crate::group::Group::serve).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Served {
+    /// The entry: a value, or "no such key".
+    pub entry: Entry,
+    /// Where it was found.
+    pub source: Source,
+    /// False if the requesting peer must not cache the entry.
+    pub keep: bool,
+    /// What the source says about the entry.
+    pub metadata: Metadata,
+    /// True if the entry came from a cache, on this node or another. Owners of older releases do not report their hits.
+    pub is_hit: bool,
+}
+
+impl Served {
+    /// An answer with this item. It is a hit unless it comes from the loader.
+    #[must_use]
+    pub fn new(Item { entry, metadata }: Item, source: Source, keep: bool) -> Self {
+        Served { entry, source, keep, metadata, is_hit: source != Source::Loader }
+    }
+
+    /// Bytes of the value and the metadata.
+    #[inline]
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.entry.value_bytes() + self.metadata.len()
+    }
+
+    /// The entry with its metadata.
+    #[must_use]
+    pub fn into_item(self) -> Item {
+        Item { entry: self.entry, metadata: self.metadata }
+    }
+}
+
+/// An answer does not tell whether a peer had the entry cached, so that is no hit.
+impl From<Answer> for Served {
+    fn from(Answer { entry, source, keep }: Answer) -> Self {
+        let is_hit = !matches!(source, Source::Peer | Source::Loader);
+        Served { entry, source, keep, metadata: Metadata::NONE, is_hit }
+    }
+}
+
+impl From<Served> for Answer {
+    fn from(Served { entry, source, keep, .. }: Served) -> Self {
+        Answer { entry, source, keep }
+    }
+}
+
+/// A result of the fast path. The path is generic, so that a caller pays for metadata only if it asks for it.
+pub(super) trait FromHit {
+    /// What the result needs of the stored entry, apart from the [`Entry`].
+    type Extra;
+
+    fn extra(entry: &StoredEntry) -> Self::Extra;
+
+    fn from_hit(entry: Entry, source: Source, keep: bool, extra: Self::Extra) -> Self;
+}
+
+impl FromHit for Answer {
+    type Extra = ();
+
+    #[inline(always)]
+    fn extra(_: &StoredEntry) {}
+
+    #[inline(always)]
+    fn from_hit(entry: Entry, source: Source, keep: bool, (): ()) -> Self {
+        Answer { entry, source, keep }
+    }
+}
+
+impl FromHit for Served {
+    type Extra = Metadata;
+
+    #[inline(always)]
+    fn extra(entry: &StoredEntry) -> Metadata {
+        entry.metadata()
+    }
+
+    #[inline(always)]
+    fn from_hit(entry: Entry, source: Source, keep: bool, metadata: Metadata) -> Self {
+        Served { entry, source, keep, metadata, is_hit: true }
+    }
+}
+
 /// Why a Get failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum GetError {
@@ -62,4 +151,38 @@ impl GetError {
     pub(super) fn lost(group: &str) -> Self {
         LoadError::internal(format!("group {group}: {}; try again", Self::LOST)).into()
     }
+}
+
+/// A [`GetError`] with what the source said: the error of [`Group::serve`](crate::group::Group::serve).
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{error}")]
+#[non_exhaustive]
+pub struct ServeError {
+    /// Why the Get failed.
+    pub error: GetError,
+    /// What the source said, to this node or to the owner.
+    pub status: SourceStatus,
+}
+
+impl From<GetError> for ServeError {
+    fn from(error: GetError) -> Self {
+        ServeError { error, status: SourceStatus::default() }
+    }
+}
+
+impl From<LoadError> for ServeError {
+    fn from(error: LoadError) -> Self {
+        GetError::Load(error).into()
+    }
+}
+
+impl From<SourceError> for ServeError {
+    fn from(SourceError { error, status }: SourceError) -> Self {
+        ServeError { error: error.into(), status }
+    }
+}
+
+/// Drops the metadata and what the source said.
+pub(super) fn without_metadata(result: Result<Served, ServeError>) -> Result<Answer, GetError> {
+    result.map(Answer::from).map_err(|failed| failed.error)
 }

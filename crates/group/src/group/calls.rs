@@ -6,7 +6,8 @@ use groupcache_ring::Version;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
-use crate::group::{Answer, GetError, Group, Origin, ValueBudget};
+use crate::group::{FlightResult, GetError, Group, Origin, ServeError, ValueBudget};
+use crate::loader::SourceError;
 use crate::peer::{Call, FetchOutcome, PeerError};
 
 impl Group {
@@ -21,8 +22,8 @@ impl Group {
         key: Key,
         deadline: Instant,
     ) -> Result<FetchOutcome, PeerError> {
-        let get = self.check_key(&key)?.get(key, Origin::Peer, deadline);
-        fetch_outcome(timeout_at(deadline, get).await.unwrap_or(Err(GetError::DeadlineExceeded)))
+        let get = self.check_key(&key)?.serve(key, Origin::Peer, deadline);
+        fetch_outcome(timeout_at(deadline, get).await.unwrap_or(Err(GetError::DeadlineExceeded.into())))
     }
 
     /// Serves a fetch of several keys. The results stop at the first key that fails.
@@ -34,7 +35,7 @@ impl Group {
     ) -> Result<Vec<FetchOutcome>, PeerError> {
         keys.iter().try_for_each(|key| self.check_key(key).map(drop))?;
         let mut outcomes = Vec::with_capacity(keys.len());
-        for result in self.get_many(&keys, Origin::Peer, deadline, budget).await {
+        for result in self.serve_many(&keys, Origin::Peer, deadline, budget).await {
             match fetch_outcome(result) {
                 Ok(outcome) => outcomes.push(outcome),
                 Err(error) if outcomes.is_empty() => return Err(error),
@@ -51,11 +52,10 @@ impl Group {
     }
 }
 
-fn fetch_outcome(result: Result<Answer, GetError>) -> Result<FetchOutcome, PeerError> {
-    match result {
-        Ok(answer) => Ok(FetchOutcome::Found(answer)),
-        Err(GetError::Load(error)) => Ok(FetchOutcome::LoadError(error)),
-        Err(GetError::DeadlineExceeded) => Err(PeerError::DeadlineExceeded),
-        Err(error @ GetError::NotReady) => Err(PeerError::Unreachable(error.to_string().into())),
-    }
+fn fetch_outcome(result: FlightResult) -> Result<FetchOutcome, PeerError> {
+    result.map(FetchOutcome::Found).or_else(|ServeError { error, status }| match error {
+        GetError::Load(error) => Ok(FetchOutcome::LoadError(SourceError::new(error, status))),
+        GetError::DeadlineExceeded => Err(PeerError::DeadlineExceeded),
+        GetError::NotReady => Err(PeerError::Unreachable(error.to_string().into())),
+    })
 }

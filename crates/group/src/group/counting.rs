@@ -7,7 +7,7 @@ use groupcache_store::value::{Key, Outcome};
 use crate::activity::recent::Event;
 use crate::explanation::{FailedRemove, LastLoad, NotCached};
 use crate::group::miss::KeyRequest;
-use crate::group::{Answer, FlightResult, GetError, Group, Origin, RemoveError, Source};
+use crate::group::{FlightResult, GetError, Group, Origin, RemoveError, Served, Source};
 use crate::peer::PurgeTarget;
 use crate::stats::{Count, GetInProgress};
 
@@ -110,7 +110,7 @@ pub(super) fn miss_count(origin: Origin) -> Count {
 }
 
 /// The counter for a Get that was answered neither by the fast path nor by joining another Get's flight.
-pub(super) fn count_for_answer(answer: &Answer) -> Count {
+pub(super) fn count_for_answer(answer: &Served) -> Count {
     match answer.source {
         Source::Main => Count::LateMainHits,
         Source::Hot => Count::LateHotHits,
@@ -122,7 +122,7 @@ pub(super) fn count_for_answer(answer: &Answer) -> Count {
 
 /// The counter for a Get that started its flight.
 pub(super) fn count_for_result(result: &FlightResult) -> Count {
-    match result {
+    match result.as_ref().map_err(|failed| &failed.error) {
         Ok(answer) => count_for_answer(answer),
         Err(GetError::NotReady) => Count::NotReady,
         Err(GetError::Load(_)) => Count::Failed,

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use groupcache_ring::Member;
+use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
@@ -13,7 +14,7 @@ use crate::expiry::after;
 use crate::flight::{JoinPolicy, WaitError, Waiter, spawn_flights, start_span, while_active};
 use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
 use crate::group::state::GroupState;
-use crate::group::{Answer, CacheKind, FlightResult, GetError, Group, Origin, Source};
+use crate::group::{CacheKind, FlightResult, GetError, Group, Origin, Served, Source};
 use crate::peer::{FetchManyRequest, FetchOutcome, FetchRequest, PeerError};
 use crate::rules;
 use crate::stats::Count;
@@ -165,7 +166,9 @@ impl Group {
                     }
                 }
                 Err(PeerError::DeadlineExceeded) => {
-                    misses.drain(..).for_each(|miss| self.finish_miss(miss, Err(GetError::DeadlineExceeded)));
+                    misses
+                        .drain(..)
+                        .for_each(|miss| self.finish_miss(miss, Err(GetError::DeadlineExceeded.into())));
                 }
                 Err(error @ (PeerError::Unreachable(_) | PeerError::Refused(_))) => {
                     tracing::debug!(group = %self.name, owner = owner.name, %error, "the owner did not answer");
@@ -208,7 +211,7 @@ impl Group {
         outcome: FetchOutcome,
     ) -> Option<FlightResult> {
         match outcome {
-            FetchOutcome::Found(Answer { entry, keep, .. }) => {
+            FetchOutcome::Found(Served { entry, keep, metadata, is_hit, .. }) => {
                 if rank > 0 {
                     self.counters.add(Count::SecondOwnerFetches);
                 }
@@ -222,19 +225,20 @@ impl Group {
                     self.counters.add(Count::Oversize);
                 }
                 let keep = keep && !stale && fits && context.serves;
+                let entry = Item { entry, metadata };
                 let kept = keep && self.keep_hot(request, context, &entry, now);
                 if !kept && !stale {
                     self.remove_older(&request.key, request.hash, &entry, request.purge_state.generation);
                 }
-                Some(Ok(Answer { entry, source, keep }))
+                Some(Ok(Served { is_hit, ..Served::new(entry, source, keep) }))
             }
-            FetchOutcome::LoadError(error) => Some(Err(GetError::Load(error))),
+            FetchOutcome::LoadError(error) => Some(Err(error.into())),
             FetchOutcome::UnknownGroup => None,
         }
     }
 
     /// Caches a copy of a fetched entry if the key is requested often enough. Returns whether it is cached.
-    fn keep_hot(&self, request: &KeyRequest, context: &FetchContext, entry: &Entry, now: Instant) -> bool {
+    fn keep_hot(&self, request: &KeyRequest, context: &FetchContext, entry: &Item, now: Instant) -> bool {
         // In a Replicated group every node keeps whatever it was asked for.
         if !context.refresh && !context.replicated && !self.recent_requests.is_hot(request.hash, now) {
             return false;
@@ -264,7 +268,7 @@ impl Group {
                     while_active([&miss.flight].into_iter(), self.wait_for_load(waiter, context.deadline))
                         .await
                 }
-                Err(error) => Some(Err(error)),
+                Err(error) => Some(Err(error.into())),
             };
             if let Some(result) = result {
                 self.finish_miss(miss, result);
@@ -277,8 +281,8 @@ impl Group {
     async fn wait_for_load(&self, load: Waiter<FlightResult>, deadline: Instant) -> FlightResult {
         match load.wait(deadline).await {
             Ok(result) => result,
-            Err(WaitError::Deadline) => Err(GetError::DeadlineExceeded),
-            Err(WaitError::FlightLost) => Err(GetError::lost(&self.name)),
+            Err(WaitError::Deadline) => Err(GetError::DeadlineExceeded.into()),
+            Err(WaitError::FlightLost) => Err(GetError::lost(&self.name).into()),
         }
     }
 }

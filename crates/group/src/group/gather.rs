@@ -3,7 +3,7 @@
 use futures::future::{AbortHandle, abortable};
 use futures::stream::{FuturesUnordered, StreamExt};
 
-use crate::group::FlightResult;
+use crate::group::{FlightResult, Served};
 use crate::stats::Count;
 
 /// A memory budget for the values of one call, from their arrival until the response is sent.
@@ -19,9 +19,9 @@ impl ValueBudget for usize {
     }
 }
 
-/// The bytes of the value in a result.
+/// The bytes of the value and its metadata in a result.
 pub(super) fn value_bytes(result: &FlightResult) -> usize {
-    result.as_ref().map_or(0, |answer| answer.entry.value_bytes())
+    result.as_ref().map_or(0, Served::bytes)
 }
 
 /// The keys of one call that can still be answered: the longest prefix whose values fit the budget.

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use futures::stream::{self, StreamExt};
 use groupcache_ring::State;
-use groupcache_store::value::{Entry, Key};
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -196,7 +197,7 @@ impl Group {
     }
 
     /// Caches the entries of an answer. Returns the bytes of their values, and how many entries were kept.
-    fn keep_all(&self, pull: &PullRequest, entries: Vec<Option<Entry>>) -> (u64, u64) {
+    fn keep_all(&self, pull: &PullRequest, entries: Vec<Option<Item>>) -> (u64, u64) {
         let (mut bytes, mut taken) = (0, 0);
         for ((key, (hash, purge_state)), entry) in pull.keys.iter().zip(&pull.purge_states).zip(entries) {
             let Some(entry) = entry else { continue };

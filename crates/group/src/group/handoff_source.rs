@@ -7,6 +7,7 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use groupcache_store::cache::{Cache, StoredEntry};
+use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key};
 
 use crate::group::{Group, Origin};
@@ -27,6 +28,11 @@ impl Group {
     /// The key's entry in the main cache, if this node may serve it to peers (K6).
     #[must_use]
     pub fn held(&self, key: &[u8]) -> Option<Entry> {
+        self.held_item(key).map(|item| item.entry)
+    }
+
+    /// Like [`Group::held`], with the entry's metadata.
+    pub(crate) fn held_item(&self, key: &[u8]) -> Option<Item> {
         let now = self.leases.clock().now();
         let state = self.state.load();
         if !state.may_serve_to(Origin::Peer, now) {
@@ -38,13 +44,18 @@ impl Group {
     /// The entries for as many leading keys as fit into one response; `None` if this node may not serve from its cache.
     #[must_use]
     pub fn held_of(&self, keys: &[Key]) -> Option<Vec<Option<Entry>>> {
+        Some(self.held_items(keys)?.into_iter().map(|item| Some(item?.entry)).collect())
+    }
+
+    /// Like [`Group::held_of`], with the entries' metadata.
+    pub(crate) fn held_items(&self, keys: &[Key]) -> Option<Vec<Option<Item>>> {
         if !self.state.load().may_serve_to(Origin::Peer, self.leases.clock().now()) {
             return None;
         }
         let (mut entries, mut bytes) = (Vec::with_capacity(keys.len()), 0);
         for key in keys {
-            let entry = self.held(key.as_bytes());
-            bytes += entry.as_ref().map_or(0, Entry::value_bytes);
+            let entry = self.held_item(key.as_bytes());
+            bytes += entry.as_ref().map_or(0, Item::bytes);
             if bytes > MAX_VALUE_BYTES && !entries.is_empty() {
                 break;
             }

@@ -5,7 +5,10 @@
 use std::sync::Arc;
 
 use groupcache_store::cache::{Cache, Caches};
+use groupcache_store::freshness::AgingPolicy;
+use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key};
+use tokio::time::Instant;
 
 use crate::generation::Generation;
 use crate::group::{CacheKind, Group};
@@ -24,7 +27,7 @@ impl Group {
         kind: CacheKind,
         key: &Key,
         hash: u64,
-        entry: &Entry,
+        entry: &Item,
         generation: Generation,
     ) -> bool {
         self.keep_if(kind, key, hash, entry, generation, || true)
@@ -36,13 +39,19 @@ impl Group {
         kind: CacheKind,
         key: &Key,
         hash: u64,
-        entry: &Entry,
+        entry: &Item,
         generation: Generation,
         is_wanted: impl FnOnce() -> bool,
     ) -> bool {
         let state = self.state.load_full();
         let Some(cache) = cache_of(&state.caches, kind) else { return false };
-        let (policy, now) = (state.aging_policy(kind, key), self.leases.clock().now());
+        let now = self.leases.clock().now();
+        // An entry that has already expired is retained only for revalidation, and never served as a stale one.
+        let policy = if entry.is_expired(now) {
+            AgingPolicy::default()
+        } else {
+            state.aging_policy(kind, key, &entry.metadata)
+        };
         let second = self.leases.second(entry.loaded);
         let Some(prepared) = cache.prepare(key, entry, policy, second, now) else {
             self.counters.add(Count::NoRoom);
@@ -67,6 +76,13 @@ impl Group {
             self.counters.add(Count::Fenced);
         }
         kept
+    }
+
+    /// Records that the source has answered for a key, so that a previous owner's copy of it is not taken over.
+    pub(super) fn note_loaded(&self, hash: u64, now: Instant) {
+        if self.state.load().previous_rings.any_active(now) {
+            self.recent_loads.note(hash, now);
+        }
     }
 
     /// Drops an older entry of a key whose new entry is not cached here. Otherwise the older one could still be

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
-use groupcache_store::value::{Entry, Outcome};
+use groupcache_store::metadata::{Item, Metadata};
+use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::{NON_OWNER_TTL, after, expiry_time};
@@ -15,9 +16,10 @@ use crate::explanation::NotCached;
 use crate::flight::{JoinPolicy, spawn_flights, start_span, while_active};
 use crate::generation::PurgeState;
 use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
+use crate::group::revalidation::Revalidation;
 use crate::group::state::GroupState;
-use crate::group::{AbandonedLoads, Answer, CacheKind, GetError, Group, Origin, Source, is_asked_by_peers};
-use crate::loader::{LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
+use crate::group::{AbandonedLoads, CacheKind, GetError, Group, Origin, Served, Source, is_asked_by_peers};
+use crate::loader::{LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError};
 use crate::rules;
 use crate::stats::Count;
 use crate::trace;
@@ -40,6 +42,20 @@ struct LoadConditions {
     serves: bool,
     /// See [`is_asked_by_peers`].
     is_asked: bool,
+    /// Set if the load is conditional.
+    revalidation: Option<Revalidation>,
+}
+
+impl LoadConditions {
+    /// Resolves "not modified" to the cached value. The result is a revalidation only in that case.
+    fn complete(mut self, mut answer: SourceAnswer) -> Result<(Self, Loaded, Metadata), SourceError> {
+        self.revalidation.take_if(|_| answer.outcome.is_some());
+        if let Some(revalidation) = &self.revalidation {
+            revalidation.complete(&mut answer);
+        }
+        let metadata = std::mem::take(&mut answer.metadata);
+        Ok((self, answer.into_loaded()?, metadata))
+    }
 }
 
 impl Group {
@@ -118,7 +134,9 @@ impl Group {
             Ok(admission) => admission,
             Err(error) => {
                 span.fail(&error);
-                return misses.into_iter().for_each(|miss| self.finish_load(miss, None, Err(error.clone())));
+                return misses
+                    .into_iter()
+                    .for_each(|miss| self.finish_load(miss, None, Err(error.clone().into())));
             }
         };
         misses.retain(|miss| miss.flight.mark_sent(settings.abandoned_loads == AbandonedLoads::Finish));
@@ -126,9 +144,13 @@ impl Group {
             return;
         }
         let sent: Vec<LoadConditions> =
-            misses.iter().map(|miss| self.load_conditions(&miss.request)).collect();
-        let answers =
-            call_with_deadline(timeout, deadline, &*loader, self.ask_loader(&*loader, &misses, deadline));
+            misses.iter().map(|miss| self.load_conditions(&miss.request, misses.len() == 1)).collect();
+        let answers = call_with_deadline(
+            timeout,
+            deadline,
+            &*loader,
+            self.ask_loader(&*loader, &misses, &sent, deadline),
+        );
         let Some(answers) = span.around(while_active(flights(&misses), pin!(answers))).await else { return };
         drop(admission);
         let took =
@@ -148,18 +170,20 @@ impl Group {
         &self,
         loader: &dyn Loader,
         misses: &[Miss],
+        sent: &[LoadConditions],
         deadline: Instant,
-    ) -> Result<Vec<Result<Loaded, LoadError>>, LoadError> {
+    ) -> Result<Vec<Result<SourceAnswer, SourceError>>, SourceError> {
         let group = self.name.clone();
-        if let [alone] = misses {
+        if let ([alone], [sent]) = (misses, sent) {
             let request = LoadRequest { group, key: alone.request.key.clone(), deadline };
             alone.flight.report_to_simulation();
-            return Ok(vec![loader.load(request).await]);
+            let cached = sent.revalidation.as_ref().map(|revalidation| revalidation.cached.metadata.clone());
+            return Ok(vec![loader.load_with_metadata(request, cached.unwrap_or_default()).await]);
         }
         self.counters.add(Count::LoadManys);
         self.counters.add_many(Count::LoadManyKeys, misses.len() as u64);
         let keys = misses.iter().map(|miss| miss.request.key.clone()).collect();
-        let answers = loader.load_many(LoadManyRequest { group, keys, deadline }).await?;
+        let answers = loader.load_many_with_metadata(LoadManyRequest { group, keys, deadline }).await?;
         if answers.len() == misses.len() {
             return Ok(answers);
         }
@@ -167,7 +191,7 @@ impl Group {
         let message = format!(
             "{name}: {results} results for {keys} keys in one call; the loader must return one result per key"
         );
-        Err(LoadError::internal(message))
+        Err(LoadError::internal(message).into())
     }
 
     /// Counts a load that has ended, and answers the Gets that wait for it. `took`: the time of the loader.
@@ -175,18 +199,18 @@ impl Group {
         &self,
         miss: Miss,
         took: Option<Duration>,
-        loaded: Result<(LoadConditions, Loaded), LoadError>,
+        loaded: Result<(LoadConditions, SourceAnswer), SourceError>,
     ) {
-        let (result, not_kept) = match loaded {
-            Ok((sent, loaded)) => {
+        let (result, not_kept) = match loaded.and_then(|(sent, answer)| sent.complete(answer)) {
+            Ok((sent, loaded, metadata)) => {
                 self.counters.add(Count::Loads);
-                let (answer, not_kept) = self.keep_loaded(&miss.request, &sent, loaded);
+                let (answer, not_kept) = self.keep_loaded(&miss.request, &sent, loaded, metadata);
                 (Ok(answer), not_kept)
             }
             Err(error) => {
-                let shed = matches!(error, LoadError::Overloaded { .. });
+                let shed = matches!(error.error, LoadError::Overloaded { .. });
                 self.counters.add(if shed { Count::LoadsShed } else { Count::LoadFailures });
-                (Err(GetError::Load(error)), Some(NotCached::LoadFailed))
+                (Err(error.into()), Some(NotCached::LoadFailed))
             }
         };
         self.note_load(&miss.request, took, &result, not_kept);
@@ -195,7 +219,8 @@ impl Group {
 
     /// Records the state as a load is sent. The generation is read before the view: if a view that forbids keeping
     /// entries is adopted in between, either it is seen here, or it has already raised the generation (K1, K3).
-    fn load_conditions(&self, request: &KeyRequest) -> LoadConditions {
+    /// Only a key that `is_alone` in its call is revalidated.
+    fn load_conditions(&self, request: &KeyRequest, is_alone: bool) -> LoadConditions {
         let sent_at = self.leases.clock().now();
         let purge_state = self.generations.purge_state(request.hash, sent_at);
         let state = self.state.load();
@@ -204,6 +229,7 @@ impl Group {
             sent_at,
             serves: state.serves(sent_at),
             is_asked: state.view().is_some_and(|view| is_asked_by_peers(view, &request.key)),
+            revalidation: is_alone.then(|| Revalidation::of(&request.key, &state, sent_at)).flatten(),
         }
     }
 
@@ -214,12 +240,11 @@ impl Group {
         KeyRequest { key, hash, .. }: &KeyRequest,
         conditions: &LoadConditions,
         loaded: Loaded,
-    ) -> (Answer, Option<NotCached>) {
+        metadata: Metadata,
+    ) -> (Served, Option<NotCached>) {
         let (hash, settings) = (*hash, self.settings());
         let now = self.leases.clock().now();
-        if self.state.load().previous_rings.any_active(now) {
-            self.recent_loads.note(hash, now);
-        }
+        self.note_loaded(hash, now);
         let by_group = match loaded.outcome {
             Outcome::Value(_) => settings.ttl,
             Outcome::NotFound => settings.negative_ttl,
@@ -231,11 +256,14 @@ impl Group {
             loaded: conditions.sent_at,
             source_version: loaded.version,
         };
+        let entry = Item { entry, metadata };
         let forgettable = entry.outcome == Outcome::NotFound && settings.negative_ttl.is_none();
         let oversize = !self.fits(entry.value_bytes());
         if oversize {
             self.counters.add(Count::Oversize);
         }
+        let insert = || self.insert_loaded(key, hash, &entry, conditions);
+        let mut is_retained = false;
         let not_kept = if !rules::may_keep_started(conditions.serves) {
             Some(NotCached::NotServing)
         } else if forgettable {
@@ -243,11 +271,12 @@ impl Group {
         } else if oversize {
             Some(NotCached::TooLarge)
         } else if entry.is_expired(now) {
+            is_retained = entry.metadata.has_validators() && !conditions.purge_state.in_lag && insert();
             Some(NotCached::ZeroTtl)
         } else if conditions.purge_state.in_lag {
             self.counters.add(Count::Fenced);
             Some(NotCached::SourceLag)
-        } else if self.keep(CacheKind::Main, key, hash, &entry, conditions.purge_state.generation) {
+        } else if insert() {
             None
         } else if self.check_size(key, entry.value_bytes()).is_err() {
             Some(NotCached::NoRoom)
@@ -257,12 +286,18 @@ impl Group {
         let kept = not_kept.is_none();
         // A source that lags may return something older than the current entry, for instance an earlier value than one
         // that was Set since.
-        if !kept && !conditions.purge_state.in_lag {
+        if !kept && !is_retained && !conditions.purge_state.in_lag {
             self.remove_older(key, hash, &entry, conditions.purge_state.generation);
         }
         // An entry cached while this node is partitioned must not be copied to other nodes.
         let keep = kept && self.leases.serves(conditions.sent_at);
-        (Answer { entry, source: Source::Loader, keep }, not_kept)
+        (Served::new(entry, Source::Loader, keep), not_kept)
+    }
+
+    /// Inserts a loaded entry into the main cache, unless it was purged since the load was sent.
+    fn insert_loaded(&self, key: &Key, hash: u64, entry: &Item, sent: &LoadConditions) -> bool {
+        let is_wanted = || sent.revalidation.as_ref().is_none_or(|it| it.is_from(&self.state.load().caches));
+        self.keep_if(CacheKind::Main, key, hash, entry, sent.purge_state.generation, is_wanted)
     }
 }
 
@@ -288,19 +323,19 @@ fn split_into_calls(misses: Vec<Miss>, max_keys: usize) -> Vec<Vec<Miss>> {
 }
 
 /// Runs a call of the loader until its deadline. A timeout and a panic become errors.
-async fn call_with_deadline<T>(
+async fn call_with_deadline<T, E: From<LoadError>>(
     timeout: Duration,
     deadline: Instant,
     loader: &dyn Loader,
-    result: impl Future<Output = Result<T, LoadError>>,
-) -> Result<T, LoadError> {
+    result: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
     match timeout_at(deadline, AssertUnwindSafe(result).catch_unwind()).await {
         Err(_) => {
             let message = format!("{}: no answer within {timeout:?}", loader.name()).into();
-            Err(LoadError::Failed { code: DEADLINE_EXCEEDED, message })
+            Err(LoadError::Failed { code: DEADLINE_EXCEEDED, message }.into())
         }
         Ok(Err(_)) => {
-            Err(LoadError::internal(format!("{}: the loader panicked; see its log", loader.name())))
+            Err(LoadError::internal(format!("{}: the loader panicked; see its log", loader.name())).into())
         }
         Ok(Ok(result)) => result,
     }

@@ -10,9 +10,12 @@ use groupcache_store::value::{IntoKey, Key, KeyError};
 use tokio::time::Instant;
 
 use crate::activity::recent::Event;
+use crate::group::answer::{FromHit, without_metadata};
 use crate::group::gather::{Batch, ValueBudget, value_bytes};
 use crate::group::key_list::KeyList;
-use crate::group::{Answer, FlightResult, GetError, Group, Origin, count_for_answer, miss_count};
+use crate::group::{
+    Answer, FlightResult, GetError, Group, Origin, ServeError, Served, count_for_answer, miss_count,
+};
 use crate::loader::LoadError;
 use crate::stats::{Count, GetInProgress};
 
@@ -97,6 +100,20 @@ impl Group {
     where
         for<'k> &'k K: IntoKey,
     {
+        self.serve_many(keys, origin, deadline, budget).await.into_iter().map(without_metadata).collect()
+    }
+
+    /// Like [`Group::get_many`], with the results of [`Group::serve`]. Metadata counts against the budget.
+    pub async fn serve_many<K: Borrow<[u8]> + Sync>(
+        self: &Arc<Self>,
+        keys: impl AsRef<[K]>,
+        origin: Origin,
+        deadline: Instant,
+        budget: impl ValueBudget,
+    ) -> Vec<Result<Served, ServeError>>
+    where
+        for<'k> &'k K: IntoKey,
+    {
         if origin == Origin::Client {
             self.counters.add(Count::GetManys);
         }
@@ -126,7 +143,7 @@ impl Group {
     where
         for<'k> &'k K: IntoKey,
     {
-        let get = |at: usize| self.get(&rest[at], origin, deadline);
+        let get = |at: usize| self.serve(&rest[at], origin, deadline);
         let mut results = stream::iter(0..rest.len()).map(get).buffered(CONCURRENT_GETS);
         while results.next().await.is_some_and(|result| first.add(result)) {}
         first.results
@@ -167,7 +184,7 @@ impl Group {
                 BatchKey::Answered(result) => result,
                 BatchKey::Repeated(first, get) => self.repeat_result(&results[first], get),
                 BatchKey::Missing(get) => {
-                    let late = || (Err(GetError::DeadlineExceeded), Count::DeadlineExceeded);
+                    let late = || (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded);
                     let (result, end) = flight_results.next().flatten().unwrap_or_else(late);
                     self.count_result(get, result, end)
                 }
@@ -183,6 +200,25 @@ impl Group {
     ///
     /// `keys` is a slice of keys or an iterator of byte slices. A slice is faster, because its entries are prefetched.
     pub fn cached_first<'a>(&self, keys: impl KeyList<'a>, origin: Origin, see: impl FnMut(Answer) -> bool) {
+        self.see_and_count_hits(keys, origin, see);
+    }
+
+    /// Like [`Group::cached_first`], with the values' metadata.
+    pub fn serve_cached_first<'a>(
+        &self,
+        keys: impl KeyList<'a>,
+        origin: Origin,
+        see: impl FnMut(Served) -> bool,
+    ) {
+        self.see_and_count_hits(keys, origin, see);
+    }
+
+    fn see_and_count_hits<'a, A: FromHit>(
+        &self,
+        keys: impl KeyList<'a>,
+        origin: Origin,
+        see: impl FnMut(A) -> bool,
+    ) {
         let (_, is_complete) = self.see_first_hits(keys, origin, see);
         if is_complete && origin == Origin::Client {
             self.counters.add(Count::GetManys);
@@ -190,11 +226,11 @@ impl Group {
     }
 
     /// The same without counting a GetMany. Returns the number of hits, and whether they were all the keys.
-    fn see_first_hits<'a>(
+    fn see_first_hits<'a, A: FromHit>(
         &self,
         keys: impl KeyList<'a>,
         origin: Origin,
-        mut see: impl FnMut(Answer) -> bool,
+        mut see: impl FnMut(A) -> bool,
     ) -> (usize, bool) {
         let state = self.state.load();
         let at = state.lookup_time(origin);
@@ -252,7 +288,7 @@ impl Group {
 
     /// The result for a repeated key in the call, which counts as joined.
     fn repeat_result(&self, first: &FlightResult, get: GetInProgress<'_>) -> FlightResult {
-        let end = match first {
+        let end = match first.as_ref().map_err(|failed| &failed.error) {
             Err(GetError::NotReady) => Count::NotReady,
             Err(GetError::DeadlineExceeded) => Count::DeadlineExceeded,
             Ok(_) | Err(GetError::Load(_)) => Count::Joined,

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_store::value::Key;
+use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::Instant;
 
-use crate::flight::{FlightLeader, Flights, JoinPolicy, TooManyFlights, Waiter};
+use crate::flight::{FlightLeader, Flights, JoinPolicy, TooManyFlights, WaitError, Waiter};
 use crate::generation::PurgeState;
 use crate::group::stale::FoundEntry;
-use crate::group::{FlightResult, GetError, Group, MAX_FLIGHTS, Origin};
+use crate::group::{
+    FlightResult, GetError, Group, MAX_FLIGHTS, Origin, PendingGet, ServeError, count_for_result,
+};
 use crate::loader::LoadError;
 use crate::stats::Count;
 
@@ -78,6 +80,27 @@ impl Group {
         Ok((waiter, Some(Miss { request: request.clone(), flight, stale: found })))
     }
 
+    /// Waits for a Get's flight until the Get's own deadline. Also returns how the Get is counted.
+    pub(super) async fn wait(&self, pending: PendingGet, deadline: Instant) -> (FlightResult, Count) {
+        let waiter = match pending {
+            Ok(waiter) => waiter,
+            Err(result) => {
+                let end = count_for_result(&result);
+                return (result, end);
+            }
+        };
+        let joined = waiter.joined;
+        let result = match waiter.wait(deadline).await {
+            Ok(result) => result,
+            Err(WaitError::FlightLost) => Err(GetError::lost(&self.name).into()),
+            Err(WaitError::Deadline) => {
+                return (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded);
+            }
+        };
+        let end = if joined { Count::Joined } else { count_for_result(&result) };
+        (result, end)
+    }
+
     /// The error for a flight that would exceed the limit. Counts it.
     pub(super) fn overloaded(&self, what: &str) -> GetError {
         self.counters.add(Count::LoadsShed);
@@ -94,27 +117,44 @@ impl Group {
     ) -> FlightResult {
         let now = self.leases.clock().now();
         let found = self.state.load().find(request.key.as_bytes(), origin, now);
-        self.stale_or_error(request, found.as_ref(), error, now)
+        self.stale_or_error(request, found.as_ref(), error.into(), now)
     }
 
     /// Ends a miss. All Gets that wait for its flight get the result, or a stale entry in place of a failure.
     pub(super) fn finish_miss(&self, Miss { request, flight, stale }: Miss, result: FlightResult) {
         let now = || self.leases.clock().now();
-        flight.finish(result.or_else(|error| self.stale_or_error(&request, stale.as_ref(), error, now())));
+        flight.finish(result.or_else(|error| {
+            if !error.status.is_about_key {
+                return self.stale_or_error(&request, stale.as_ref(), error, now());
+            }
+            self.withdraw(&request, now());
+            Err(error)
+        }));
     }
 
-    /// Answers the stale entry that was found as the flight began in place of a failure, if the settings allow it and
-    /// the key was not purged since (P1).
+    /// Drops the value of a key that the source no longer gives out, as if it had answered "no such key".
+    fn withdraw(&self, KeyRequest { key, hash, purge_state }: &KeyRequest, now: Instant) {
+        // A previous owner's copy is withdrawn, too.
+        self.note_loaded(*hash, now);
+        // The answer of a source that lags may be older than a value that was Set.
+        if !purge_state.in_lag {
+            let absent =
+                Entry { outcome: Outcome::NotFound, loaded: now, expires: None, source_version: None };
+            self.remove_older(key, *hash, &absent, purge_state.generation);
+        }
+    }
+
+    /// Answers the stale entry that was found as the flight began in place of a failure, if the settings and the
+    /// source allow it and the key was not purged since (P1).
     fn stale_or_error(
         &self,
         request: &KeyRequest,
         found: Option<&FoundEntry>,
-        error: GetError,
+        error: ServeError,
         now: Instant,
     ) -> FlightResult {
         let Some(found) = found else { return Err(error) };
-        let limit = self.state.load().settings.stale_if_error;
-        if !found.entry.freshness.is_stale_within(limit, now) {
+        if !found.may_replace_error(&self.settings(), now) {
             return Err(error);
         }
         let (generation, version) = (request.purge_state.generation, found.entry.source_version());

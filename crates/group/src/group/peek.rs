@@ -1,25 +1,34 @@
-//! Peeks: shortly after a ring change, a key's previous owners are asked for their copy before the loader is called.
+//! Peeks: requests for what another node has cached, which never start a load there.
+//!
+//! Shortly after a ring change, a key's previous owners are asked for their copy before the loader is called. A Get
+//! that must not load asks the current owner in the same way.
 
 use std::collections::BTreeMap;
 use std::iter;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use groupcache_ring::{Member, Version};
-use groupcache_store::value::Entry;
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::after;
+use crate::group::fetch::OWNERS_ASKED;
 use crate::group::miss::Miss;
-use crate::group::{Answer, CacheKind, Group, Source, is_mine};
+use crate::group::{CacheKind, GetError, Group, Origin, ServeError, Served, Source, is_mine};
 use crate::peer::{PeekManyRequest, PeekRequest, PeerError};
 use crate::rules;
 use crate::stats::Count;
-use crate::view::View;
+use crate::view::{Place, View};
 
 /// The longest that peeks may delay a load: the time after which an unresponsive owner counts as unreachable.
 const MAX_PEEK_TIME: Duration = Duration::from_millis(50);
+
+/// The longest that a Get without loading waits for one owner: enough to transfer the largest value.
+const MAX_OWNER_TIME: Duration = Duration::from_secs(2);
 
 /// Keys in one call.
 const KEYS_PER_CALL: usize = 128;
@@ -44,6 +53,44 @@ struct PeekContext {
 }
 
 impl Group {
+    /// Gets a key only if it is cached and fresh, on this node or on its owner; `None` otherwise. It starts no load or
+    /// refresh, waits for none, and makes no hot copy. In a key-value group it is an ordinary Get.
+    ///
+    /// # Errors
+    /// If this node has no membership yet, or the deadline passes. An unreachable owner is not an error.
+    pub async fn serve_without_loading(
+        self: &Arc<Self>,
+        key: Key,
+        deadline: Instant,
+    ) -> Result<Option<Served>, ServeError> {
+        if self.key_value.is_some() {
+            return self.serve(key, Origin::Client, deadline).await.map(Some);
+        }
+        self.wait_for_new_leases(&key, Origin::Client, deadline).await;
+        if let Some(answer) = self.serve_cached(key.as_bytes(), Origin::Client) {
+            return Ok(Some(answer));
+        }
+        // The fast path skips entries that are due for a refresh.
+        let now = self.leases.clock().now();
+        let found = self.state.load().find(key.as_bytes(), Origin::Client, now);
+        if let Some(answer) = found.and_then(|found| found.fresh_answer(None, now)) {
+            return Ok(Some(answer));
+        }
+        let view = self.view().ok_or(GetError::NotReady)?;
+        let owners = view.ranked(key.as_bytes(), OWNERS_ASKED);
+        for place in owners {
+            let Place::Peer(owner) = place else { break };
+            // Peeks have no keepalives, so half of the time is left for the second owner and the answer.
+            let start = Instant::now();
+            let limit = start + (deadline.saturating_duration_since(start) / 2).min(MAX_OWNER_TIME);
+            let call = self.call_to_peer(view.version(), limit, PeekRequest { key: key.clone() });
+            if let Ok(Ok(reply)) = timeout_at(limit, self.peers.ask(owner, call)).await {
+                return Ok(reply.answer.map(|item| Served::new(item, Source::Peer, false)));
+            }
+        }
+        if Instant::now() < deadline { Ok(None) } else { Err(GetError::DeadlineExceeded.into()) }
+    }
+
     /// Resolves misses with entries from previous owners, which are cached as if they had been loaded. Returns the
     /// misses that still need the loader.
     ///
@@ -159,7 +206,7 @@ impl Group {
         owner: &Member,
         peeks: &[PendingPeek],
         &PeekContext { version, deadline }: &PeekContext,
-    ) -> Result<Vec<Option<Entry>>, PeerError> {
+    ) -> Result<Vec<Option<Item>>, PeerError> {
         if let [alone] = peeks {
             let request = PeekRequest { key: alone.miss.request.key.clone() };
             let call = self.call_to_peer(version, deadline, request);
@@ -172,15 +219,17 @@ impl Group {
 
     /// Answers a miss with the entry that was found, and caches the entry if the key was not purged since the flight
     /// started (K1). Returns the peek if there is no usable entry.
-    fn finish_peek(&self, peek: PendingPeek, entry: Option<Entry>) -> Option<PendingPeek> {
+    fn finish_peek(&self, peek: PendingPeek, entry: Option<Item>) -> Option<PendingPeek> {
         let now = self.leases.clock().now();
-        let is_usable = |entry: &Entry| !entry.is_expired(now) && self.fits(entry.value_bytes());
+        let is_usable = |entry: &Item| {
+            entry.value().is_some() && !entry.is_expired(now) && self.fits(entry.value_bytes())
+        };
         let Some(entry) = entry.filter(is_usable) else { return Some(peek) };
         self.counters.add(Count::PeekHits);
         let request = &peek.miss.request;
         let keep =
             self.keep(CacheKind::Main, &request.key, request.hash, &entry, request.purge_state.generation);
-        self.finish_miss(peek.miss, Ok(Answer { entry, source: Source::Peer, keep }));
+        self.finish_miss(peek.miss, Ok(Served::new(entry, Source::Peer, keep)));
         None
     }
 }

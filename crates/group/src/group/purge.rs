@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key};
 use tokio::time::Instant;
 
@@ -125,10 +126,21 @@ impl Group {
     /// # Errors
     /// If it is unknown whether the key has been purged since.
     pub fn store(&self, key: &Key, entry: &Entry, generation: u64) -> Result<bool, TooManyChanges> {
+        self.store_item(key, &entry.clone().into(), generation)
+    }
+
+    /// Like [`Group::store`], with the value's metadata.
+    pub(crate) fn store_item(
+        &self,
+        key: &Key,
+        entry: &Item,
+        generation: u64,
+    ) -> Result<bool, TooManyChanges> {
         let hash = self.hasher.hash_one(key);
         let now = self.leases.clock().now();
         let state = self.state.load_full();
-        let (policy, second) = (state.aging_policy(CacheKind::Main, key), self.leases.second(now));
+        let (policy, second) =
+            (state.aging_policy(CacheKind::Main, key, &entry.metadata), self.leases.second(now));
         let Some(prepared) = state.caches.main.prepare(key, entry, policy, second, now) else {
             self.counters.add(Count::NoRoom);
             return Ok(true);

@@ -61,7 +61,8 @@ impl Group {
             let failed = match &result {
                 // A stale answer of the owner is not a failure: the owner is refreshing the entry itself.
                 Ok(Ok(answer)) => mine && answer.source == Source::Stale,
-                Ok(Err(_)) | Err(_) => true,
+                Ok(Err(error)) => !error.status.is_about_key,
+                Err(_) => true,
             };
             if failed && started_here {
                 group.counters.add(Count::RefreshFailures);

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_ring::SharedRing;
+use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key, Outcome};
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
@@ -76,9 +77,25 @@ impl Group {
         source_version: Option<u64>,
         deadline: Instant,
     ) -> Result<(), SetError> {
+        self.set_with_metadata(key, value, Metadata::NONE, ttl, source_version, deadline).await
+    }
+
+    /// Like [`Group::set`], for a value with metadata such as a content type.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub async fn set_with_metadata(
+        self: &Arc<Self>,
+        key: Key,
+        value: Bytes,
+        metadata: Metadata,
+        ttl: Option<Duration>,
+        source_version: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), SetError> {
         self.check_size(&key, value.len())?;
         let called = self.leases.clock().now();
-        let entry = self.new_entry(&key, value, ttl, source_version);
+        let entry = Item { entry: self.new_entry(&key, value, ttl, source_version), metadata };
         if self.key_value.is_some() {
             return self.set_whole(key, entry, deadline).await;
         }
@@ -111,7 +128,7 @@ impl Group {
     async fn set_everywhere(
         self: &Arc<Self>,
         key: Key,
-        entry: Entry,
+        entry: Item,
         called: Instant,
         deadline: Instant,
     ) -> Result<(), SetError> {
@@ -149,7 +166,7 @@ impl Group {
             return Err(SetError::Outdated { version });
         }
         let stored = match owner {
-            Place::Me => self.store(&key, &entry, generation).map_err(|error| error.to_string()),
+            Place::Me => self.store_item(&key, &entry, generation).map_err(|error| error.to_string()),
             Place::Peer(owner) => {
                 let request = StoreRequest { key, entry, generation };
                 let call = self.call_to_peer(view.version(), deadline, request);

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use groupcache_store::cache::{Cache, StoredEntry};
 use groupcache_store::freshness::AgingPolicy;
+use groupcache_store::metadata::Metadata;
 use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::group::state::GroupState;
-use crate::group::{Answer, CacheKind, Group, Origin, Settings, Source, is_asked_by_peers, is_mine};
+use crate::group::{CacheKind, Group, Origin, Served, Settings, Source, is_asked_by_peers, is_mine};
 
 /// A cached entry of a key, and the cache in which it was found.
 #[derive(Clone)]
@@ -26,15 +27,20 @@ impl FoundEntry {
         !self.entry.freshness.is_expired(now)
     }
 
+    /// True if the entry is stale, and may be served because the source has failed.
+    pub(super) fn may_replace_error(&self, settings: &Settings, now: Instant) -> bool {
+        self.entry.freshness.is_stale_within(stale_if_error(settings, &self.entry.metadata()), now)
+    }
+
     /// The answer for this entry. A peer that gets a stale one may answer with it, but keeps no copy, because it has
     /// expired.
-    pub(super) fn answer(&self, now: Instant) -> Answer {
+    pub(super) fn answer(&self, now: Instant) -> Served {
         let source = if self.is_fresh(now) { self.source } else { Source::Stale };
-        Answer { entry: self.entry.entry(), source, keep: true }
+        Served::new(self.entry.item(), source, true)
     }
 
     /// The answer if the entry is fresh and its load started after `older`.
-    pub(super) fn fresh_answer(&self, older: Option<Instant>, now: Instant) -> Option<Answer> {
+    pub(super) fn fresh_answer(&self, older: Option<Instant>, now: Instant) -> Option<Served> {
         let newer = older.is_none_or(|older| self.entry.freshness.loaded() > Timestamp::of(older));
         (newer && self.is_fresh(now)).then(|| self.answer(now))
     }
@@ -68,9 +74,10 @@ impl GroupState {
 
     /// The policy for an entry that is cached now. A node that is not asked for the key by others keeps what it loads
     /// only for a short time, and never uses it as stale.
-    pub(super) fn aging_policy(&self, kind: CacheKind, key: &Key) -> AgingPolicy {
+    pub(super) fn aging_policy(&self, kind: CacheKind, key: &Key, metadata: &Metadata) -> AgingPolicy {
         let policy = AgingPolicy {
-            stale: max_stale(&self.settings),
+            stale: stale_while_revalidate(&self.settings, metadata)
+                .max(stale_if_error(&self.settings, metadata)),
             early_percent: self.settings.early_refresh_percent,
         };
         if policy == AgingPolicy::default() {
@@ -85,8 +92,14 @@ impl GroupState {
     }
 }
 
-fn max_stale(settings: &Settings) -> Duration {
-    settings.stale_while_revalidate.max(settings.stale_if_error)
+/// How long an expired entry is served during its refresh. The source can only shorten the group's setting.
+fn stale_while_revalidate(settings: &Settings, metadata: &Metadata) -> Duration {
+    settings.stale_while_revalidate.min(metadata.stale_while_revalidate().unwrap_or(Duration::MAX))
+}
+
+/// How long an expired entry is served in place of a failure. The source can only shorten the group's setting.
+fn stale_if_error(settings: &Settings, metadata: &Metadata) -> Duration {
+    settings.stale_if_error.min(metadata.stale_if_error().unwrap_or(Duration::MAX))
 }
 
 impl Group {
@@ -96,7 +109,7 @@ impl Group {
         key: &Key,
         origin: Origin,
         now: Instant,
-    ) -> Option<Answer> {
+    ) -> Option<Served> {
         let state = self.state.load_full();
         let found = state.find(key.as_bytes(), origin, now)?;
         let is_mine = state.view().is_some_and(|view| is_mine(view, key));
@@ -118,7 +131,8 @@ impl Group {
         }
         // A stale entry in main is not used if another node owns the key now: that node refreshes it.
         let usable = is_mine || !main;
-        if usable && found.entry.freshness.is_stale_within(state.settings.stale_while_revalidate, now) {
+        let limit = stale_while_revalidate(&state.settings, &found.entry.metadata());
+        if usable && found.entry.freshness.is_stale_within(limit, now) {
             self.refresh(key, &found, now);
             return Some(found.answer(now));
         }

@@ -10,8 +10,10 @@ use groupcache_store::value::Key;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use crate::expiry::after;
 use crate::flight::JoinPolicy;
 use crate::generation::Generations;
+use crate::group::answer::FromHit;
 use crate::group::previous_rings::PreviousRings;
 use crate::group::settings::QuorumLoss;
 use crate::group::whole::KeyValueEngine;
@@ -25,6 +27,10 @@ use crate::simulation::USES_BLOCKING_THREADS;
 use crate::stats::Count;
 use crate::view::View;
 
+/// How long after a change of the loader a value may still come from the previous one: through a queued load, or from a
+/// node that has not adopted the change yet.
+const LOADER_CHANGE_TIME: Duration = Duration::from_secs(60);
+
 /// The parts of a group that may change while it serves. They are replaced together, so that a hit reads them once.
 #[derive(Clone)]
 pub(super) struct GroupState {
@@ -32,6 +38,8 @@ pub(super) struct GroupState {
     pub(super) named: GroupName,
     pub(super) settings: Arc<Settings>,
     pub(super) loader: Arc<dyn Loader>,
+    /// Values that were loaded earlier may come from another loader, to which their validators belong.
+    pub(super) revalidates_since: Instant,
     pub(super) view: Option<Arc<View>>,
     pub(super) caches: Arc<Caches>,
     pub(super) leases: Arc<Leases>,
@@ -95,18 +103,41 @@ impl GroupState {
 
     /// The key's entry if it is a fast-path hit, and where it was found. The hot cache answers only clients (K6).
     #[inline]
-    pub(super) fn look_up(&self, key: &[u8], origin: Origin, at: LookupTime) -> Option<(Hit, Source)> {
+    pub(super) fn look_up<A: FromHit>(
+        &self,
+        key: &[u8],
+        origin: Origin,
+        at: LookupTime,
+    ) -> Option<((Hit, A::Extra), Source)> {
         let now = || at.now.unwrap_or_else(|| Timestamp::of(self.leases.clock().now()));
-        if let Some(hit) = self.caches.main.get(key, at.second, now) {
+        if let Some(hit) = self.caches.main.get_with(key, at.second, now, A::extra) {
             return Some((hit, Source::Main));
         }
         let hot =
             self.caches.hot.as_ref().filter(|_| rules::may_answer_from_hot(origin == Origin::Client))?;
-        Some((hot.get(key, at.second, now)?, Source::Hot))
+        Some((hot.get_with(key, at.second, now, A::extra)?, Source::Hot))
     }
 }
 
 impl Group {
+    /// The name by which nodes refer to this group in requests to each other.
+    #[must_use]
+    pub fn named(&self) -> GroupName {
+        self.state.load().named.clone()
+    }
+
+    /// The group's settings.
+    #[must_use]
+    pub fn settings(&self) -> Arc<Settings> {
+        self.state.load().settings.clone()
+    }
+
+    /// The current view.
+    #[must_use]
+    pub fn view(&self) -> Option<Arc<View>> {
+        self.state.load().view.clone()
+    }
+
     /// Adopts a view, unless it is older than the current one.
     ///
     /// If this node is Joining or not a member in the new view, it drops all its copies (G2).
@@ -235,7 +266,19 @@ impl Group {
         };
         let settings = Arc::new(Settings { name: self.name.clone(), ..settings });
         let named = settings.named(self.key_value.is_none());
-        self.replace(state, |state| GroupState { named, settings, loader, caches, ..state });
+        let revalidates_since = if Arc::ptr_eq(&loader, &state.loader) {
+            state.revalidates_since
+        } else {
+            after(self.leases.clock().now(), LOADER_CHANGE_TIME)
+        };
+        self.replace(state, |state| GroupState {
+            named,
+            settings,
+            loader,
+            revalidates_since,
+            caches,
+            ..state
+        });
     }
 
     /// Empties a group that was removed from the configuration, and stops caching. Its memory is freed immediately,

@@ -119,8 +119,13 @@ impl Model {
         let outcome = Outcome::Value(load.value.to_le_bytes().to_vec().into());
         let entry = Entry { outcome, loaded: self.now, expires: None, source_version: None };
         let hash = self.hash(load.key);
-        let kept =
-            self.group.keep(CacheKind::Main, &key(load.key), hash, &entry, load.purge_state.generation);
+        let kept = self.group.keep(
+            CacheKind::Main,
+            &key(load.key),
+            hash,
+            &entry.into(),
+            load.purge_state.generation,
+        );
         assert_eq!(kept, !load.overtaken);
         if kept {
             self.expected.insert(load.key, load.value);
@@ -149,7 +154,7 @@ async fn a_flight_looks_up_the_cache_again_before_it_loads_or_fetches() {
     let purge_state = group.generations.purge_state(hash, Instant::now());
     let entry =
         Entry { outcome: Outcome::NotFound, loaded: Instant::now(), expires: None, source_version: None };
-    assert!(group.keep(CacheKind::Main, &key, hash, &entry, purge_state.generation));
+    assert!(group.keep(CacheKind::Main, &key, hash, &entry.into(), purge_state.generation));
     let state = group.state.load_full();
     let in_a_second = Instant::now() + Duration::from_secs(1);
     let request = &group.key_requests([key])[0];
@@ -233,7 +238,7 @@ fn the_count_of_evictions_never_goes_back_while_budgets_change() {
                     let purge_state = group.generations.purge_state(n.into(), Instant::now());
                     let (outcome, loaded) = (Outcome::NotFound, Instant::now());
                     let entry = Entry { outcome, loaded, expires: None, source_version: None };
-                    group.keep(CacheKind::Main, &key(n), n.into(), &entry, purge_state.generation);
+                    group.keep(CacheKind::Main, &key(n), n.into(), &entry.into(), purge_state.generation);
                 }
                 group.configure(small(round), loader.clone());
             }

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key};
 
-use crate::group::answer::Answer;
-use crate::loader::LoadError;
+use crate::group::answer::Served;
+use crate::loader::SourceError;
 use crate::replica::Change;
 
 /// See [`crate::peer::Request::Fetch`].
@@ -19,11 +20,11 @@ pub struct FetchRequest {
 /// The outcome of a fetch. The sender tries the second owner only after `UnknownGroup`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FetchOutcome {
-    /// An entry: a value, or "no such key". The sender must keep no copy if [`Answer::keep`] is false, because the
+    /// An entry: a value, or "no such key". The sender must keep no copy if [`Served::keep`] is false, because the
     /// value is too large or the owner did not keep it.
-    Found(Answer),
-    /// The loader failed, or was not called because it is overloaded.
-    LoadError(LoadError),
+    Found(Served),
+    /// The loader has returned an error, or was not called because it is overloaded.
+    LoadError(SourceError),
     /// The owner does not know the group: one of the two nodes has an older configuration.
     UnknownGroup,
 }
@@ -98,7 +99,7 @@ pub struct StoreRequest {
     /// The key.
     pub key: Key,
     /// The entry to store.
-    pub entry: Entry,
+    pub entry: Item,
     /// The generation that the preceding purge returned. If the key was purged since, the value is not stored.
     pub generation: u64,
 }

@@ -206,7 +206,7 @@ async fn a_replica_fetches_a_value_that_a_coordinator_with_another_ring_has_stor
         expires: None,
         source_version: None,
     };
-    assert_eq!(send(1, number, Step::Store(entry)).await, number);
+    assert_eq!(send(1, number, Step::Store(entry.into())).await, number);
     for at in 0..4 {
         assert_eq!(send(at, number, Step::Stored).await, number);
     }

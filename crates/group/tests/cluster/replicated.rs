@@ -309,7 +309,7 @@ async fn a_late_message_brings_no_removed_key_back_to_a_node_that_has_synced() {
 
         // The Set's coordinator may have learned the Remove's version from its announcement.
         for as_of in [set, remove] {
-            cluster.send_step(2, &key, change(set, as_of, Step::Store(entry.clone()))).await;
+            cluster.send_step(2, &key, change(set, as_of, Step::Store(entry.clone().into()))).await;
             cluster.assert_value_everywhere(&key, None).await;
         }
     }

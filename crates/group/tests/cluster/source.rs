@@ -6,7 +6,11 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_group::group::Answer;
-use groupcache_group::loader::{Admission, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
+use groupcache_group::loader::{
+    Admission, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+    SourceStatus,
+};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Key, Outcome};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -24,6 +28,8 @@ pub(crate) enum Response {
     LargeValue(usize),
     NotFound,
     Failure,
+    /// An answer about the key; see [`moved`].
+    Moved,
     Overloaded,
     /// A failure every third time, and a value otherwise.
     Flaky,
@@ -52,6 +58,10 @@ pub(crate) struct Source {
     loads_by_key: Mutex<HashMap<Key, usize>>,
     hold_admission: watch::Sender<bool>,
     pub(crate) ttl: Mutex<Option<Duration>>,
+    /// The metadata of each answer. Its validators never notice a change, like a date within the same second.
+    pub(crate) metadata: Mutex<Metadata>,
+    /// The number of loads that had validators.
+    pub(crate) conditional_loads: AtomicUsize,
     /// Whether each value has its counter as its version.
     pub(crate) versioned: AtomicBool,
     loads: AtomicUsize,
@@ -73,6 +83,8 @@ impl Default for Source {
             loads_by_key: Mutex::default(),
             hold_admission: watch::Sender::new(false),
             ttl: Mutex::default(),
+            metadata: Mutex::default(),
+            conditional_loads: AtomicUsize::new(0),
             versioned: AtomicBool::new(false),
             loads: AtomicUsize::new(0),
             flaky_loads: AtomicUsize::new(0),
@@ -152,6 +164,7 @@ impl Source {
             Response::LargeValue(bytes) => Loaded::value(vec![0; bytes]),
             Response::NotFound => Loaded::not_found(),
             Response::Failure => return Err(unavailable()),
+            Response::Moved => return Err(moved().error),
             Response::Overloaded => {
                 let message = "source: too many".into();
                 return Err(LoadError::Overloaded { message, retry_after: Duration::from_secs(1) });
@@ -166,6 +179,18 @@ impl Source {
         loaded.version = self.versioned.load(Ordering::Relaxed).then_some(counter);
         Ok(loaded)
     }
+
+    fn describe(&self, result: Result<Loaded, LoadError>) -> Result<SourceAnswer, SourceError> {
+        let loaded = result.map_err(|error| if error == moved().error { moved() } else { error.into() })?;
+        Ok(SourceAnswer::new(loaded, self.metadata.lock().clone()))
+    }
+}
+
+/// The error of [`Response::Moved`].
+pub(crate) fn moved() -> SourceError {
+    let mut status = SourceStatus::default();
+    (status.is_about_key, status.http_status, status.location) = (true, Some(301), Some("/new".into()));
+    SourceError::new(LoadError::Failed { code: 9, message: "source: it has moved".into() }, status)
 }
 
 /// The error of [`Response::Failure`].
@@ -191,6 +216,28 @@ impl Loader for Source {
             self.started.send_modify(|started| *started += 1);
             self.wait_before_answer().await;
             self.finish_load(&request.key, counter)
+        })
+    }
+
+    fn load_with_metadata(
+        &self,
+        request: LoadRequest,
+        cached: Metadata,
+    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+        Box::pin(async move {
+            self.conditional_loads.fetch_add(cached.has_validators().into(), Ordering::SeqCst);
+            let answer = self.describe(self.load(request).await)?;
+            let is_unchanged = cached.has_validators() && cached.etag() == answer.metadata.etag();
+            Ok(if is_unchanged { SourceAnswer::not_modified(answer.ttl, answer.metadata) } else { answer })
+        })
+    }
+
+    fn load_many_with_metadata(
+        &self,
+        request: LoadManyRequest,
+    ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
+        Box::pin(async move {
+            Ok(self.load_many(request).await?.into_iter().map(|result| self.describe(result)).collect())
         })
     }
 

@@ -14,10 +14,10 @@ use crate::handoff::wait_for_handoff;
 use crate::network::{Cluster, Message, advance_in_steps, eventually, key, settings};
 use crate::source::{Response, counter};
 
-const MINUTE: Duration = Duration::from_secs(60);
+pub(crate) const MINUTE: Duration = Duration::from_secs(60);
 
 /// Values expire after a minute, and may then be returned for these times.
-fn stale(while_revalidate: Duration, if_error: Duration) -> Settings {
+pub(crate) fn stale(while_revalidate: Duration, if_error: Duration) -> Settings {
     Settings {
         ttl: Some(MINUTE),
         stale_while_revalidate: while_revalidate,
@@ -27,13 +27,13 @@ fn stale(while_revalidate: Duration, if_error: Duration) -> Settings {
 }
 
 /// Gets a key; returns where the answer came from, and its counter.
-async fn get(cluster: &Cluster, at: usize, key: &Key) -> (Source, u64) {
+pub(crate) async fn get(cluster: &Cluster, at: usize, key: &Key) -> (Source, u64) {
     let answer = cluster.get(at, key).await.unwrap();
     (answer.source, counter(&answer))
 }
 
 /// Loads the key into the owner's main cache, and as a hot copy into all other nodes.
-async fn fill_all_nodes(cluster: &Cluster, key: &Key) {
+pub(crate) async fn fill_all_nodes(cluster: &Cluster, key: &Key) {
     for at in 0..cluster.nodes.len() {
         for _ in 0..3 {
             cluster.get(at, key).await.unwrap();

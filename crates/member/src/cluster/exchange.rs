@@ -115,7 +115,7 @@ impl Exchange {
         }
         // Fast path: most fetches finish here, without a task, a timer or a copy.
         let group = requested_group(fetch.caller.as_ref(), &fetch.group);
-        if let Some(answer) = self.server.groups.cached(group, &fetch.key, Origin::Peer)
+        if let Some(answer) = self.server.groups.serve_cached(group, &fetch.key, Origin::Peer)
             && answer.entry.value_bytes() < SMALL_BYTES
         {
             let found =
@@ -178,7 +178,8 @@ impl Exchange {
                 Progress::Answer(reply) => reply.into(),
                 Progress::Keepalive(fetching) => {
                     let outcome = Some(fetch_response::Outcome::Pending(wire::Pending {}));
-                    let keepalive = wire::FetchResponse { version: server.wire_version(), outcome };
+                    let keepalive =
+                        wire::FetchResponse { version: server.wire_version(), outcome, ..Default::default() };
                     CallEvent {
                         answer: Some((Reply::Fetch(keepalive), None)),
                         pending: Some(fetching),
@@ -256,9 +257,10 @@ impl ClusterServer {
     /// which is served from the main cache, or by ticket if the value is not cached.
     fn large_reply(&self, reply: peer::Reply) -> FinalReply {
         let is_cached = !matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if !answer.keep);
+        let hit = matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if answer.is_hit);
         let ticket = if is_cached { None } else { self.parked.park(reply) };
         let number = ticket.as_ref().map_or(0, Ticket::number);
-        FinalReply { reply: Reply::Large(wire::Large { ticket: number }), permit: None, ticket }
+        FinalReply { reply: Reply::Large(wire::Large { ticket: number, hit }), permit: None, ticket }
     }
 }
 

@@ -76,8 +76,10 @@ impl FetchingMany {
         let (mut count, mut bytes) = (0, 0);
         for outcome in &self.outcomes {
             bytes += match outcome {
-                FetchOutcome::Found(answer) => answer.entry.value_bytes(),
-                FetchOutcome::LoadError(error) => error.to_string().len(),
+                FetchOutcome::Found(answer) => answer.bytes(),
+                FetchOutcome::LoadError(error) => {
+                    error.to_string().len() + error.status.location.as_deref().map_or(0, str::len)
+                }
                 FetchOutcome::UnknownGroup => 0,
             };
             if bytes > MESSAGE_BYTES && count > 0 {

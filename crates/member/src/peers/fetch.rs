@@ -43,12 +43,18 @@ impl TonicPeers {
         match to.link.exchange.ask(message.into_call(), Some(self.idle_timeout), to.deadline).await? {
             StreamAnswer::Fetch(answer) => fetched(answer, self.clock.now())
                 .ok_or_else(|| PeerError::Refused("empty response to a fetch".into())),
-            StreamAnswer::Large(wire::Large { ticket }) => {
+            StreamAnswer::Large(wire::Large { ticket, hit }) => {
                 // The connection may have to be opened first, so allow the longer timeout.
                 let idle_timeout = Instant::now() + self.idle_timeout.next;
                 let message = wire::FetchRequest { ticket, ..self.message(to, MARGIN, request) };
                 // Boxed, so that the future of a small fetch is small: it is moved several times.
-                Box::pin(self.fetch_by_call(to.link.bulk.clone(), message, idle_timeout, to.deadline)).await
+                let call = self.fetch_by_call(to.link.bulk.clone(), message, idle_timeout, to.deadline);
+                let mut fetched = Box::pin(call).await?;
+                // The second call is a hit even if the first one has loaded the value.
+                if let FetchOutcome::Found(answer) = &mut fetched.answer {
+                    answer.is_hit &= hit;
+                }
+                Ok(fetched)
             }
             other => Err(unexpected_answer(other)),
         }

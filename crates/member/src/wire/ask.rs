@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use groupcache_group::metadata::Item;
 use groupcache_group::peer::{Answer, Reply, Request};
 use groupcache_group::replica::{
     Filling, KeyRange, Part, Reading, RecentChanges, ReplicaAnswer, ReplicaQuestion, Standing, Turn,
@@ -19,7 +20,8 @@ use tonic::Status;
 use crate::wire::handoff::{any_key, key};
 use crate::wire::invalidation::{basis_from_wire, basis_to_wire};
 use crate::wire::{
-    Head, RequestMessage, check_count, entry_from_wire, entry_to_wire, invalid, millis, require_caller,
+    Head, RequestMessage, check_count, entry_from_wire, entry_to_wire, invalid, item_from_wire, item_to_wire,
+    millis, require_caller,
 };
 
 /// Maximum prefixes in a list request. Each is compared with every key.
@@ -161,7 +163,7 @@ fn answer_to_wire(answer: ReplicaAnswer, now: Instant) -> WireAnswer {
             complete_for,
         }),
         ReplicaAnswer::Reading(Reading { entry, basis, is_certain }) => WireAnswer::Reading(wire::Reading {
-            entry: entry.map(|entry| entry_to_wire(&entry, now)),
+            entry: entry.map(|entry| item_to_wire(&entry, now)),
             basis: Some(basis_to_wire(basis)),
             certain: is_certain,
         }),
@@ -174,9 +176,9 @@ fn answer_to_wire(answer: ReplicaAnswer, now: Instant) -> WireAnswer {
             more: has_more,
         }),
         ReplicaAnswer::Part(Part { parts, highest, entries }) => {
-            let keyed = |(key, entry): &(Key, Entry)| wire::KeyedEntry {
+            let keyed = |(key, entry): &(Key, Item)| wire::KeyedEntry {
                 key: key.to_bytes(),
-                entry: Some(entry_to_wire(entry, now)),
+                entry: Some(item_to_wire(entry, now)),
             };
             WireAnswer::Part(wire::CopiedPart {
                 parts,
@@ -211,7 +213,7 @@ fn answer_from_wire(answer: WireAnswer, now: Instant) -> Answer {
             complete_for: wire.complete_for,
         }),
         WireAnswer::Reading(wire::Reading { entry, basis, certain }) => ReplicaAnswer::Reading(Reading {
-            entry: entry.map(|entry| entry_from_wire(entry, now)),
+            entry: entry.map(|entry| item_from_wire(entry, now)),
             basis: basis_from_wire(basis.unwrap_or_default()),
             is_certain: certain,
         }),
@@ -223,8 +225,7 @@ fn answer_from_wire(answer: WireAnswer, now: Instant) -> Answer {
             ReplicaAnswer::Listed { keys: keys.into_iter().filter_map(any_key).collect(), has_more: more }
         }
         WireAnswer::Part(wire::CopiedPart { parts, highest, entries }) => {
-            let keyed =
-                |wire: wire::KeyedEntry| Some((any_key(wire.key)?, entry_from_wire(wire.entry?, now)));
+            let keyed = |wire: wire::KeyedEntry| Some((any_key(wire.key)?, item_from_wire(wire.entry?, now)));
             ReplicaAnswer::Part(Part {
                 parts,
                 highest,

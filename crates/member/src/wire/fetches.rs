@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use groupcache_group::group::{Answer, Source};
-use groupcache_group::loader::LoadError;
+use groupcache_group::group::{Served, Source};
+use groupcache_group::loader::{LoadError, SourceError};
 use groupcache_group::peer::{FetchManyRequest, FetchOutcome, FetchRequest, Reply};
-use groupcache_group::value::{Entry, Key, Outcome};
+use groupcache_group::value::{Key, Outcome};
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use groupcache_proto::convert;
 use groupcache_ring::Version;
@@ -13,7 +13,11 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::wire::handoff::{key, keys};
-use crate::wire::{Head, RequestMessage, after_millis, entry_from_wire, entry_to_wire, invalid, millis};
+use crate::wire::metadata::{status_from_wire, status_to_wire};
+use crate::wire::{
+    Head, RequestMessage, invalid, item_from_wire, item_to_wire, millis, not_found_from_wire,
+    not_found_to_wire,
+};
 
 impl RequestMessage for wire::FetchRequest {
     type Request = FetchRequest;
@@ -74,50 +78,68 @@ impl RequestMessage for wire::FetchManyRequest {
 /// Converts the outcome of a fetch.
 fn response(version: Option<Version>, outcome: FetchOutcome, now: Instant) -> wire::FetchResponse {
     use fetch_response::Outcome as Wire;
+    let hit = matches!(&outcome, FetchOutcome::Found(answer) if answer.is_hit);
     let outcome = match outcome {
-        FetchOutcome::Found(Answer { entry, keep, .. }) => match entry.outcome {
-            Outcome::NotFound => {
-                let ttl_remaining_ms = entry.remaining(now).filter(|_| keep).map(millis);
-                Wire::NotFound(wire::NotFound { ttl_remaining_ms })
+        FetchOutcome::Found(answer) => {
+            let (keep, item) = (answer.keep, answer.into_item());
+            match item.outcome {
+                Outcome::NotFound => Wire::NotFound(not_found_to_wire(&item, keep, now)),
+                Outcome::Value(_) if keep => Wire::Value(item_to_wire(&item, now)),
+                Outcome::Value(_) => Wire::OversizeValue(item_to_wire(&item, now)),
             }
-            Outcome::Value(_) if keep => Wire::Value(entry_to_wire(&entry, now)),
-            Outcome::Value(_) => Wire::OversizeValue(entry_to_wire(&entry, now)),
-        },
-        FetchOutcome::LoadError(LoadError::Failed { code, message }) => {
-            Wire::LoaderError(wire::LoaderError { code, message: message.to_string() })
         }
-        FetchOutcome::LoadError(LoadError::Overloaded { message, retry_after }) => {
-            let retry_after_ms = millis(retry_after);
-            Wire::Overloaded(wire::Overloaded { message: message.to_string(), retry_after_ms })
+        FetchOutcome::LoadError(SourceError { error, status, .. }) => {
+            let source_status = status_to_wire(&status);
+            match error {
+                LoadError::Failed { code, message } => {
+                    Wire::LoaderError(wire::LoaderError { code, message: message.to_string(), source_status })
+                }
+                LoadError::Overloaded { message, retry_after } => {
+                    let retry_after_ms = millis(retry_after);
+                    Wire::Overloaded(wire::Overloaded {
+                        message: message.to_string(),
+                        retry_after_ms,
+                        source_status,
+                    })
+                }
+            }
         }
         FetchOutcome::UnknownGroup => Wire::UnknownGroup(wire::UnknownGroup {}),
     };
-    wire::FetchResponse { version: version.map(convert::version_to_wire), outcome: Some(outcome) }
+    let version = version.map(convert::version_to_wire);
+    wire::FetchResponse { version, outcome: Some(outcome), hit }
 }
 
 /// Converts an owner's response. `None` for a keepalive: the response is still to come.
 #[must_use]
 pub fn fetched(response: wire::FetchResponse, now: Instant) -> Option<Reply<FetchOutcome>> {
     use fetch_response::Outcome as Wire;
-    let found = |entry, keep| FetchOutcome::Found(Answer { entry, source: Source::Peer, keep });
-    let version = convert::version(response.version.as_ref());
-    let answer = match response.outcome {
+    let wire::FetchResponse { version, outcome, hit } = response;
+    let found = |item, keep| {
+        let mut answer = Served::new(item, Source::Peer, keep);
+        answer.is_hit = hit;
+        FetchOutcome::Found(answer)
+    };
+    let failed = |error, status| FetchOutcome::LoadError(SourceError::new(error, status_from_wire(status)));
+    let answer = match outcome {
         None | Some(Wire::Pending(_)) => return None,
-        Some(Wire::Value(entry)) => found(entry_from_wire(entry, now), true),
-        Some(Wire::OversizeValue(entry)) => found(entry_from_wire(entry, now), false),
+        Some(Wire::Value(entry)) => found(item_from_wire(entry, now), true),
+        Some(Wire::OversizeValue(entry)) => found(item_from_wire(entry, now), false),
         Some(Wire::NotFound(absent)) => {
-            let expires = absent.ttl_remaining_ms.map(|ms| after_millis(now, ms));
-            let entry = Entry { outcome: Outcome::NotFound, loaded: now, expires, source_version: None };
-            found(entry, absent.ttl_remaining_ms.is_some())
+            let keep = absent.ttl_remaining_ms.is_some();
+            found(not_found_from_wire(absent, now), keep)
         }
         Some(Wire::LoaderError(error)) => {
-            FetchOutcome::LoadError(LoadError::Failed { code: error.code, message: error.message.into() })
+            failed(LoadError::Failed { code: error.code, message: error.message.into() }, error.source_status)
         }
-        Some(Wire::Overloaded(overloaded)) => FetchOutcome::LoadError(LoadError::Overloaded {
-            message: overloaded.message.into(),
-            retry_after: Duration::from_millis(overloaded.retry_after_ms),
-        }),
+        Some(Wire::Overloaded(overloaded)) => failed(
+            LoadError::Overloaded {
+                message: overloaded.message.into(),
+                retry_after: Duration::from_millis(overloaded.retry_after_ms),
+            },
+            overloaded.source_status,
+        ),
         Some(Wire::UnknownGroup(_)) => FetchOutcome::UnknownGroup,
     };
-    Some(Reply { version, answer })
+    Some(Reply { version: convert::version(version.as_ref()), answer })
 }

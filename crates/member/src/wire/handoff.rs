@@ -1,8 +1,9 @@
 //! The messages for reading entries from another node's main cache during a handoff: peeks and key lists.
 
 use bytes::Bytes;
+use groupcache_group::metadata::Item;
 use groupcache_group::peer::{KeysRequest, PeekManyRequest, PeekRequest, Reply};
-use groupcache_group::value::{Entry, Key};
+use groupcache_group::value::Key;
 use groupcache_proto::cluster as wire;
 use groupcache_proto::convert;
 use tokio::time::Instant;
@@ -11,7 +12,8 @@ use tonic::Status;
 use crate::cluster::MAX_KEYS;
 use crate::configuration::MAX_KEY_BYTES;
 use crate::wire::{
-    Head, RequestMessage, check_count, entry_from_wire, entry_to_wire, invalid, require_caller,
+    Head, RequestMessage, check_count, invalid, item_from_wire, item_to_wire, not_found_from_wire,
+    not_found_to_wire, require_caller,
 };
 
 /// Keys per part of a list: at most 1 MiB with the default maximum key size.
@@ -46,13 +48,19 @@ impl RequestMessage for wire::PeekRequest {
         Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, request))
     }
 
-    fn new_answer(Reply { version, answer }: Reply<Option<Entry>>, now: Instant) -> wire::PeekResponse {
-        let value = answer.map(|entry| entry_to_wire(&entry, now));
-        wire::PeekResponse { version: Some(convert::version_to_wire(version)), value }
+    fn new_answer(Reply { version, answer }: Reply<Option<Item>>, now: Instant) -> wire::PeekResponse {
+        let (value, not_found) = match answer {
+            Some(item) if item.value().is_none() => {
+                (None, Some(Box::new(not_found_to_wire(&item, true, now))))
+            }
+            item => (item.map(|item| item_to_wire(&item, now)), None),
+        };
+        wire::PeekResponse { version: Some(convert::version_to_wire(version)), value, not_found }
     }
 
-    fn read_answer(answer: wire::PeekResponse, now: Instant) -> Option<Reply<Option<Entry>>> {
-        let entry = answer.value.map(|entry| entry_from_wire(entry, now));
+    fn read_answer(answer: wire::PeekResponse, now: Instant) -> Option<Reply<Option<Item>>> {
+        let entry = answer.value.map(|entry| item_from_wire(entry, now));
+        let entry = entry.or(answer.not_found.map(|absent| not_found_from_wire(*absent, now)));
         Some(Reply { version: convert::version(answer.version.as_ref()), answer: entry })
     }
 }
@@ -71,20 +79,20 @@ impl RequestMessage for wire::PeekManyRequest {
     }
 
     fn new_answer(
-        Reply { version, answer }: Reply<Vec<Option<Entry>>>,
+        Reply { version, answer }: Reply<Vec<Option<Item>>>,
         now: Instant,
     ) -> wire::PeekManyResponse {
         let entries = answer
             .into_iter()
-            .map(|entry| wire::PeekedEntry { value: entry.map(|entry| entry_to_wire(&entry, now)) });
+            .map(|entry| wire::PeekedEntry { value: entry.map(|entry| item_to_wire(&entry, now)) });
         wire::PeekManyResponse {
             version: Some(convert::version_to_wire(version)),
             entries: entries.collect(),
         }
     }
 
-    fn read_answer(answer: wire::PeekManyResponse, now: Instant) -> Option<Reply<Vec<Option<Entry>>>> {
-        let entry = |entry: wire::PeekedEntry| entry.value.map(|value| entry_from_wire(value, now));
+    fn read_answer(answer: wire::PeekManyResponse, now: Instant) -> Option<Reply<Vec<Option<Item>>>> {
+        let entry = |entry: wire::PeekedEntry| entry.value.map(|value| item_from_wire(value, now));
         let entries = answer.entries.into_iter().map(entry).collect();
         Some(Reply { version: convert::version(answer.version.as_ref()), answer: entries })
     }

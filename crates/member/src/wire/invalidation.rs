@@ -18,7 +18,7 @@ use crate::cluster::MAX_KEYS;
 use crate::configuration::MAX_PURGE_TIMEOUT;
 use crate::wire::handoff::{any_key, key};
 use crate::wire::{
-    Head, RequestMessage, check_count, entry_from_wire, entry_to_wire, invalid, millis, require_caller,
+    Head, RequestMessage, check_count, invalid, item_from_wire, item_to_wire, millis, require_caller,
 };
 
 impl RequestMessage for wire::PurgeRequest {
@@ -104,7 +104,7 @@ impl RequestMessage for wire::PurgeRequest {
 fn write_to_wire(change: &Change, now: Instant) -> wire::Change {
     let step = match &change.step {
         Step::Announce => change::Step::Announce(wire::Announcement {}),
-        Step::Store(entry) => change::Step::Store(entry_to_wire(entry, now)),
+        Step::Store(entry) => change::Step::Store(item_to_wire(entry, now)),
         Step::Stored => change::Step::Stored(wire::StoredElsewhere {}),
         Step::Remove => change::Step::Remove(wire::Removal {}),
     };
@@ -122,7 +122,7 @@ fn write_to_wire(change: &Change, now: Instant) -> wire::Change {
 fn write_from_wire(change: wire::Change, now: Instant) -> Option<Change> {
     let step = match change.step? {
         change::Step::Announce(_) => Step::Announce,
-        change::Step::Store(entry) => Step::Store(entry_from_wire(entry, now)),
+        change::Step::Store(entry) => Step::Store(item_from_wire(entry, now)),
         change::Step::Stored(_) => Step::Stored,
         change::Step::Remove(_) => Step::Remove,
     };
@@ -145,12 +145,12 @@ impl RequestMessage for wire::StoreRequest {
     type Answer = wire::StoreResponse;
 
     fn new(Head { caller, group, .. }: Head, request: &StoreRequest, now: Instant) -> Self {
-        let (key, value) = (request.key.to_bytes(), Some(entry_to_wire(&request.entry, now)));
+        let (key, value) = (request.key.to_bytes(), Some(item_to_wire(&request.entry, now)));
         wire::StoreRequest { caller, group, key, value, generation: request.generation }
     }
 
     fn into_request(self, now: Instant) -> Result<(Head, StoreRequest), Status> {
-        let entry = entry_from_wire(self.value.ok_or_else(|| invalid("the value is missing"))?, now);
+        let entry = item_from_wire(self.value.ok_or_else(|| invalid("the value is missing"))?, now);
         let request = StoreRequest { key: key(self.key)?, entry, generation: self.generation };
         Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, request))
     }

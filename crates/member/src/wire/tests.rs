@@ -1,5 +1,10 @@
-//! An entry never lives longer on other nodes than on the node it came from.
+//! An entry never lives longer on other nodes than on the node it came from, and keeps what the source said.
 
+use groupcache_group::group::{Served, Source};
+use groupcache_group::loader::{LoadError, SourceError, SourceStatus};
+use groupcache_group::metadata::Metadata;
+use groupcache_group::peer::FetchOutcome;
+use groupcache_ring::Version;
 use proptest::prelude::*;
 
 use super::*;
@@ -73,4 +78,63 @@ async fn a_purge_of_one_key_by_an_older_node_may_belong_to_a_set() {
     };
     assert!(read(&["a"], None) && !read(&["a", "b"], None));
     assert!(read(&["a"], Some(true)) && !read(&["a"], Some(false)));
+}
+
+/// The answer to a request of this type, as the caller reads it.
+fn answered<M: RequestMessage>(answer: AnswerTo<M>) -> AnswerTo<M> {
+    let message = M::new_answer(Reply { version: Version::new(1, 1), answer }, Instant::now());
+    M::read_answer(message, Instant::now()).unwrap().answer
+}
+
+#[tokio::test(start_paused = true)]
+async fn values_and_negative_entries_keep_their_metadata() {
+    let mut metadata = Metadata::default();
+    metadata.set_content_type("text/plain").unwrap();
+    metadata.set_etag("\"1\"").unwrap();
+    metadata.set_last_modified("Sat, 26 Dec 2026 18:00:00 GMT").unwrap();
+    metadata.set_http_status(410);
+    metadata.set_max_age(Some(Duration::from_secs(1)));
+    metadata.set_stale_while_revalidate(Some(Duration::ZERO));
+    metadata.set_stale_if_error(Some(Duration::from_secs(3)));
+    let value = entry(Instant::now(), Some(Duration::from_secs(1)));
+    let absent = Entry { outcome: Outcome::NotFound, source_version: None, ..value.clone() };
+    for (entry, is_hit) in [(value, true), (absent, false)] {
+        let item = Item { entry, metadata: metadata.clone() };
+        assert_eq!(answered::<wire::PeekRequest>(Some(item.clone())), Some(item.clone()));
+        let mut served = Served::new(item, Source::Peer, true);
+        served.is_hit = is_hit;
+        let found = FetchOutcome::Found(served);
+        assert_eq!(answered::<wire::FetchRequest>(found.clone()), found);
+        assert_eq!(answered::<wire::FetchManyRequest>(vec![found.clone()]), [found]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn errors_keep_what_the_source_said() {
+    let mut said = SourceStatus::default();
+    (said.is_about_key, said.http_status, said.location) = (true, Some(301), Some("/new".into()));
+    said.retry_after = Some(Duration::from_secs(7));
+    let overloaded = LoadError::Overloaded { message: "full".into(), retry_after: Duration::from_secs(1) };
+    for error in [LoadError::Failed { code: 9, message: "moved".into() }, overloaded] {
+        for status in [said.clone(), SourceStatus::default()] {
+            let failed = FetchOutcome::LoadError(SourceError::new(error.clone(), status));
+            assert_eq!(answered::<wire::FetchManyRequest>(vec![failed.clone()]), [failed]);
+        }
+    }
+}
+
+#[test]
+fn texts_and_statuses_that_are_invalid_in_http_are_left_out() {
+    let (injected, http_status) = ("a\r\nset-cookie: b".to_owned(), 70_000);
+    let metadata = wire::Metadata {
+        content_type: injected.clone(),
+        etag: "a".repeat(256),
+        http_status,
+        ..Default::default()
+    };
+    assert_eq!(metadata_from_wire(Some(Box::new(metadata))), Metadata::NONE);
+    for location in [injected, "a".repeat(SourceStatus::MAX_LOCATION_BYTES + 1)] {
+        let status = wire::SourceStatus { location, http_status, ..Default::default() };
+        assert_eq!(metadata::status_from_wire(Some(Box::new(status))), SourceStatus::default());
+    }
 }

@@ -4,9 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{Admission, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
+use groupcache_group::loader::{
+    Admission, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+};
+use groupcache_group::metadata::Metadata;
 
 use crate::feeds::Feed;
+use crate::loaders::source::{load_many_without_metadata, load_without_metadata};
 
 /// The maximum TTL while a feed is not caught up.
 const SHORT_TTL: Duration = Duration::from_secs(5);
@@ -18,11 +22,11 @@ pub(super) struct TtlCappingLoader {
 }
 
 impl TtlCappingLoader {
-    fn limit(&self, loaded: Loaded) -> Loaded {
-        if self.feeds.iter().all(|feed| feed.state.is_caught_up()) {
-            return loaded;
+    fn limit(&self, mut answer: SourceAnswer) -> SourceAnswer {
+        if !self.feeds.iter().all(|feed| feed.state.is_caught_up()) {
+            answer.ttl = Some(answer.ttl.map_or(SHORT_TTL, |ttl| ttl.min(SHORT_TTL)));
         }
-        Loaded { ttl: Some(loaded.ttl.map_or(SHORT_TTL, |ttl| ttl.min(SHORT_TTL))), ..loaded }
+        answer
     }
 }
 
@@ -40,7 +44,15 @@ impl Loader for TtlCappingLoader {
     }
 
     fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
-        Box::pin(async move { Ok(self.limit(self.loader.load(request).await?)) })
+        load_without_metadata(self, request)
+    }
+
+    fn load_with_metadata(
+        &self,
+        request: LoadRequest,
+        cached: Metadata,
+    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+        Box::pin(async move { Ok(self.limit(self.loader.load_with_metadata(request, cached).await?)) })
     }
 
     fn max_keys(&self) -> usize {
@@ -51,8 +63,15 @@ impl Loader for TtlCappingLoader {
         &self,
         request: LoadManyRequest,
     ) -> BoxFuture<'_, Result<Vec<Result<Loaded, LoadError>>, LoadError>> {
+        load_many_without_metadata(self, request)
+    }
+
+    fn load_many_with_metadata(
+        &self,
+        request: LoadManyRequest,
+    ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
         Box::pin(async move {
-            let answers = self.loader.load_many(request).await?;
+            let answers = self.loader.load_many_with_metadata(request).await?;
             Ok(answers.into_iter().map(|answer| answer.map(|loaded| self.limit(loaded))).collect())
         })
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use groupcache_group::loader::LoadError;
+use groupcache_group::loader::{LoadError, SourceError, SourceStatus};
 
 use crate::loaders::breaker::Verdict;
 
@@ -33,12 +33,20 @@ pub struct Failure {
     pub error: LoadError,
     /// What the failure means for the source.
     pub verdict: Verdict,
+    /// What the source said.
+    pub status: SourceStatus,
 }
 
 impl Failure {
     /// Replaces the verdict.
     pub(crate) fn with_verdict(self, verdict: Verdict) -> Self {
         Failure { verdict, ..self }
+    }
+
+    /// Adds what the source said.
+    #[must_use]
+    pub fn with_status(self, status: SourceStatus) -> Self {
+        Failure { status, ..self }
     }
 }
 
@@ -48,7 +56,19 @@ impl From<LoadError> for Failure {
             LoadError::Overloaded { .. } => Verdict::Unknown,
             LoadError::Failed { code, .. } => verdict(code),
         };
-        Failure { error, verdict }
+        Failure { error, verdict, status: SourceStatus::default() }
+    }
+}
+
+impl From<SourceError> for Failure {
+    fn from(SourceError { error, status, .. }: SourceError) -> Self {
+        Failure::from(error).with_status(status)
+    }
+}
+
+impl From<Failure> for SourceError {
+    fn from(Failure { error, status, .. }: Failure) -> Self {
+        SourceError::new(error, status)
     }
 }
 

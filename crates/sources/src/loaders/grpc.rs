@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded};
+use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded, SourceAnswer};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_process::causes::{causes, find_cause};
@@ -119,7 +120,11 @@ impl GrpcLoader {
             );
             return Err(failure(&self.name, UNKNOWN, reason));
         }
-        Ok(response.results.into_iter().map(|result| self.convert_result(result, &headers)).collect())
+        Ok(response
+            .results
+            .into_iter()
+            .map(|result| self.convert_result(result, &headers).map(Into::into))
+            .collect())
     }
 
     fn convert_result(&self, result: wire::LoadResult, sent: &HeaderMap) -> Result<Loaded, Failure> {
@@ -249,8 +254,8 @@ impl Source for GrpcLoader {
         &self.name
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, Failure>> {
-        Box::pin(self.load_one(request))
+    fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
+        Box::pin(async move { Ok(self.load_one(request).await?.into()) })
     }
 
     fn max_keys(&self) -> usize {

@@ -14,7 +14,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use groupcache_group::loader::{Admission, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader};
+use groupcache_group::loader::{
+    Admission, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::trace::{self, KeyValue, Span, SpanKind};
 use groupcache_group::value::Outcome;
 use groupcache_member::configuration::LoaderSettings;
@@ -29,7 +32,9 @@ use crate::loaders::failure::{
 use crate::loaders::health::{Health, LoadHistory};
 use crate::loaders::metrics::{GroupLoadMetrics, LoadMetrics};
 use crate::loaders::retry::{RetryBudget, backoff, is_retryable};
-use crate::loaders::source::{KeyResults, PlainLoader, Source};
+use crate::loaders::source::{
+    KeyResults, PlainLoader, Source, load_many_without_metadata, load_without_metadata,
+};
 
 /// With less time left, a load is not sent: the response could not arrive in time.
 const MIN_TIME: Duration = Duration::from_millis(1);
@@ -125,10 +130,10 @@ impl Guard {
     }
 
     /// Adds the duration of a load to the metrics.
-    fn observe_duration(&self, result: Option<&Result<Loaded, Failure>>, start: Instant) {
+    fn observe_duration(&self, result: Option<&Result<SourceAnswer, Failure>>, start: Instant) {
         let histogram = match result {
-            Some(Ok(Loaded { outcome: Outcome::Value(_), .. })) => &self.metrics.value,
-            Some(Ok(_)) => &self.metrics.not_found,
+            Some(Ok(SourceAnswer { outcome: Some(Outcome::NotFound), .. })) => &self.metrics.not_found,
+            Some(Ok(_)) => &self.metrics.value,
             Some(Err(_)) | None => &self.metrics.error,
         };
         histogram.observe(start.elapsed().as_secs_f64());
@@ -259,7 +264,10 @@ impl Guard {
         let loads = keys.into_iter().map(|key| {
             let group = Arc::clone(&group);
             let call = move |deadline| {
-                self.source.load(LoadRequest { group: Arc::clone(&group), key: key.clone(), deadline })
+                self.source.load(
+                    LoadRequest { group: Arc::clone(&group), key: key.clone(), deadline },
+                    Metadata::NONE,
+                )
             };
             self.call_with_retries(deadline, call)
         });
@@ -286,14 +294,23 @@ impl Loader for Guard {
     }
 
     fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
+        load_without_metadata(self, request)
+    }
+
+    fn load_with_metadata(
+        &self,
+        request: LoadRequest,
+        cached: Metadata,
+    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
         Box::pin(async move {
             let (ticket, deadline) = self.start(request.deadline)?;
             let start = Instant::now();
-            let call = |deadline| self.source.load(LoadRequest { deadline, ..request.clone() });
+            let call =
+                |deadline| self.source.load(LoadRequest { deadline, ..request.clone() }, cached.clone());
             let result = self.call_with_retries(deadline, call).await;
             self.finish(ticket, result.as_ref().err());
             self.observe_duration(Some(&result), start);
-            result.map_err(|failure| failure.error)
+            result.map_err(SourceError::from)
         })
     }
 
@@ -305,6 +322,13 @@ impl Loader for Guard {
         &self,
         request: LoadManyRequest,
     ) -> BoxFuture<'_, Result<Vec<Result<Loaded, LoadError>>, LoadError>> {
+        load_many_without_metadata(self, request)
+    }
+
+    fn load_many_with_metadata(
+        &self,
+        request: LoadManyRequest,
+    ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
         Box::pin(async move {
             let (ticket, deadline) = self.start(request.deadline)?;
             let start = Instant::now();
@@ -312,15 +336,15 @@ impl Loader for Guard {
             let results = batch.as_deref().unwrap_or_default();
             self.finish(ticket, batch.as_ref().map_or_else(Some, |results| common_failure(results)));
             self.observe_duration(results.iter().find(|result| result.is_ok()).or(results.first()), start);
-            let results = batch.map_err(|failure| failure.error)?;
-            Ok(results.into_iter().map(|result| result.map_err(|failure| failure.error)).collect())
+            let results = batch.map_err(SourceError::from)?;
+            Ok(results.into_iter().map(|result| result.map_err(SourceError::from)).collect())
         })
     }
 }
 
 /// If every key failed, returns the failure that best describes the source. One rejected key shows that the source is
 /// available.
-fn common_failure(results: &[Result<Loaded, Failure>]) -> Option<&Failure> {
+fn common_failure(results: &[Result<SourceAnswer, Failure>]) -> Option<&Failure> {
     let failures = results.iter().map(|result| result.as_ref().err()).collect::<Option<Vec<_>>>()?;
     let with_verdict = |verdict| failures.iter().find(|failure| failure.verdict == verdict);
     with_verdict(Verdict::Rejected).or(with_verdict(Verdict::Failed)).or(failures.first()).copied()

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadRequest, Loaded};
+use groupcache_group::loader::{LoadRequest, Loaded, SourceAnswer};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::value::Outcome;
 use groupcache_member::configuration::{LoaderSettings, MAX_VALUE_BYTES};
 use groupcache_process::causes::{causes, one_line};
@@ -165,8 +166,8 @@ impl Source for HttpLoader {
         &self.name
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, Failure>> {
-        Box::pin(self.request_value(request))
+    fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
+        Box::pin(async move { Ok(self.request_value(request).await?.into()) })
     }
 }
 

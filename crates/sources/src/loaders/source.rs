@@ -1,20 +1,23 @@
 //! The trait for loaders inside a guard. Unlike the group's `Loader`, it classifies failures for the circuit breaker.
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded, Loader};
+use groupcache_group::loader::{
+    LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+};
+use groupcache_group::metadata::Metadata;
 
 use crate::loaders::failure::{Failure, UNIMPLEMENTED, failure};
 
 /// One result per requested key, in order.
-pub(crate) type KeyResults = Vec<Result<Loaded, Failure>>;
+pub(crate) type KeyResults = Vec<Result<SourceAnswer, Failure>>;
 
 /// A source of values for one key, and possibly for several in one call.
 pub(crate) trait Source: Send + Sync + 'static {
     /// The loader's name, for errors and metrics.
     fn name(&self) -> &str;
 
-    /// Loads one key.
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, Failure>>;
+    /// Loads one key. See [`Loader::load_with_metadata`] for `cached`.
+    fn load(&self, request: LoadRequest, cached: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>>;
 
     /// Maximum number of keys in one call of [`Source::load_many`]; 1: the source has no such call.
     fn max_keys(&self) -> usize {
@@ -36,8 +39,8 @@ impl Source for PlainLoader {
         self.0.name()
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, Failure>> {
-        Box::pin(async move { Ok(self.0.load(request).await?) })
+    fn load(&self, request: LoadRequest, cached: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
+        Box::pin(async move { Ok(self.0.load_with_metadata(request, cached).await?) })
     }
 
     fn max_keys(&self) -> usize {
@@ -46,8 +49,31 @@ impl Source for PlainLoader {
 
     fn load_many(&self, request: LoadManyRequest) -> BoxFuture<'_, Result<KeyResults, Failure>> {
         Box::pin(async move {
-            let answers = self.0.load_many(request).await?;
+            let answers = self.0.load_many_with_metadata(request).await?;
             Ok(answers.into_iter().map(|answer| answer.map_err(Failure::from)).collect())
         })
     }
+}
+
+/// [`Loader::load`] for a loader that implements [`Loader::load_with_metadata`].
+pub(crate) fn load_without_metadata(
+    loader: &dyn Loader,
+    request: LoadRequest,
+) -> BoxFuture<'_, Result<Loaded, LoadError>> {
+    Box::pin(async move { without_metadata(loader.load_with_metadata(request, Metadata::NONE).await) })
+}
+
+/// [`Loader::load_many`] for a loader that implements [`Loader::load_many_with_metadata`].
+pub(crate) fn load_many_without_metadata(
+    loader: &dyn Loader,
+    request: LoadManyRequest,
+) -> BoxFuture<'_, Result<Vec<Result<Loaded, LoadError>>, LoadError>> {
+    Box::pin(async move {
+        let results = loader.load_many_with_metadata(request).await.map_err(|failed| failed.error)?;
+        Ok(results.into_iter().map(without_metadata).collect())
+    })
+}
+
+fn without_metadata(result: Result<SourceAnswer, SourceError>) -> Result<Loaded, LoadError> {
+    result.map_err(|failed| failed.error)?.into_loaded()
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded};
+use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded, SourceAnswer};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_postgres::database::Database;
@@ -60,7 +61,7 @@ impl SqlLoader {
             self.batch_limit.note_too_large(keys.len());
         }
         let answers = answers.map_err(|error| self.failure(&error))?;
-        Ok(answers.into_iter().map(|answer| self.loaded(answer)).collect())
+        Ok(answers.into_iter().map(|answer| self.loaded(answer).map(Into::into)).collect())
     }
 
     async fn ask(&self, keys: &[&[u8]], max_bytes: usize) -> Result<Vec<RowResult>, Error> {
@@ -100,8 +101,8 @@ impl Source for SqlLoader {
         &self.name
     }
 
-    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, Failure>> {
-        Box::pin(async move { self.load_one(&request.key).await })
+    fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
+        Box::pin(async move { Ok(self.load_one(&request.key).await?.into()) })
     }
 
     fn max_keys(&self) -> usize {

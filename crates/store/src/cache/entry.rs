@@ -8,6 +8,7 @@ use bytes::{Buf, Bytes};
 
 use crate::cache::buffer::concat;
 use crate::freshness::Freshness;
+use crate::metadata::{Item, Metadata};
 use crate::timestamp::Timestamp;
 use crate::value::{Entry, Key, Outcome};
 
@@ -22,14 +23,14 @@ pub(super) type Age = (Option<u64>, Timestamp);
 /// to its bytes.
 #[derive(Debug)]
 pub struct StoredEntry {
-    /// The key, then the value.
+    /// The key; the length of the metadata and the metadata, if there is any; the value.
     bytes: Bytes,
     /// How the entry ages.
     pub freshness: Freshness,
     source_version: u64,
     /// See [`StoredEntry::used`]; the lowest bits count the last uses, up to [`MAX_USES`].
     used: AtomicU32,
-    /// The key's length, combined with [`HAS_VERSION`] and [`IS_ABSENT`]: two more fields would cost eight bytes.
+    /// The key's length, combined with [`HAS_VERSION`] and the other flags: more fields would cost eight bytes.
     key: u32,
 }
 
@@ -49,18 +50,33 @@ const HAS_VERSION: u32 = 1 << 31;
 /// The source has no such key.
 const IS_ABSENT: u32 = 1 << 30;
 
+/// Metadata follows the key.
+const HAS_METADATA: u32 = 1 << 29;
+
 /// The bits for the key's length.
-const KEY_LENGTH: u32 = IS_ABSENT - 1;
+const KEY_LENGTH: u32 = HAS_METADATA - 1;
+
+/// The bytes for the length of the metadata.
+const LENGTH_BYTES: usize = size_of::<u16>();
+
+/// The bytes that this metadata takes in an entry.
+pub(super) fn stored_bytes(metadata: &Metadata) -> usize {
+    if metadata.is_empty() { 0 } else { LENGTH_BYTES + metadata.len() }
+}
 
 impl StoredEntry {
     /// Copies key and value, so that a small entry does not keep a large network buffer alive.
-    pub(super) fn new(key: &Key, entry: &Entry, freshness: Freshness, second: u32) -> Self {
+    pub(super) fn new(key: &Key, item: &Item, freshness: Freshness, second: u32) -> Self {
+        let Item { entry, metadata } = item;
         let value = if let Outcome::Value(value) = &entry.outcome { &value[..] } else { &[] };
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         let flags = flag(entry.source_version.is_some(), HAS_VERSION)
-            | flag(entry.outcome == Outcome::NotFound, IS_ABSENT);
+            | flag(entry.outcome == Outcome::NotFound, IS_ABSENT)
+            | flag(!metadata.is_empty(), HAS_METADATA);
+        let length = (metadata.len() as u16).to_le_bytes();
+        let length = if metadata.is_empty() { &[] } else { &length[..] };
         StoredEntry {
-            bytes: concat(key.as_bytes(), value),
+            bytes: concat(&[key.as_bytes(), length, metadata.encoded(), value]),
             freshness,
             source_version: entry.source_version.unwrap_or_default(),
             used: AtomicU32::new(second << USES_BITS),
@@ -68,7 +84,7 @@ impl StoredEntry {
         }
     }
 
-    /// Bytes of key and value.
+    /// Bytes of key, metadata and value.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -99,6 +115,30 @@ impl StoredEntry {
         self.hit().entry()
     }
 
+    /// The entry with its metadata. Both share the entry's memory.
+    pub fn item(&self) -> Item {
+        Item { entry: self.entry(), metadata: self.metadata() }
+    }
+
+    /// The metadata. It shares the entry's memory.
+    #[inline]
+    pub fn metadata(&self) -> Metadata {
+        if self.key & HAS_METADATA == 0 {
+            return Metadata::NONE;
+        }
+        Metadata::from_encoded(self.bytes.slice(self.key_len() + LENGTH_BYTES..self.value_start()))
+    }
+
+    #[inline]
+    fn value_start(&self) -> usize {
+        let key_len = self.key_len();
+        if self.key & HAS_METADATA == 0 {
+            return key_len;
+        }
+        let length = u16::from_le_bytes([self.bytes[key_len], self.bytes[key_len + 1]]);
+        key_len + LENGTH_BYTES + usize::from(length)
+    }
+
     /// The part of the entry that a hit needs.
     #[inline]
     pub(crate) fn hit(&self) -> Hit {
@@ -106,7 +146,7 @@ impl StoredEntry {
             Outcome::NotFound
         } else {
             let mut value = self.bytes.clone();
-            value.advance(self.key_len());
+            value.advance(self.value_start());
             Outcome::Value(value)
         };
         let (loaded, expires) = (self.freshness.loaded(), self.freshness.expires());

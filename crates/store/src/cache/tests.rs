@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::*;
+use crate::metadata::Metadata;
 
 mod evictions;
 
@@ -21,7 +22,7 @@ fn entry(bytes: usize) -> Entry {
 }
 
 fn keep(cache: &Cache, key: &Key, entry: &Entry) -> bool {
-    let prepared = cache.prepare(key, entry, AgingPolicy::default(), 0, Instant::now());
+    let prepared = cache.prepare(key, &entry.clone().into(), AgingPolicy::default(), 0, Instant::now());
     prepared.is_some_and(|prepared| cache.insert(prepared, Instant::now()))
 }
 
@@ -47,9 +48,31 @@ fn bytes_are_counted_when_entries_are_inserted_and_removed() {
 }
 
 #[test]
+fn metadata_is_stored_and_charged_only_with_the_entries_that_have_it() {
+    assert_eq!(size_of::<StoredEntry>(), 72);
+    let mut metadata = Metadata::default();
+    metadata.set_content_type("text/plain").unwrap();
+    let now = Instant::now();
+    let absent = Entry { outcome: Outcome::NotFound, ..entry(0) };
+    for entry in [entry(0), entry(100), entry(10_000), absent] {
+        for (metadata, extra) in [(Metadata::NONE, 0), (metadata.clone(), 14)] {
+            let cache = Cache::new(MIB, 0, None, RandomState::new());
+            let item = Item { entry: entry.clone(), metadata };
+            let prepared = cache.prepare(&key("a"), &item, AgingPolicy::default(), 0, now);
+            assert!(cache.insert(prepared.unwrap(), now));
+            assert_eq!(cache.bytes(), 1 + entry.value_bytes() as u64 + extra + ENTRY_OVERHEAD);
+            assert_eq!(get(&cache, "a", 0, now).unwrap().outcome, entry.outcome);
+            assert_eq!(cache.peek(b"a", now).unwrap().metadata, item.metadata);
+            cache.remove(b"a");
+            assert_eq!(cache.bytes(), 0);
+        }
+    }
+}
+
+#[test]
 fn an_entry_that_is_prepared_but_not_inserted_is_not_charged() {
     let cache = Cache::new(MIB, 0, None, RandomState::new());
-    drop(cache.prepare(&key("a"), &entry(100), AgingPolicy::default(), 0, Instant::now()));
+    drop(cache.prepare(&key("a"), &entry(100).into(), AgingPolicy::default(), 0, Instant::now()));
     assert_eq!((cache.bytes(), cache.entries(), cache.evictions()), (0, 0, 0));
 }
 
@@ -144,8 +167,9 @@ fn an_older_version_does_not_replace_a_usable_newer_one() {
     let of = |version, expires| Entry { source_version: version, expires, ..entry(1) };
     let policy = AgingPolicy { stale: minute, early_percent: 0 };
     let cache = Cache::new(MIB, 0, None, RandomState::new());
-    let put =
-        |entry: &Entry, now| cache.insert(cache.prepare(&key("a"), entry, policy, 0, now).unwrap(), now);
+    let put = |entry: &Entry, now| {
+        cache.insert(cache.prepare(&key("a"), &entry.clone().into(), policy, 0, now).unwrap(), now)
+    };
     assert!(put(&of(Some(7), Some(now + minute)), now));
     assert!(
         !put(&of(Some(6), None), now) && !put(&of(Some(6), None), now + minute),
@@ -166,7 +190,10 @@ fn all_entries_are_visited_with_the_time_of_their_last_use() {
     let cache = Cache::new(MIB, 0, None, RandomState::new());
     for name in ["a", "b", "c"] {
         let now = Instant::now();
-        cache.insert(cache.prepare(&key(name), &entry(10), AgingPolicy::default(), 3, now).unwrap(), now);
+        cache.insert(
+            cache.prepare(&key(name), &entry(10).into(), AgingPolicy::default(), 3, now).unwrap(),
+            now,
+        );
     }
     get(&cache, "b", 7, Instant::now()).unwrap();
     cache.peek(b"c", Instant::now()).unwrap();

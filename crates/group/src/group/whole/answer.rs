@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
+use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::state::GroupState;
 use crate::group::whole::KeyValueEngine;
-use crate::group::{Answer, FlightResult, GetError, Group, Origin, Source};
+use crate::group::{FlightResult, GetError, Group, Origin, Served, Source};
 use crate::peer::{FetchOutcome, FetchRequest};
 use crate::replica::{Basis, Reading};
 use crate::stats::Count;
@@ -36,25 +37,29 @@ impl KeyValueEngine {
     }
 }
 
-/// The answer "no such key".
-pub(super) fn no_such_key(now: Instant) -> Entry {
-    Entry { outcome: Outcome::NotFound, loaded: now, expires: None, source_version: None }
+/// The answer with this item, or "no such key". It does not show the number of the change.
+pub(super) fn answer_with(item: Option<Item>, source: Source, now: Instant) -> Served {
+    let absent = || Entry { outcome: Outcome::NotFound, loaded: now, expires: None, source_version: None };
+    let mut item = item.unwrap_or_else(|| absent().into());
+    item.source_version = None;
+    Served::new(item, source, false)
 }
 
 impl Group {
     /// Answers a key from this node's entries; `None` if it does not hold the whole group, or may not serve it.
-    pub(super) fn answer_from_whole(&self, key: &Key, origin: Origin) -> Option<Answer> {
+    pub(super) fn answer_from_whole(&self, key: &Key, origin: Origin) -> Option<Served> {
         let now = self.leases.clock().now();
         let state = self.state.load_full();
-        let found = state.lookup_time(origin).and_then(|time| state.look_up(key.as_bytes(), origin, time));
+        let found =
+            state.lookup_time(origin).and_then(|time| state.look_up::<Served>(key.as_bytes(), origin, time));
         // This is checked after the lookup: the entries may have been dropped just before it, and the key would wrongly
         // seem to be missing.
         let is_complete = state.may_serve_to(origin, now)
             && state.answers_whole(self)
             && Arc::ptr_eq(&self.state.load().caches, &state.caches);
         is_complete.then(|| {
-            let entry = found.map_or_else(|| no_such_key(now), |(hit, _)| hit.entry());
-            Answer { entry: Entry { source_version: None, ..entry }, source: Source::Main, keep: false }
+            let item = found.map(|((hit, metadata), _)| Item { entry: hit.entry(), metadata });
+            answer_with(item, Source::Main, now)
         })
     }
 
@@ -84,23 +89,23 @@ impl Group {
             return (Ok(answer), Count::LateMainHits);
         }
         if origin == Origin::Peer {
-            return (Err(GetError::NotReady), Count::NotReady);
+            return (Err(GetError::NotReady.into()), Count::NotReady);
         }
         self.counters.add(Count::PassedThrough);
         match timeout_at(deadline, self.ask_other_nodes(key, deadline)).await {
-            Ok(Some(entry)) => (Ok(Answer { entry, source: Source::Peer, keep: false }), Count::Fetches),
-            Ok(None) => (Err(GetError::NotReady), Count::NotReady),
-            Err(_) => (Err(GetError::DeadlineExceeded), Count::DeadlineExceeded),
+            Ok(Some(entry)) => (Ok(Served::new(entry, Source::Peer, false)), Count::Fetches),
+            Ok(None) => (Err(GetError::NotReady.into()), Count::NotReady),
+            Err(_) => (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded),
         }
     }
 
     /// Asks the other nodes one by one, until one answers that holds the whole group.
-    async fn ask_other_nodes(&self, key: &Key, deadline: Instant) -> Option<Entry> {
+    async fn ask_other_nodes(&self, key: &Key, deadline: Instant) -> Option<Item> {
         let view = self.view()?;
         for member in view.others() {
             let call = self.call_to_peer(view.version(), deadline, FetchRequest { key: key.clone() });
             match self.peers.ask(member, call).await.map(|fetched| fetched.answer) {
-                Ok(FetchOutcome::Found(answer)) => return Some(answer.entry),
+                Ok(FetchOutcome::Found(answer)) => return Some(answer.into_item()),
                 Ok(FetchOutcome::LoadError(_) | FetchOutcome::UnknownGroup) | Err(_) => {}
             }
         }

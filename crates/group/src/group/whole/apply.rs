@@ -6,7 +6,8 @@ use std::time::Duration;
 use groupcache_ring::hash::xxh64;
 use groupcache_store::cache::PreparedEntry;
 use groupcache_store::freshness::AgingPolicy;
-use groupcache_store::value::{Entry, Key};
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::group::keep::cache_of;
@@ -140,14 +141,16 @@ impl Group {
     }
 
     /// The entry that a change stores at this node, if any.
-    fn entry_of(&self, key: &Key, change: &Change, now: Instant) -> Option<Entry> {
+    fn entry_of(&self, key: &Key, change: &Change, now: Instant) -> Option<Item> {
         let Step::Store(entry) = &change.step else { return None };
         let former = change.basis.filter(|basis| basis.keeps_expiry).and_then(|basis| {
             let former = self.state.load().caches.main.peek(key.as_bytes(), now);
             former.filter(|former| former.source_version == Some(basis.change))
         });
         let expires = former.map_or(entry.expires, |former| former.expires);
-        Some(Entry { source_version: Some(change.number), expires, ..entry.clone() })
+        let mut entry = entry.clone();
+        (entry.source_version, entry.expires) = (Some(change.number), expires);
+        Some(entry)
     }
 
     /// Makes a change of one key.
@@ -206,7 +209,7 @@ impl Group {
         whole: &KeyValueEngine,
         kind: CacheKind,
         key: &Key,
-        entry: Option<&Entry>,
+        entry: Option<&Item>,
         now: Instant,
         change: impl FnOnce(&mut ChangeLog, &GroupState, Option<PreparedEntry>) -> T,
     ) -> Option<T> {
@@ -244,7 +247,7 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use groupcache_store::value::Outcome;
+    use groupcache_store::value::{Entry, Outcome};
 
     use super::*;
     use crate::group::{Mode, Settings};
@@ -264,7 +267,8 @@ mod tests {
         let what = PurgeTarget::Keys(Arc::from([Key::new("k", 9).unwrap()]));
         let applied = |number, step| group.apply_change(&what, &Change::new(number, step)).highest > 0;
         let outcome = Outcome::Value("v".into());
-        let entry = Entry { outcome, loaded: Instant::now(), expires: None, source_version: None };
+        let entry =
+            Item::from(Entry { outcome, loaded: Instant::now(), expires: None, source_version: None });
         assert!(!applied(5, Step::Store(entry.clone())) && applied(5, Step::Remove));
         assert!(!applied(5, Step::Store(entry.clone())), "it is as unknown as before");
         whole.lapse();

@@ -18,7 +18,8 @@
 
 use std::sync::Arc;
 
-use groupcache_store::value::{Entry, Key};
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::group::remove::cancellation;
@@ -120,7 +121,7 @@ impl Group {
     pub(in crate::group) async fn set_whole(
         self: &Arc<Self>,
         key: Key,
-        entry: Entry,
+        entry: Item,
         deadline: Instant,
     ) -> Result<(), SetError> {
         let what = PurgeTarget::Keys(Arc::from([key]));

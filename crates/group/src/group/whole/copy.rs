@@ -10,7 +10,8 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use groupcache_ring::Member;
 use groupcache_store::cache::{Cache, Caches, Position, StoredEntry};
-use groupcache_store::value::{Entry, Key};
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -82,7 +83,7 @@ struct Parts {
 
 impl Parts {
     /// Reads the entries of one part; `None` if they have become too many.
-    fn read(&self, part: u32, main: &Cache, now: Instant) -> Option<Vec<(Key, Entry)>> {
+    fn read(&self, part: u32, main: &Cache, now: Instant) -> Option<Vec<(Key, Item)>> {
         let Some((at, from)) = usize::try_from(part).ok().and_then(|at| Some((at, *self.starts.get(at)?)))
         else {
             return Some(Vec::new());
@@ -101,7 +102,7 @@ impl Parts {
             if is_complete {
                 bytes += size_in_part(entry, true);
                 older_bytes += if is_newer { 0 } else { size_in_part(entry, true) };
-                entries.push((entry.key(), entry.entry()));
+                entries.push((entry.key(), entry.item()));
             }
         });
         is_complete.then_some(entries)
@@ -276,7 +277,7 @@ impl Group {
         whole: &KeyValueEngine,
         kind: CacheKind,
         key: &Key,
-        entry: &Entry,
+        entry: &Item,
         fence: CopyFence,
     ) -> Option<bool> {
         let (hash, now) = (self.change_hash(key.as_bytes()), self.leases.clock().now());
@@ -300,7 +301,7 @@ impl Group {
 mod tests {
     use std::sync::atomic::AtomicBool;
 
-    use groupcache_store::value::Outcome;
+    use groupcache_store::value::{Entry, Outcome};
 
     use super::*;
     use crate::group::{Mode, Settings};
@@ -320,7 +321,7 @@ mod tests {
                     let key = Key::new(number.to_le_bytes().to_vec(), 8).unwrap();
                     let (outcome, loaded) = (Outcome::Value("v".into()), Instant::now());
                     let entry = Entry { outcome, loaded, expires: None, source_version: Some(number) };
-                    let part = Part { parts: 1, highest: number, entries: vec![(key, entry)] };
+                    let part = Part { parts: 1, highest: number, entries: vec![(key, entry.into())] };
                     assert!(group.store_part(whole, &part, group.copy_fence(whole).unwrap()));
                 }
                 over.store(true, Ordering::Release);

@@ -17,11 +17,12 @@ use crate::expiry::after;
 use crate::flight::{
     FlightLeader, Flights, JoinPolicy, TooManyFlights, WaitError, spawn_flights, while_active,
 };
+use crate::group::answer::without_metadata;
 use crate::group::whole::KeyValueEngine;
 use crate::group::whole::turns::TOKEN_HEAD;
 use crate::group::{
-    Answer, FlightResult, GetError, Group, MAX_FLIGHTS, NodeFailure, Origin, RemoveError, SetError, Source,
-    count_for_answer, count_for_result,
+    Answer, FlightResult, GetError, Group, MAX_FLIGHTS, NodeFailure, Origin, RemoveError, Served, SetError,
+    Source, count_for_answer, count_for_result,
 };
 use crate::loader::{LoadError, Loaded};
 use crate::peer::PeerError;
@@ -139,7 +140,9 @@ impl Group {
                 get.end_with(Count::Loaded);
                 held_turn.turn.take().map(GetOrLock::Turn).ok_or(GetError::NotReady)
             }
-            Err((result, count)) => self.count_result(get, result, count).map(GetOrLock::Answer),
+            Err((result, count)) => {
+                without_metadata(self.count_result(get, result, count)).map(GetOrLock::Answer)
+            }
         }
     }
 
@@ -173,7 +176,7 @@ impl Group {
             }
             Err(answered) => answered,
         };
-        self.count_result(get, result, count)
+        without_metadata(self.count_result(get, result, count))
     }
 
     async fn load_and_fill(
@@ -193,7 +196,7 @@ impl Group {
         }
         held_turn.turn = None;
         let entry = Entry { outcome: loaded.outcome, loaded: began, expires: None, source_version: None };
-        Ok(Answer { entry, source: Source::Loader, keep: false })
+        Ok(Served::new(entry.into(), Source::Loader, false))
     }
 
     /// Extends a turn until this is dropped.
@@ -225,7 +228,7 @@ impl Group {
                 JoinPolicy::UntilSent,
             );
             let (waiter, leader) =
-                joined.map_err(|TooManyFlights| (Err(self.overloaded("questions")), Count::Failed))?;
+                joined.map_err(|TooManyFlights| (Err(self.overloaded("questions").into()), Count::Failed))?;
             if let Some(leader) = leader {
                 spawn_flights(self.clone().ask_owners(key.clone(), leader));
             }
@@ -237,13 +240,13 @@ impl Group {
                 },
                 Ok(OwnerAnswer::AskAgain) => continue,
                 Ok(OwnerAnswer::Entry(entry, source)) => {
-                    let answer = Answer { entry, source, keep: false };
+                    let answer = Served::new(entry.into(), source, false);
                     let count = if joined { Count::Joined } else { count_for_answer(&answer) };
                     (Ok(answer), count)
                 }
-                Ok(OwnerAnswer::NotWhole) => (Err(GetError::NotReady), Count::NotReady),
-                Err(WaitError::Deadline) => (Err(GetError::DeadlineExceeded), Count::DeadlineExceeded),
-                Err(WaitError::FlightLost) => (Err(GetError::lost(&self.name)), Count::Failed),
+                Ok(OwnerAnswer::NotWhole) => (Err(GetError::NotReady.into()), Count::NotReady),
+                Err(WaitError::Deadline) => (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded),
+                Err(WaitError::FlightLost) => (Err(GetError::lost(&self.name).into()), Count::Failed),
             };
             return Err((result, count));
         }

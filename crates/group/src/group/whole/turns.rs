@@ -164,7 +164,9 @@ impl Group {
             let answer = match &whole.share {
                 None => self.answer_from_whole(key, origin),
                 Some(_) => match self.answer_from_shares(whole, key, Origin::Client, deadline).await.0 {
-                    Err(GetError::DeadlineExceeded) => return ReplicaAnswer::Lapsed,
+                    Err(failed) if failed.error == GetError::DeadlineExceeded => {
+                        return ReplicaAnswer::Lapsed;
+                    }
                     // A turn gets the number of a change.
                     answer => answer.ok().filter(|_| self.may_change()),
                 },
@@ -242,7 +244,8 @@ impl Group {
         let group = self.clone();
         // In a task of its own, so that the change continues if the caller goes away, and the turn ends after it.
         let stored = trace::spawn(async move {
-            let stored = group.change_everywhere(what, Step::Store(entry), Some(number), deadline).await;
+            let stored =
+                group.change_everywhere(what, Step::Store(entry.into()), Some(number), deadline).await;
             if let Some(whole) = &group.key_value {
                 whole.turns.end(&key, id, TurnEnd::LookAgain);
             }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -67,13 +68,38 @@ impl Group {
     /// Reads a key and replaces it. No other change of the key comes in between. `decide` gets the present entry, and
     /// returns what to do and the result of the call; it is called again if another change was faster.
     ///
-    /// If this fails, the update may have taken effect, once.
+    /// If this fails, the update may have taken effect, once. A value keeps its metadata only if its bytes stay the
+    /// same, as when it gets a new TTL.
     ///
     /// # Errors
     /// See [`UpdateError`]. Only groups without a loader can do this.
     pub async fn update<T>(
         self: &Arc<Self>,
         key: Key,
+        decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        deadline: Instant,
+    ) -> Result<T, UpdateError> {
+        self.update_item(key, None, decide, deadline).await
+    }
+
+    /// Like [`Group::update`], and a value that it stores gets this metadata.
+    ///
+    /// # Errors
+    /// See [`UpdateError`].
+    pub async fn update_with_metadata<T>(
+        self: &Arc<Self>,
+        key: Key,
+        metadata: Metadata,
+        decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        deadline: Instant,
+    ) -> Result<T, UpdateError> {
+        self.update_item(key, Some(metadata), decide, deadline).await
+    }
+
+    async fn update_item<T>(
+        self: &Arc<Self>,
+        key: Key,
+        metadata: Option<Metadata>,
         mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
         deadline: Instant,
     ) -> Result<T, UpdateError> {
@@ -95,7 +121,7 @@ impl Group {
                 }
             };
             let Reading { entry: present, mut basis, .. } = reading.ok_or(RemoveError::NotReady)?;
-            let (update, result) = decide(present.as_ref());
+            let (update, result) = decide(present.as_deref());
             let step = match update {
                 Update::Keep => return Ok(result),
                 Update::Remove => Step::Remove,
@@ -103,10 +129,12 @@ impl Group {
                     self.check_size(&key, value.len())?;
                     let ttl = if let Expiry::After(ttl) = expiry { ttl } else { None };
                     let mut entry = self.new_entry(&key, value, ttl, None);
+                    let unchanged = present.as_ref().filter(|present| present.outcome == entry.outcome);
+                    let metadata = metadata.as_ref().or(unchanged.map(|present| &present.metadata)).cloned();
                     if let (Expiry::Keep, Some(present)) = (expiry, present) {
                         (entry.expires, basis.keeps_expiry) = (present.expires, true);
                     }
-                    Step::Store(entry)
+                    Step::Store(Item { entry, metadata: metadata.unwrap_or_default() })
                 }
             };
             let what = PurgeTarget::Keys(Arc::from([key.clone()]));

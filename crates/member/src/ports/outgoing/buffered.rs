@@ -1,7 +1,7 @@
 //! Memory accounting for values that wait for the rest of their call, or for a permit to be sent.
 
 use futures::FutureExt;
-use groupcache_group::group::{Answer, ValueBudget};
+use groupcache_group::group::{Answer, Served, ValueBudget};
 use groupcache_group::peer::{self, FetchOutcome, PeerError, Reply};
 use tokio::time::Instant;
 
@@ -45,6 +45,12 @@ pub trait Sendable {
 }
 
 impl Sendable for Answer {
+    fn value_bytes(&self) -> usize {
+        self.entry.value_bytes()
+    }
+}
+
+impl Sendable for Served {
     fn value_bytes(&self) -> usize {
         self.entry.value_bytes()
     }

@@ -4,7 +4,8 @@ use std::io;
 use std::path::PathBuf;
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadError, LoadRequest, Loaded};
+use groupcache_group::loader::{LoadError, LoadRequest, Loaded, SourceAnswer};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::value::Key;
 use groupcache_member::configuration::LoaderSettings;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -80,11 +81,11 @@ fn pool(loader: &HttpLoader) -> &Arc<Pool> {
     loader.pool.as_ref().unwrap()
 }
 
-async fn load(loader: &HttpLoader) -> Result<Loaded, Failure> {
+async fn load(loader: &HttpLoader) -> Result<SourceAnswer, Failure> {
     let deadline = Instant::now() + Duration::from_secs(1);
     let request = LoadRequest { group: "users".into(), key: Key::new("k", 10).unwrap(), deadline };
     // The guard limits the time in the same way.
-    timeout(Duration::from_secs(1), loader.load(request))
+    timeout(Duration::from_secs(1), loader.load(request, Metadata::NONE))
         .await
         .unwrap_or_else(|_| Err(LoadError::Failed { code: 4, message: "no answer".into() }.into()))
 }
@@ -95,7 +96,7 @@ async fn a_load_tries_the_next_address_if_the_first_is_dead() {
     let (resolver, _) = resolver(&[dead, live]);
     let loader = loader(resolver);
     for _ in 0..20 {
-        assert_eq!(load(&loader).await, Ok(Loaded::value("alive")));
+        assert_eq!(load(&loader).await, Ok(Loaded::value("alive").into()));
         // So that each load opens a new connection.
         pool(&loader).state.lock().idle.clear();
     }
@@ -139,7 +140,7 @@ async fn a_load_is_repeated_if_the_idle_connection_was_closed() {
         let (resolver, _) = resolver(&[address]);
         let loader = loader(resolver);
         for _ in 0..4 {
-            assert_eq!(load(&loader).await, Ok(Loaded::value("alive")), "it resets: {resets}");
+            assert_eq!(load(&loader).await, Ok(Loaded::value("alive").into()), "it resets: {resets}");
         }
     }
 }
@@ -149,24 +150,24 @@ async fn loads_follow_the_name_and_continue_while_it_does_not_resolve() {
     let (old, new) = (live_server("old").await, live_server("new").await);
     let (resolver, known) = resolver(&[old]);
     let loader = loader(resolver);
-    assert_eq!(load(&loader).await, Ok(Loaded::value("old")));
+    assert_eq!(load(&loader).await, Ok(Loaded::value("old").into()));
     *known.lock() = Err(io::Error::other("no answer"));
     pool(&loader).resolver.suspect_change();
     sleep(Duration::from_millis(600)).await;
     for _ in 0..3 {
         pool(&loader).state.lock().idle.clear();
-        assert_eq!(load(&loader).await, Ok(Loaded::value("old")));
+        assert_eq!(load(&loader).await, Ok(Loaded::value("old").into()));
     }
     *known.lock() = Ok(vec![new]);
     // Steady traffic, so that there is always a fresh idle connection to the old address.
     let follows = async {
-        while load(&loader).await != Ok(Loaded::value("new")) {
+        while load(&loader).await != Ok(Loaded::value("new").into()) {
             pool(&loader).resolver.suspect_change();
             sleep(Duration::from_millis(10)).await;
         }
     };
     timeout(Duration::from_secs(30), follows).await.expect("loads still go to the old server");
     for _ in 0..3 {
-        assert_eq!(load(&loader).await, Ok(Loaded::value("new")));
+        assert_eq!(load(&loader).await, Ok(Loaded::value("new").into()));
     }
 }

@@ -24,7 +24,7 @@ impl Timed {
         let expires = ttl.map(|ttl| self.now + ttl);
         let entry = Entry { loaded: self.now, expires, ..entry(bytes) };
         let prepared =
-            self.cache.prepare(&key(&name.to_string()), &entry, AgingPolicy::default(), 0, self.now);
+            self.cache.prepare(&key(&name.to_string()), &entry.into(), AgingPolicy::default(), 0, self.now);
         prepared.is_some_and(|prepared| self.cache.insert(prepared, self.now))
     }
 

@@ -1,12 +1,13 @@
 //! Gets of an Owned group without a loader: answered by this node, by one of the key's holders, or by a search.
 
 use groupcache_ring::Member;
-use groupcache_store::value::{Entry, Key, Outcome};
+use groupcache_store::metadata::Item;
+use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::whole::KeyValueEngine;
-use crate::group::whole::answer::no_such_key;
-use crate::group::{Answer, CacheKind, FlightResult, GetError, Group, Origin, Source};
+use crate::group::whole::answer::answer_with;
+use crate::group::{CacheKind, FlightResult, GetError, Group, Origin, Source};
 use crate::peer::{FetchOutcome, FetchRequest};
 use crate::replica::{Reading, ReplicaAnswer, ReplicaQuestion};
 use crate::stats::Count;
@@ -27,10 +28,7 @@ impl Group {
         origin: Origin,
         deadline: Instant,
     ) -> (FlightResult, Count) {
-        let answer = |entry: Option<Entry>, source| {
-            let entry = entry.unwrap_or_else(|| no_such_key(self.leases.clock().now()));
-            Ok(Answer { entry: Entry { source_version: None, ..entry }, source, keep: false })
-        };
+        let answer = |entry, source| Ok(answer_with(entry, source, self.leases.clock().now()));
         if let Some(reading) = self.read_here(whole, key).filter(Reading::is_final) {
             return (answer(reading.entry, Source::Main), Count::LateMainHits);
         }
@@ -45,18 +43,13 @@ impl Group {
         };
         match timeout_at(deadline, find).await {
             Ok(Some(entry)) => (answer(entry, Source::Peer), Count::Fetches),
-            Ok(None) if Instant::now() < deadline => (Err(GetError::NotReady), Count::NotReady),
-            _ => (Err(GetError::DeadlineExceeded), Count::DeadlineExceeded),
+            Ok(None) if Instant::now() < deadline => (Err(GetError::NotReady.into()), Count::NotReady),
+            _ => (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded),
         }
     }
 
     /// Asks the holders that rank before this node, one by one. Keeps a copy of a value that is asked for often.
-    async fn fetch_from_holders(
-        &self,
-        whole: &KeyValueEngine,
-        key: &Key,
-        deadline: Instant,
-    ) -> Option<Entry> {
+    async fn fetch_from_holders(&self, whole: &KeyValueEngine, key: &Key, deadline: Instant) -> Option<Item> {
         let (view, hash) = (self.view()?, self.hasher.hash_one(key));
         self.recent_requests.note(hash, self.leases.clock().now());
         let holders =
@@ -65,10 +58,11 @@ impl Group {
             let fence = self.copy_fence(whole);
             let call = self.call_to_peer(view.version(), deadline, FetchRequest { key: key.clone() });
             let reply = self.peers.ask(holder, call).await.map(|reply| reply.answer);
-            let Ok(FetchOutcome::Found(Answer { entry, keep, .. })) = reply else {
+            let Ok(FetchOutcome::Found(answer)) = reply else {
                 self.counters.add(Count::FetchFailures);
                 continue;
             };
+            let (keep, entry) = (answer.keep, answer.into_item());
             self.counters.add_many(Count::SecondOwnerFetches, u64::from(rank > 0));
             let is_hot = self.recent_requests.is_hot(hash, self.leases.clock().now());
             if let (Some(fence), Outcome::Value(_)) = (fence.filter(|_| keep && is_hot), &entry.outcome) {

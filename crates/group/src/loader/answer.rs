@@ -1,0 +1,100 @@
+//! The detailed results of a load: values with metadata, "not modified", and errors with what the source said.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::Outcome;
+use thiserror::Error;
+
+use crate::loader::{LoadError, Loaded};
+
+/// The result of [`Loader::load_with_metadata`](crate::loader::Loader::load_with_metadata).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SourceAnswer {
+    /// The value, or "no such key". `None`: the cached value is not modified.
+    pub outcome: Option<Outcome>,
+    /// See [`Loaded::ttl`]. With a TTL of zero, a value that has validators is retained for revalidation, but never
+    /// served from the cache.
+    pub ttl: Option<Duration>,
+    /// The source's own version of the value.
+    pub version: Option<u64>,
+    /// What the source says about the value.
+    pub metadata: Metadata,
+}
+
+impl SourceAnswer {
+    /// A value, or "no such key", with its metadata.
+    #[must_use]
+    pub fn new(Loaded { outcome, ttl, version }: Loaded, metadata: Metadata) -> Self {
+        SourceAnswer { outcome: Some(outcome), ttl, version, metadata }
+    }
+
+    /// The cached value is still current, and gets a new TTL. `metadata` replaces the cached metadata.
+    #[must_use]
+    pub fn not_modified(ttl: Option<Duration>, metadata: Metadata) -> Self {
+        SourceAnswer { outcome: None, ttl, version: None, metadata }
+    }
+
+    /// The answer without its metadata, for [`Loader::load`](crate::loader::Loader::load).
+    ///
+    /// # Errors
+    /// If it is "not modified", which answers only a revalidation.
+    pub fn into_loaded(self) -> Result<Loaded, LoadError> {
+        let unasked =
+            || LoadError::internal("the source answered an unconditional load with \"not modified\"".into());
+        Ok(Loaded { outcome: self.outcome.ok_or_else(unasked)?, ttl: self.ttl, version: self.version })
+    }
+}
+
+impl From<Loaded> for SourceAnswer {
+    fn from(loaded: Loaded) -> Self {
+        SourceAnswer::new(loaded, Metadata::NONE)
+    }
+}
+
+/// What the source said instead of a value. The default is a failure without details.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SourceStatus {
+    /// True if the source works, and has answered about this key, for example that it is forbidden or has moved. Such
+    /// an answer drops the cached value, and is never replaced by a stale one.
+    pub is_about_key: bool,
+    /// The status of an HTTP source.
+    pub http_status: Option<u16>,
+    /// Where a redirect points to. Other nodes accept up to [`SourceStatus::MAX_LOCATION_BYTES`] of printable ASCII.
+    pub location: Option<Arc<str>>,
+    /// How long the source has asked its callers to wait.
+    pub retry_after: Option<Duration>,
+}
+
+impl SourceStatus {
+    /// The maximum length of [`SourceStatus::location`].
+    pub const MAX_LOCATION_BYTES: usize = 2048;
+}
+
+/// Why a load has no value, with what the source said.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{error}")]
+#[non_exhaustive]
+pub struct SourceError {
+    /// The error for the callers.
+    pub error: LoadError,
+    /// What the source said.
+    pub status: SourceStatus,
+}
+
+impl SourceError {
+    /// An error with what the source said.
+    #[must_use]
+    pub fn new(error: LoadError, status: SourceStatus) -> Self {
+        SourceError { error, status }
+    }
+}
+
+impl From<LoadError> for SourceError {
+    fn from(error: LoadError) -> Self {
+        SourceError::new(error, SourceStatus::default())
+    }
+}

@@ -1,0 +1,336 @@
+//! What the source says about a value: its content type, its validators and its limits for stale use.
+//!
+//! The fields are encoded in one buffer, which the store keeps next to the value. Each has a tag, a length and its
+//! bytes, so a field that is not set takes no space.
+
+use std::fmt::{self, Debug, Formatter};
+use std::ops::{Deref, DerefMut};
+use std::time::Duration;
+
+use bytes::Bytes;
+use thiserror::Error;
+
+use crate::value::Entry;
+
+/// The maximum length of a content type or validator.
+pub const MAX_TEXT_BYTES: usize = u8::MAX as usize;
+
+/// The metadata of a value. Cheap to clone.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Metadata(
+    /// The fields in the order of their tags. `None` instead of an empty buffer, which would take a call to drop.
+    Option<Bytes>,
+);
+
+/// The tag of a field.
+#[derive(Clone, Copy)]
+enum Field {
+    ContentType,
+    ETag,
+    LastModified,
+    HttpStatus,
+    MaxAge,
+    StaleWhileRevalidate,
+    StaleIfError,
+}
+
+/// Why a text cannot be stored as metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum MetadataError {
+    /// The text is empty, or longer than [`MAX_TEXT_BYTES`].
+    #[error("the {field} is {len} bytes long; it must be 1 to {MAX_TEXT_BYTES} bytes")]
+    Length {
+        /// The name of the field.
+        field: &'static str,
+        /// The text's length in bytes.
+        len: usize,
+    },
+    /// The text is not a valid value of an HTTP header.
+    #[error("the {field} may contain only printable ASCII characters")]
+    NotPrintable {
+        /// The name of the field.
+        field: &'static str,
+    },
+}
+
+impl Metadata {
+    /// No metadata.
+    pub const NONE: Metadata = Metadata(None);
+
+    /// True if no field is set.
+    #[inline]
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// The bytes that the fields take, less than 1 KiB.
+    #[inline]
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.encoded().len()
+    }
+
+    /// The media type of the value.
+    #[inline]
+    #[must_use]
+    pub fn content_type(&self) -> Option<&str> {
+        self.text(Field::ContentType)
+    }
+
+    /// The source's entity tag, as the source sent it.
+    #[must_use]
+    pub fn etag(&self) -> Option<&str> {
+        self.text(Field::ETag)
+    }
+
+    /// The source's modification date, as the source sent it.
+    #[must_use]
+    pub fn last_modified(&self) -> Option<&str> {
+        self.text(Field::LastModified)
+    }
+
+    /// True if the source can be asked whether the value has changed.
+    #[must_use]
+    pub fn has_validators(&self) -> bool {
+        self.field(Field::ETag).or(self.field(Field::LastModified)).is_some()
+    }
+
+    /// The source's HTTP status, unless it was 200 for a value or 404 for "no such key".
+    #[must_use]
+    pub fn http_status(&self) -> Option<u16> {
+        Some(u16::from_le_bytes(self.field(Field::HttpStatus)?.try_into().ok()?))
+    }
+
+    /// The freshness lifetime that the source stated. The cache only keeps it for the loader, which needs it if a
+    /// revalidation states none.
+    #[must_use]
+    pub fn max_age(&self) -> Option<Duration> {
+        self.time(Field::MaxAge)
+    }
+
+    /// How long after its expiry the value may be served during a refresh. It can only shorten the group's setting.
+    #[must_use]
+    pub fn stale_while_revalidate(&self) -> Option<Duration> {
+        self.time(Field::StaleWhileRevalidate)
+    }
+
+    /// How long after its expiry the value may be served if the source fails. It can only shorten the group's setting.
+    #[must_use]
+    pub fn stale_if_error(&self) -> Option<Duration> {
+        self.time(Field::StaleIfError)
+    }
+
+    /// Sets [`Metadata::content_type`].
+    ///
+    /// # Errors
+    /// See [`MetadataError`]. Nothing is changed.
+    pub fn set_content_type(&mut self, text: impl AsRef<[u8]>) -> Result<(), MetadataError> {
+        self.set_text(Field::ContentType, "content type", text.as_ref())
+    }
+
+    /// Sets [`Metadata::etag`].
+    ///
+    /// # Errors
+    /// See [`MetadataError`]. Nothing is changed.
+    pub fn set_etag(&mut self, text: impl AsRef<[u8]>) -> Result<(), MetadataError> {
+        self.set_text(Field::ETag, "ETag", text.as_ref())
+    }
+
+    /// Sets [`Metadata::last_modified`].
+    ///
+    /// # Errors
+    /// See [`MetadataError`]. Nothing is changed.
+    pub fn set_last_modified(&mut self, text: impl AsRef<[u8]>) -> Result<(), MetadataError> {
+        self.set_text(Field::LastModified, "modification date", text.as_ref())
+    }
+
+    /// Sets [`Metadata::http_status`].
+    pub fn set_http_status(&mut self, status: u16) {
+        self.set(Field::HttpStatus, Some(&status.to_le_bytes()));
+    }
+
+    /// Sets or clears [`Metadata::max_age`].
+    pub fn set_max_age(&mut self, time: Option<Duration>) {
+        self.set_time(Field::MaxAge, time);
+    }
+
+    /// Sets or clears [`Metadata::stale_while_revalidate`].
+    pub fn set_stale_while_revalidate(&mut self, time: Option<Duration>) {
+        self.set_time(Field::StaleWhileRevalidate, time);
+    }
+
+    /// Sets or clears [`Metadata::stale_if_error`].
+    pub fn set_stale_if_error(&mut self, time: Option<Duration>) {
+        self.set_time(Field::StaleIfError, time);
+    }
+
+    /// The metadata whose [`Metadata::encoded`] form the store has kept.
+    pub(crate) fn from_encoded(bytes: Bytes) -> Self {
+        Metadata(Some(bytes))
+    }
+
+    #[inline]
+    pub(crate) fn encoded(&self) -> &[u8] {
+        self.0.as_deref().unwrap_or_default()
+    }
+
+    /// The tag and bytes of each field.
+    #[inline]
+    fn fields(&self) -> impl Iterator<Item = (u8, &[u8])> {
+        let mut rest = self.encoded();
+        std::iter::from_fn(move || {
+            let (&[tag, len], after) = rest.split_first_chunk()?;
+            let (bytes, after) = after.split_at_checked(len.into())?;
+            rest = after;
+            Some((tag, bytes))
+        })
+    }
+
+    #[inline]
+    fn field(&self, field: Field) -> Option<&[u8]> {
+        self.fields().find(|(tag, _)| *tag == field as u8).map(|(_, bytes)| bytes)
+    }
+
+    #[inline]
+    fn text(&self, field: Field) -> Option<&str> {
+        std::str::from_utf8(self.field(field)?).ok()
+    }
+
+    fn time(&self, field: Field) -> Option<Duration> {
+        Some(Duration::from_millis(u64::from_le_bytes(self.field(field)?.try_into().ok()?)))
+    }
+
+    fn set_text(&mut self, field: Field, name: &'static str, text: &[u8]) -> Result<(), MetadataError> {
+        if !(1..=MAX_TEXT_BYTES).contains(&text.len()) {
+            return Err(MetadataError::Length { field: name, len: text.len() });
+        }
+        if !text.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) {
+            return Err(MetadataError::NotPrintable { field: name });
+        }
+        self.set(field, Some(text));
+        Ok(())
+    }
+
+    fn set_time(&mut self, field: Field, time: Option<Duration>) {
+        let millis = time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX).to_le_bytes());
+        self.set(field, millis.as_ref().map(|bytes| &bytes[..]));
+    }
+
+    fn set(&mut self, field: Field, bytes: Option<&[u8]>) {
+        if self.field(field) == bytes {
+            return;
+        }
+        let before = self.fields().filter(|(tag, _)| *tag < field as u8);
+        let after = self.fields().filter(|(tag, _)| *tag > field as u8);
+        let mut encoded = Vec::with_capacity(self.len() + bytes.map_or(0, |bytes| 2 + bytes.len()));
+        for (tag, bytes) in before.chain(bytes.map(|bytes| (field as u8, bytes))).chain(after) {
+            encoded.extend([tag, bytes.len() as u8]);
+            encoded.extend(bytes);
+        }
+        self.0 = (!encoded.is_empty()).then(|| encoded.into());
+    }
+}
+
+impl Debug for Metadata {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.is_empty() {
+            return f.write_str("Metadata::NONE");
+        }
+        f.debug_struct("Metadata")
+            .field("content_type", &self.content_type())
+            .field("etag", &self.etag())
+            .field("last_modified", &self.last_modified())
+            .field("http_status", &self.http_status())
+            .field("max_age", &self.max_age())
+            .field("stale_while_revalidate", &self.stale_while_revalidate())
+            .field("stale_if_error", &self.stale_if_error())
+            .finish()
+    }
+}
+
+/// An entry with its metadata: what caches hold and nodes send to each other. It dereferences to the entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Item {
+    /// The value or "no such key", with its age and expiry.
+    pub entry: Entry,
+    /// What the source says about it.
+    pub metadata: Metadata,
+}
+
+impl Item {
+    /// Bytes of the value and the metadata.
+    #[inline]
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.entry.value_bytes() + self.metadata.len()
+    }
+}
+
+impl From<Entry> for Item {
+    fn from(entry: Entry) -> Self {
+        Item { entry, metadata: Metadata::NONE }
+    }
+}
+
+impl Deref for Item {
+    type Target = Entry;
+
+    #[inline]
+    fn deref(&self) -> &Entry {
+        &self.entry
+    }
+}
+
+impl DerefMut for Item {
+    fn deref_mut(&mut self) -> &mut Entry {
+        &mut self.entry
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE: Option<Duration> = Some(Duration::from_secs(60));
+
+    #[test]
+    fn each_field_is_set_replaced_and_cleared_on_its_own() {
+        let mut metadata = Metadata::default();
+        metadata.set_stale_if_error(MINUTE);
+        metadata.set_etag("\"1\"").unwrap();
+        metadata.set_content_type("text/plain").unwrap();
+        metadata.set_etag("W/\"22\"").unwrap();
+        metadata.set_http_status(203);
+        metadata.set_stale_while_revalidate(Some(Duration::ZERO));
+        assert_eq!((metadata.content_type(), metadata.etag()), (Some("text/plain"), Some("W/\"22\"")));
+        assert_eq!((metadata.last_modified(), metadata.max_age()), (None, None));
+        assert_eq!((metadata.http_status(), metadata.stale_if_error()), (Some(203), MINUTE));
+        assert_eq!(metadata.stale_while_revalidate(), Some(Duration::ZERO));
+
+        let mut cleared = Metadata::default();
+        cleared.set_max_age(MINUTE);
+        cleared.set_max_age(None);
+        assert!(cleared.is_empty() && cleared == Metadata::NONE);
+    }
+
+    #[test]
+    fn texts_are_bounded_and_cannot_break_out_of_a_header() {
+        let mut metadata = Metadata::default();
+        for text in ["", "a\r\nset-cookie: b", "é", "\0", &"a".repeat(MAX_TEXT_BYTES + 1)] {
+            assert!(metadata.set_content_type(text).is_err() && metadata.is_empty(), "{text:?}");
+        }
+        let longest = "a".repeat(MAX_TEXT_BYTES);
+        metadata.set_content_type(&longest).unwrap();
+        assert!(!metadata.has_validators());
+        metadata.set_last_modified(&longest).unwrap();
+        assert!(metadata.has_validators());
+        metadata.set_etag(&longest).unwrap();
+        metadata.set_http_status(410);
+        metadata.set_max_age(Some(Duration::MAX));
+        metadata.set_stale_while_revalidate(MINUTE);
+        metadata.set_stale_if_error(MINUTE);
+        assert!(metadata.len() < 1024 && metadata.last_modified() == Some(&longest));
+    }
+}
