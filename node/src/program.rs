@@ -92,7 +92,7 @@ impl Program for NodeProgram {
         self.access.forbid_flush(configuration.flush_forbidden);
         self.go.update(configuration.go_peers, view);
         self.redis_group.set(configuration.redis);
-        self.feeds.configure(configuration.change_feeds, &configuration.groups, view);
+        self.feeds.configure(configuration.change_feeds, view);
         if let Some(own_groups) = &self.own_groups {
             return own_groups.0.to_vec();
         }

@@ -1,173 +1,218 @@
-//! A single database connection, with its prepared statements and batch queries.
+//! A connection that runs statements within time limits, and cancels those that its caller abandons.
+//!
+//! It keeps no state in the session, neither prepared statements nor settings, because a pooler in transaction mode
+//! gives each transaction to another backend. A transaction is sent at once, so it takes one round trip.
 
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::fmt;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-use bytes::Bytes;
-use futures::future::join_all;
-use tokio::task::AbortHandle;
-use tokio::time::{Duration, Instant};
+use futures::FutureExt;
+use futures::future::{BoxFuture, join, join_all, maybe_done};
+use parking_lot::Mutex;
+use tokio::io::{AsyncWriteExt, copy, empty, sink};
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
 use tokio_postgres::config::SslMode;
-use tokio_postgres::tls::NoTlsStream;
-use tokio_postgres::types::ToSql;
-use tokio_postgres::{Client, Config, NoTls, Statement};
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{CancelToken, Client, Config, NoTls, Row};
 
 use crate::error::{Error, Failure};
-use crate::query::{self, Keys};
-use crate::row_result::{RowResult, RowResults};
-use crate::server::{Server, Stream, dial};
+use crate::server::{Server, Tls, encrypt, permit};
+use crate::socket::{Permit, Socket};
 
-/// How long a prepared statement is reused. Preparing it again picks up new columns.
-const MAX_STATEMENT_AGE: Duration = Duration::from_secs(5);
+/// A cancel request has no effect if it overtakes its statement, so it is repeated.
+const CANCEL_ATTEMPTS: usize = 3;
+const CANCEL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The future that performs a connection's I/O.
-type Driver = tokio_postgres::Connection<Box<dyn Stream>, NoTlsStream>;
+/// The time limits that the server applies to each statement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// For the whole statement.
+    pub statement: Duration,
+    /// For each wait for a lock. Exceeding it is [`Error::Locked`].
+    pub lock: Duration,
+}
+
+impl Limits {
+    /// For queries of the system catalogs.
+    pub const CATALOG: Limits =
+        Limits { statement: Duration::from_secs(4), lock: Duration::from_millis(100) };
+
+    fn begin(self) -> String {
+        // To the server, 0 means no limit.
+        let [statement, lock] = [self.statement, self.lock].map(|limit| limit.as_millis().max(1));
+        // The last limit releases the locks if the end of the transaction is lost in the network.
+        format!(
+            "begin; set local statement_timeout = {statement}; set local lock_timeout = {lock}; \
+             set local idle_in_transaction_session_timeout = 5000"
+        )
+    }
+}
+
+/// The values of `$1`, `$2` and so on, with their types. The server infers a type that is [`Type::UNKNOWN`].
+pub type Parameters<'a> = &'a [(&'a (dyn ToSql + Sync), Type)];
 
 /// An authenticated connection.
-pub(crate) struct Connection {
+pub struct Connection {
     client: Client,
-    /// The task that reads and writes.
-    driver: AbortHandle,
-    pub(crate) opened: Instant,
-    statements: HashMap<Arc<str>, (Statement, Instant)>,
+    /// Held while a transaction is sent, so that those of concurrent callers do not interleave.
+    sending: Mutex<()>,
+    /// The number of transactions that were sent and whose end nobody has seen.
+    unfinished: AtomicUsize,
+    /// Makes the connection's task cancel the running statement.
+    cancel: Option<oneshot::Sender<CancelToken>>,
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection").finish_non_exhaustive()
+    }
 }
 
 impl Connection {
-    /// Opens a connection and logs in.
-    pub(crate) async fn open(server: &dyn Server) -> Result<Self, Error> {
-        let (client, driver) = connect(server).await?;
-        let driver = tokio::spawn(async move {
-            // An error closes the connection, which also fails any pending query.
-            drop(driver.await);
+    /// Connects and logs in.
+    ///
+    /// # Errors
+    /// Fails if the server is unreachable or rejects the login, or if its connection limit is reached.
+    pub async fn open(server: &dyn Server) -> Result<Self, Error> {
+        Self::open_with(server, permit(server).await?).await
+    }
+
+    pub(crate) async fn open_with(server: &dyn Server, permit: Permit) -> Result<Self, Error> {
+        let login = server.login().map_err(Error::Unavailable)?;
+        let tls = server.tls().map_err(Error::Unavailable)?;
+        let stream = server.dial().await.map_err(Error::Unavailable)?;
+        let address = stream.peer_addr().map_err(|error| Error::Unavailable(error.to_string()))?;
+        let stream = encrypt(Socket::new(stream, permit), tls.clone()).await?;
+        let mut config = Config::new();
+        config
+            .user(login.user)
+            .password(login.password)
+            .dbname(login.database)
+            .application_name("groupcache-node")
+            // Disable the driver's TLS, because the stream has it already.
+            .ssl_mode(SslMode::Disable);
+        let (client, driver) = config.connect_raw(stream, NoTls).await?;
+        let (cancel, abandoned) = oneshot::channel();
+        tokio::spawn(async move {
+            tokio::select! {
+                // An error closes the connection, which also fails any pending query.
+                _ = driver => {}
+                () = cancel_abandoned(abandoned, address, tls) => {}
+            }
         });
-        let (driver, opened) = (driver.abort_handle(), Instant::now());
-        Ok(Connection { client, driver, opened, statements: HashMap::new() })
+        Ok(Connection {
+            client,
+            sending: Mutex::new(()),
+            unfinished: AtomicUsize::new(0),
+            cancel: Some(cancel),
+        })
     }
 
-    /// True once the server or the network has ended the connection.
-    pub(crate) fn is_closed(&self) -> bool {
-        self.client.is_closed()
+    /// False if the connection has ended, or runs a statement.
+    pub(crate) fn is_reusable(&self) -> bool {
+        !self.client.is_closed() && self.unfinished.load(Ordering::Relaxed) == 0
     }
 
-    /// Runs a query for these keys. Keys without a row are omitted.
-    pub(crate) async fn answers(
-        &mut self,
-        query: &Arc<str>,
-        keys: &[&str],
-        max_bytes: usize,
-    ) -> Result<RowResults, Error> {
-        if let Some((statement, prepared)) = self.statements.get(query)
-            && prepared.elapsed() < MAX_STATEMENT_AGE
+    /// Runs a statement in a transaction of its own. All columns must have built-in types, because the driver looks up
+    /// other types with prepared statements.
+    ///
+    /// # Errors
+    /// Fails if the statement does, or the connection ends.
+    pub async fn query(
+        &self,
+        limits: Limits,
+        statement: &str,
+        parameters: Parameters<'_>,
+    ) -> Result<Vec<Row>, Error> {
+        Ok(self.last_result(limits, &[(statement, parameters)]).await?)
+    }
+
+    /// Runs statements in one transaction, and returns the rows of the last one or the first failure.
+    pub(crate) async fn last_result(
+        &self,
+        limits: Limits,
+        statements: &[(&str, Parameters<'_>)],
+    ) -> Result<Vec<Row>, Failure> {
+        self.transaction(limits, statements).await?.into_iter().try_fold(Vec::new(), |_, result| result)
+    }
+
+    /// Runs statements in one transaction, and returns the result of each.
+    pub(crate) async fn transaction(
+        &self,
+        limits: Limits,
+        statements: &[(&str, Parameters<'_>)],
+    ) -> Result<Vec<Result<Vec<Row>, Failure>>, Failure> {
+        let begin = limits.begin();
+        let mut requests = vec![self.command(&begin)];
+        for (statement, parameters) in statements {
+            requests.push(self.client.query_typed(statement, parameters).boxed());
+        }
+        requests.push(self.command("commit"));
+        let mut requests: Vec<_> = requests.into_iter().map(maybe_done).collect();
+        self.unfinished.fetch_add(1, Ordering::Relaxed);
         {
-            match self.search(statement, keys, max_bytes).await {
-                // A table may have changed since the statement was prepared.
-                Err(Error::Query(_)) => {}
-                result => return result,
+            let _sending = self.sending.lock();
+            for request in &mut requests {
+                // The driver sends a request when it is first polled.
+                request.now_or_never();
             }
         }
-        let statement = query::prepare(&self.client, query).await?;
-        self.statements.retain(|_, (_, prepared)| prepared.elapsed() < MAX_STATEMENT_AGE);
-        self.statements.insert(Arc::clone(query), (statement.clone(), Instant::now()));
-        self.search(&statement, keys, max_bytes).await
-    }
-
-    /// Queries all keys at once. If the server rejects a value it does not say which, so the keys are bisected until
-    /// the rejected ones are isolated.
-    async fn search(
-        &self,
-        statement: &Statement,
-        keys: &[&str],
-        max_bytes: usize,
-    ) -> Result<RowResults, Error> {
-        let mut found = RowResults::new();
-        let mut parts = vec![keys];
-        while !parts.is_empty() {
-            let results = join_all(parts.iter().map(|part| self.execute(statement, part, max_bytes))).await;
-            let mut halves = Vec::new();
-            for (part, result) in parts.into_iter().zip(results) {
-                match (result, part) {
-                    (Ok(rows), part) => {
-                        // Other batches may return the same rows through different spellings of their keys.
-                        let asked: HashSet<&str> = part.iter().copied().collect();
-                        for (key, value) in rows.into_iter().filter(|(key, _)| asked.contains(key.as_str())) {
-                            add(&mut found, key, value);
-                        }
-                    }
-                    (Err(Failure::Value(reason)), [key]) => {
-                        found.insert((*key).to_owned(), RowResult::Rejected(reason));
-                    }
-                    (Err(Failure::Value(_)), part) => {
-                        let (first, second) = part.split_at(part.len() / 2);
-                        halves.extend([first, second]);
-                    }
-                    (Err(Failure::Other(error)), _) => return Err(error),
-                }
-            }
-            parts = halves;
+        join_all(&mut requests).await;
+        self.unfinished.fetch_sub(1, Ordering::Relaxed);
+        let mut results = requests.iter_mut().filter_map(|request| Pin::new(request).take_output());
+        results.next().transpose()?;
+        let end = results.next_back();
+        let results: Vec<_> = results.map(|result| result.map_err(Failure::from)).collect();
+        if results.iter().all(Result::is_ok) {
+            end.transpose()?;
         }
-        Ok(found)
+        Ok(results)
     }
 
-    async fn execute(
-        &self,
-        statement: &Statement,
-        keys: &[&str],
-        max_bytes: usize,
-    ) -> Result<Vec<(String, Bytes)>, Failure> {
-        let limit = i64::try_from(max_bytes).unwrap_or(i64::MAX);
-        let parameters: [&(dyn ToSql + Sync); 2] = [&Keys(keys), &limit];
-        let mut rows = Vec::new();
-        for row in self.client.query(statement, &parameters).await? {
-            let key: Option<String> = row.try_get(0)?;
-            let length: Option<i32> = row.try_get(1)?;
-            let value: Option<&[u8]> = row.try_get(2)?;
-            match (key, value) {
-                // Copy the value, because the row shares its memory with the read buffer.
-                (Some(key), Some(value)) => rows.push((key, Bytes::copy_from_slice(value))),
-                (Some(_), None) if length.is_some() => return Err(Error::TooLarge(max_bytes).into()),
-                // NULL is treated as not found.
-                _ => {}
-            }
-        }
-        Ok(rows)
-    }
-
-    /// Cancels the running query, and waits until the server has ended it.
-    pub(crate) async fn cancel(&self, server: &dyn Server) -> Result<(), Error> {
-        self.client.cancel_token().cancel_query_raw(dial(server).await?, NoTls).await?;
-        Ok(self.client.check_connection().await?)
-    }
-
-    /// Drops the connection without notifying the server, which is unresponsive.
-    pub(crate) fn abort(self) {
-        self.driver.abort();
+    fn command<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<Vec<Row>, tokio_postgres::Error>> {
+        self.client.batch_execute(text).map(|result| result.map(|()| Vec::new())).boxed()
     }
 }
 
-/// Connects to a server and logs in. The connection must be polled for the client to work.
-pub(crate) async fn connect(server: &dyn Server) -> Result<(Client, Driver), Error> {
-    let login = server.login().map_err(Error::Unavailable)?;
-    let stream = dial(server).await?;
-    let mut config = Config::new();
-    config
-        .user(login.user)
-        .password(login.password)
-        .dbname(server.database())
-        .application_name("groupcache-node")
-        // Disable the driver's TLS, because `dial` has already set it up.
-        .ssl_mode(SslMode::Disable);
-    Ok(config.connect_raw(stream, NoTls).await?)
-}
-
-/// Records the row of a key. A query may return the same row once per spelling of its key. Distinct rows are rejected,
-/// because the value would be nondeterministic.
-fn add(found: &mut RowResults, key: String, value: Bytes) {
-    match found.entry(key) {
-        Entry::Vacant(vacant) => drop(vacant.insert(RowResult::Value(value))),
-        Entry::Occupied(first) if *first.get() == RowResult::Value(value.clone()) => {}
-        Entry::Occupied(mut first) => {
-            first.insert(RowResult::Rejected("the query has several rows for it".to_owned()));
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if let Some(cancel) = self.cancel.take().filter(|_| *self.unfinished.get_mut() > 0) {
+            // It fails if the connection has ended already.
+            drop(cancel.send(self.client.cancel_token()));
         }
     }
+}
+
+/// Waits until a connection is dropped during a statement, and cancels that. Returns when it gives up.
+async fn cancel_abandoned(abandoned: oneshot::Receiver<CancelToken>, address: SocketAddr, tls: Option<Tls>) {
+    let Ok(token) = abandoned.await else { return pending().await };
+    for _ in 0..CANCEL_ATTEMPTS {
+        // If this fails, the statement still ends at its time limit.
+        drop(
+            join(timeout(CANCEL_INTERVAL, cancel(&token, address, tls.clone())), sleep(CANCEL_INTERVAL))
+                .await,
+        );
+    }
+}
+
+/// Sends a cancel request. It goes to the connection's own address, because a name may have several.
+async fn cancel(
+    token: &CancelToken,
+    address: SocketAddr,
+    tls: Option<Tls>,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    // The driver would close the connection at once, and PgBouncer drops the request of a client that has left.
+    let mut request = Vec::new();
+    token.cancel_query_raw(tokio::io::join(empty(), &mut request), NoTls).await?;
+    let mut stream = encrypt(TcpStream::connect(address).await?, tls).await?;
+    stream.write_all(&request).await?;
+    stream.flush().await?;
+    copy(&mut stream, &mut sink()).await?;
+    Ok(())
 }

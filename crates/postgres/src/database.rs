@@ -1,57 +1,50 @@
-//! A bounded connection pool that loads many keys per query.
+//! Shares a database's connections among loads, so that those of a locked table cannot occupy them all.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::connection::Connection;
 use crate::error::Error;
+use crate::identity::Identity;
+use crate::pool::Pool;
+use crate::query::Query;
 use crate::row_result::{RowResult, RowResults};
+use crate::search::search;
 use crate::server::Server;
+use crate::socket::{ConnectionLimit, Permit};
 
-/// Connections idle for longer are discarded, because a firewall may have dropped them.
-const MAX_IDLE: Duration = Duration::from_secs(60);
-
-/// The maximum lifetime of a connection. After a failover, its server may have become a replica.
-const MAX_AGE: Duration = Duration::from_secs(600);
-
-/// The timeout for connecting and authenticating.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long the server may take to end a query that was cancelled.
-const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause between two attempts to read a locked table.
+const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
 /// A database. Clones share its connections.
-#[derive(Clone)]
-pub struct Database(Arc<Shared>);
-
-struct Shared {
-    server: Box<dyn Server>,
-    /// One permit per connection.
-    permits: Semaphore,
-    /// The idle connections, and when each became idle.
-    idle: Mutex<Vec<(Connection, Instant)>>,
+#[derive(Clone, Debug)]
+pub struct Database {
+    pool: Arc<Pool>,
+    /// The queue for connections.
+    turns: ConnectionLimit,
+    /// Held for an attempt to read a locked table, so that all such loads together use one connection.
+    lock_attempt: Arc<Mutex<()>>,
 }
 
-impl fmt::Debug for Database {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Database").field(&self.0.server).finish()
-    }
+/// The right to use one of a database's connections.
+#[derive(Debug)]
+pub struct Turn {
+    _permit: Permit,
 }
 
 impl Database {
-    /// Creates a pool of at most `max_connections`, which are opened on demand.
+    /// Creates a pool within the server's limit. Connections are opened on demand.
     #[must_use]
-    pub fn new(server: Box<dyn Server>, max_connections: usize) -> Self {
-        Database(Arc::new(Shared {
-            server,
-            permits: Semaphore::new(max_connections),
-            idle: Mutex::default(),
-        }))
+    pub fn new(server: Box<dyn Server>) -> Self {
+        let turns = ConnectionLimit::new(server.limit().max());
+        Database { pool: Arc::new(Pool::new(server)), turns, lock_attempt: Arc::default() }
+    }
+
+    /// Waits until other loads leave a connection free.
+    pub async fn reserve(&self) -> Turn {
+        Turn { _permit: self.turns.permit().await }
     }
 
     /// Loads several keys with one query, and returns one result per key in order. The values are limited to
@@ -61,19 +54,17 @@ impl Database {
     /// Fails if the query as a whole fails.
     pub async fn load(
         &self,
-        query: &Arc<str>,
+        turn: Turn,
+        query: &Query,
         keys: &[&[u8]],
         max_bytes: usize,
     ) -> Result<Vec<RowResult>, Error> {
         let texts: Vec<Option<&str>> = keys.iter().map(|key| text(key)).collect();
-        let asked: Vec<String> = texts.iter().flatten().map(|text| (*text).to_owned()).collect();
+        let asked: Vec<&str> = texts.iter().flatten().copied().collect();
         let answers = if asked.is_empty() {
             RowResults::new()
         } else {
-            let (sender, receiver) = oneshot::channel();
-            tokio::spawn(Arc::clone(&self.0).answer(Arc::clone(query), asked, max_bytes, sender));
-            let stopped = || Err(Error::Unavailable("the node is stopping".to_owned()));
-            receiver.await.unwrap_or_else(|_| stopped())?
+            self.outlast_locks(turn, query, &asked, max_bytes).await?
         };
         // Match keys byte for byte. The server also finds a row for another spelling of its key, such as 01 for 1, and
         // invalidating the key would miss that entry.
@@ -83,77 +74,75 @@ impl Database {
         };
         Ok(texts.into_iter().map(answer).collect())
     }
-}
 
-impl Shared {
-    /// Runs the query until it completes or the receiver is dropped. This is a separate task because the connection
-    /// stays busy until the query has been canceled.
-    async fn answer(
-        self: Arc<Self>,
-        query: Arc<str>,
-        keys: Vec<String>,
+    /// Waits for a locked table here instead of in the server, where each load would occupy a connection.
+    async fn outlast_locks(
+        &self,
+        mut turn: Turn,
+        query: &Query,
+        keys: &[&str],
         max_bytes: usize,
-        mut receiver: oneshot::Sender<Result<RowResults, Error>>,
-    ) {
-        let permit = tokio::select! {
-            permit = self.permits.acquire() => permit,
-            () = receiver.closed() => return,
-        };
-        let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
-        let answers = loop {
-            let (mut connection, is_new) = match self.connection().await {
-                Ok(connection) => connection,
-                Err(error) => break Err(error),
-            };
-            let answers = tokio::select! {
-                answers = connection.answers(&query, &keys, max_bytes) => answers,
-                () = receiver.closed() => return self.cancel(connection).await,
-            };
-            let has_ended = matches!(answers, Err(Error::Disconnected(_))) || connection.is_closed();
-            if has_ended {
-                // The idle connections are probably broken too.
-                self.idle.lock().clear();
-            } else {
-                self.idle.lock().push((connection, Instant::now()));
+    ) -> Result<RowResults, Error> {
+        // Before the load times out, so that the caller learns the cause.
+        let give_up = Instant::now() + query.limits().statement.mul_f64(0.8);
+        loop {
+            let mut right_to_try = None;
+            while query.is_locked() && right_to_try.is_none() {
+                drop(turn);
+                right_to_try =
+                    timeout_at(give_up, self.right_to_try(query)).await.map_err(|_| Error::Locked)?;
+                turn = self.reserve().await;
             }
+            let answers = self.attempt(query, keys, max_bytes).await;
+            let is_locked = matches!(answers, Err(Error::Locked));
+            query.set_locked(is_locked);
+            if !is_locked {
+                return answers;
+            }
+        }
+    }
+
+    /// Waits until this load may try a locked table. Returns `None` if another load has found it free meanwhile.
+    async fn right_to_try<'a>(&'a self, query: &'a Query) -> Option<[MutexGuard<'a, ()>; 2]> {
+        // One load per query competes, so that a query whose table is free again soon finds that out.
+        let first = query.first_in_line().await;
+        if !query.is_locked() {
+            return None;
+        }
+        let attempt = self.lock_attempt.lock().await;
+        sleep(LOCK_PAUSE).await;
+        Some([first, attempt])
+    }
+
+    async fn attempt(&self, query: &Query, keys: &[&str], max_bytes: usize) -> Result<RowResults, Error> {
+        loop {
+            let lease = self.pool.lease().await?;
+            let answers = search(lease.connection(), query, keys, max_bytes).await;
+            if !matches!(answers, Err(Error::Disconnected(_))) {
+                return answers;
+            }
+            // The idle connections are probably broken too.
+            self.pool.retire_all();
             // The server may have closed an idle connection just before it was reused. Retry on another.
-            if is_new || !matches!(answers, Err(Error::Disconnected(_))) {
-                break answers;
+            if lease.is_new {
+                return answers;
             }
-        };
-        drop(permit);
-        // It fails only if the receiver was dropped just now.
-        drop(receiver.send(answers));
+        }
     }
 
-    /// Returns the most recently used connection or a new one, and whether it is new.
-    async fn connection(&self) -> Result<(Connection, bool), Error> {
-        let idle = {
-            let mut idle = self.idle.lock();
-            idle.retain(|(connection, since)| {
-                !connection.is_closed() && since.elapsed() < MAX_IDLE && connection.opened.elapsed() < MAX_AGE
-            });
-            idle.pop()
-        };
-        if let Some((connection, _)) = idle {
-            return Ok((connection, false));
-        }
-        let opened = timeout(CONNECT_TIMEOUT, Connection::open(&*self.server)).await;
-        let opened = opened.unwrap_or_else(|_| {
-            let reason = format!("no login within {} s", CONNECT_TIMEOUT.as_secs());
-            Err(Error::Unavailable(reason))
-        });
-        Ok((opened?, true))
+    /// The server that loads reach.
+    ///
+    /// # Errors
+    /// Fails if the server does not respond or does not tell.
+    pub async fn identity(&self) -> Result<Identity, Error> {
+        let _turn = self.reserve().await;
+        let lease = self.pool.lease().await?;
+        Identity::of(lease.connection()).await
     }
 
-    /// Ends the query that runs on a connection, and closes it.
-    async fn cancel(&self, connection: Connection) {
-        let cancelled = timeout(CANCEL_TIMEOUT, connection.cancel(&*self.server)).await;
-        if !matches!(cancelled, Ok(Ok(()))) {
-            // The server is unresponsive, so discard the idle connections too.
-            connection.abort();
-            self.idle.lock().clear();
-        }
+    /// Makes later loads use new connections, because the address may lead to another server now.
+    pub fn reconnect(&self) {
+        self.pool.retire_all();
     }
 }
 

@@ -17,6 +17,12 @@ const SERVER: [&str; 8] = ["08", "28", "3D", "40", "53", "55", "57", "58"];
 /// The SQLSTATE for an unknown database.
 const NO_SUCH_DATABASE: &str = "3D000";
 
+/// The SQLSTATE for a lock timeout.
+const LOCK_NOT_AVAILABLE: &str = "55P03";
+
+/// The SQLSTATE for a protocol violation, and the server's function that reports a wrong number of parameters with it.
+const WRONG_PARAMETERS: (&str, Option<&str>) = ("08P01", Some("exec_bind_message"));
+
 /// An error that fails the entire query.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Error {
@@ -29,15 +35,21 @@ pub enum Error {
     /// The query fails for every key.
     #[error("{0}")]
     Query(String),
+    /// A statement has waited too long for a lock.
+    #[error("a table is locked, for example by a migration")]
+    Locked,
     /// The rows exceed the size limit.
     #[error("the rows are larger than {0} bytes")]
     TooLarge(usize),
 }
 
 /// The failure of one execution.
+#[derive(Clone)]
 pub(crate) enum Failure {
     /// The server rejected a value derived from one of the keys.
     Value(String),
+    /// The statement has more parameters than were sent.
+    Parameters(String),
     /// Everything else.
     Other(Error),
 }
@@ -51,7 +63,7 @@ impl From<tokio_postgres::Error> for Error {
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Value(text) => Error::Query(text),
+            Failure::Value(text) | Failure::Parameters(text) => Error::Query(text),
             Failure::Other(error) => error,
         }
     }
@@ -62,6 +74,9 @@ impl From<tokio_postgres::Error> for Failure {
         let Some(answer) = error.as_db_error() else {
             return Failure::Other(Error::Disconnected(causes(&error)));
         };
+        if (answer.code().code(), answer.routine()) == WRONG_PARAMETERS {
+            return Failure::Parameters(answer.message().to_owned());
+        }
         let is_fatal = matches!(answer.parsed_severity(), Some(Severity::Fatal | Severity::Panic));
         Failure::of(answer.code().code(), answer.message(), is_fatal)
     }
@@ -78,6 +93,8 @@ impl Failure {
         let class = code.get(..2).unwrap_or_default();
         if is_fatal {
             Failure::Other(Error::Disconnected(text))
+        } else if code == LOCK_NOT_AVAILABLE {
+            Failure::Other(Error::Locked)
         } else if class == VALUES {
             Failure::Value(text)
         } else if SERVER.contains(&class) {

@@ -6,7 +6,6 @@
 //! * `rows`: maps changed rows to keys, which [`changes`] collects.
 //! * [`observer`]: a regular connection that checks transaction visibility and the slot's position.
 //! * [`setup`]: validates the server's settings and suggests fixes.
-//! * [`same_keys`]: checks that the feed invalidates the keys that a query returns.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,7 +26,6 @@ pub mod changes;
 pub mod observer;
 mod pgoutput;
 mod rows;
-pub mod same_keys;
 mod session;
 pub mod setup;
 

@@ -3,18 +3,22 @@
 //! This is the only crate that uses the database driver. It is internal to the project and has no stable API (see
 //! `docs/reference/rust-api.md`).
 //!
-//! * [`database`]: a bounded connection pool.
+//! * [`database`]: loads keys through a bounded `pool` of connections. `search` runs the statements of one load.
+//! * [`query`]: wraps the user's query in a statement that returns each row as bytes.
 //! * [`row_result`]: the result for each key.
-//! * [`server`]: the trait through which the caller provides connections and credentials.
-//! * `connection`: one connection and its prepared statements.
-//! * `query`: wraps the user's query in a statement that returns each row as bytes.
+//! * [`server`]: the trait through which the caller provides connections and credentials. [`socket`] counts them.
+//! * [`connection`]: runs statements within time limits. [`identity`]: the server that it has reached.
 //! * [`error`]: errors that affect all keys.
 //! * [`feed`]: the change feed.
 
-mod connection;
+pub mod connection;
 pub mod database;
 pub mod error;
 pub mod feed;
-mod query;
+pub mod identity;
+mod pool;
+pub mod query;
 pub mod row_result;
+mod search;
 pub mod server;
+pub mod socket;

@@ -2,51 +2,148 @@
 //! extensions.
 
 use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
-use tokio_postgres::{Client, Column, Statement};
+use parking_lot::Mutex;
+use tokio::sync::MutexGuard;
+use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 
-use crate::error::Error;
+use crate::connection::{Connection, Limits, Parameters};
+use crate::error::{Error, Failure};
 
 /// The column that says which key a row is for.
 pub(crate) const KEY: &str = "key";
 
-/// Prepares the statement for a query. Its parameters are the [`Keys`] and a limit on the total value size. It returns
-/// the key, the value's length and the value, which is NULL once the limit is exceeded.
-pub(crate) async fn prepare(client: &Client, query: &str) -> Result<Statement, Error> {
-    let query = query.trim().trim_end_matches(';');
-    let described = client.prepare(query).await?;
-    let is_array = |parameter: &Type| matches!(parameter.kind(), Kind::Array(_));
-    if !matches!(described.params(), [keys] if is_array(keys)) {
-        let reason = "the query must compare its keys with = any($1), and have no other parameter";
-        return Err(Error::Query(reason.to_owned()));
-    }
-    Ok(client.prepare(&statement(query, described.columns())?).await?)
+/// How long a load waits for a lock in the server. It is far below `deadlock_timeout`, so that a load gives way before
+/// the server would abort a migration.
+const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The message for a query with other parameters.
+const ONE_ARRAY: &str = "the query must compare its keys with = any($1), and have no other parameter";
+
+/// A user's query, and what its loads have learned about it.
+#[derive(Debug)]
+pub struct Query {
+    text: String,
+    timeout: Duration,
+    /// See [`statement`]. It is kept until it fails.
+    statement: Mutex<Option<Arc<str>>>,
+    /// Whether the last load found a table locked.
+    is_locked: AtomicBool,
+    /// The loads that wait for that table.
+    line: tokio::sync::Mutex<()>,
 }
 
-fn statement(query: &str, columns: &[Column]) -> Result<String, Error> {
-    let (keys, others): (Vec<_>, Vec<_>) = columns.iter().partition(|column| column.name() == KEY);
-    if keys.len() != 1 {
+impl Query {
+    /// A query that the server ends after `timeout`.
+    #[must_use]
+    pub fn new(text: &str, timeout: Duration) -> Self {
+        let text = text.trim().trim_end_matches(';').to_owned();
+        Query {
+            text,
+            timeout,
+            statement: Mutex::default(),
+            is_locked: false.into(),
+            line: Default::default(),
+        }
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        Limits { statement: self.timeout, lock: LOCK_TIMEOUT.min(self.timeout / 2) }
+    }
+
+    pub(crate) fn is_locked(&self) -> bool {
+        self.is_locked.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_locked(&self, is_locked: bool) {
+        self.is_locked.store(is_locked, Ordering::Relaxed);
+    }
+
+    pub(crate) async fn first_in_line(&self) -> MutexGuard<'_, ()> {
+        self.line.lock().await
+    }
+
+    /// The statement of earlier loads.
+    pub(crate) fn known_statement(&self) -> Option<Arc<str>> {
+        self.statement.lock().clone()
+    }
+
+    /// Builds the statement for the query's current columns.
+    pub(crate) async fn new_statement(&self, connection: &Connection) -> Result<Arc<str>, Error> {
+        let columns = columns(connection, self.limits(), &self.text).await?;
+        let statement = Arc::<str>::from(statement(&self.text, &columns)?);
+        *self.statement.lock() = Some(Arc::clone(&statement));
+        Ok(statement)
+    }
+}
+
+/// A `from` list in which `r` is one row with the query's columns, all NULL. The query is not executed.
+pub(crate) fn null_row(query: &str) -> String {
+    // The line breaks end a comment.
+    format!("(select) one left join (select * from (\n{query}\n) q limit 0) r on true")
+}
+
+/// The names of a query's columns. The driver can describe only prepared statements, so this uses SQL.
+pub(crate) async fn columns(
+    connection: &Connection,
+    limits: Limits,
+    query: &str,
+) -> Result<Vec<String>, Error> {
+    let describe = format!(
+        "select array(select json_object_keys(row_to_json(c))), \
+         (select typcategory = 'A' from pg_type where oid = pg_typeof($1)) from (select r.* from {}) c",
+        null_row(query)
+    );
+    let parameters: Parameters<'_> = &[(&None::<Keys<'_>>, Type::UNKNOWN)];
+    match connection.last_result(limits, &[(&describe, parameters)]).await.as_deref() {
+        Ok([row]) if row.try_get(1)? => Ok(row.try_get(0)?),
+        Ok(_) | Err(Failure::Parameters(_)) => Err(Error::Query(ONE_ARRAY.to_owned())),
+        Err(failure) => Err(failure.clone().into()),
+    }
+}
+
+/// The statement for a query with these columns. Its parameters are the [`Keys`] and a limit on the total value size.
+/// It returns the key, the value's length, the value, which is NULL once the limit is exceeded, and whether it is JSON.
+/// It fails if the query has other columns by then.
+pub(crate) fn statement(query: &str, columns: &[String]) -> Result<String, Error> {
+    if columns.iter().filter(|column| *column == KEY).count() != 1 {
         return Err(Error::Query("the query must have one column with the name key".to_owned()));
     }
-    let name = |column: &Column| format!(r#"r."{}""#, column.name().replace('"', r#""""#));
-    let value = match others.as_slice() {
+    let name = |column: &String| format!(r#"r."{}""#, column.replace('"', r#""""#));
+    let others: Vec<String> = columns.iter().filter(|column| *column != KEY).map(name).collect();
+    let (value, is_json) = match others.as_slice() {
         [] => return Err(Error::Query("the query must have a column besides key".to_owned())),
-        [one] if *one.type_() == Type::BYTEA => name(one),
-        [one] => format!("convert_to({}::text, 'UTF8')", name(one)),
+        [one] => {
+            let kind = base_type(one);
+            let bytes = format!("then {one}::text::bytea else convert_to({one}::text, 'UTF8')");
+            (
+                format!("case when {kind} = 'bytea'::regtype {bytes} end"),
+                format!("{kind} = any('{{json,jsonb}}'::regtype[])"),
+            )
+        }
         all => {
-            let names: Vec<String> = all.iter().map(|column| name(column)).collect();
-            let row = format!("select c from (select {}) c", names.join(", "));
-            format!("convert_to(row_to_json(({row}))::text, 'UTF8')")
+            let row = format!("select c from (select {}) c", all.join(", "));
+            (format!("convert_to(row_to_json(({row}))::text, 'UTF8')"), "true".to_owned())
         }
     };
-    // `offset 0` keeps the planner from computing the value once for each use. The line breaks end a comment.
+    let all = columns.iter().map(name).collect::<Vec<_>>().join(", ");
+    // `offset 0` keeps the planner from computing the value once for each use. The planner drops the `where` clause,
+    // after the parser has compared the numbers of columns.
     Ok(format!(
         "select r.key::text, octet_length(v.value), \
-         case when sum(octet_length(v.value)) over (rows unbounded preceding) <= $2 then v.value end \
-         from (\n{query}\n) r, lateral (select {value} as value offset 0) v"
+         case when sum(octet_length(v.value)) over (rows unbounded preceding) <= $2 then v.value end, {is_json} \
+         from (\n{query}\n) r, lateral (select {value} as value offset 0) v \
+         where true or exists (select r.* union all select {all})"
     ))
+}
+
+/// An expression for the type of a column, or the base type of its domain. It does not compute the column.
+pub(crate) fn base_type(column: &str) -> String {
+    format!("pg_typeof(case when false then {column} end)")
 }
 
 /// Encodes keys as one array parameter in text format, which the server converts to the column's type.

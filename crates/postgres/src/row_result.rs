@@ -9,6 +9,8 @@ use bytes::Bytes;
 pub enum RowResult {
     /// The key's row, encoded as bytes.
     Value(Bytes),
+    /// The same, if it is JSON: the row has several columns, or one of a JSON type.
+    Json(Bytes),
     /// The key has no row.
     NoRow,
     /// The key was rejected, for the given reason.

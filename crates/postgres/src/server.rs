@@ -2,47 +2,60 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::error::Error;
+use crate::socket::{ConnectionLimit, Permit, Socket};
 
 /// The SSLRequest message: its length and the request code.
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
-/// The response of a server that supports TLS.
+/// The responses of servers with and without TLS.
 const TLS_ACCEPTED: u8 = b'S';
+const TLS_REFUSED: u8 = b'N';
 
-/// A server, from the client's point of view.
+/// How long a connection outside a pool waits for the server to close an earlier one.
+const LIMIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A server, from the client's point of view. The methods are called for every new connection, so that a changed Secret
+/// takes effect without a restart.
 pub trait Server: fmt::Debug + Send + Sync + 'static {
     /// Connects to the server.
     fn dial(&self) -> BoxFuture<'_, Result<TcpStream, String>>;
 
-    /// Returns the current credentials. This is called for every new connection, so that a rotated password takes
-    /// effect without a restart.
+    /// Returns the current credentials.
     ///
     /// # Errors
     /// Returns the reason if they are unavailable.
     fn login(&self) -> Result<Login, String>;
 
-    /// The TLS configuration and expected server name, or `None` for plaintext.
-    fn tls(&self) -> Option<(Arc<ClientConfig>, ServerName<'static>)>;
+    /// How to encrypt connections, or `None` for plaintext.
+    ///
+    /// # Errors
+    /// Returns the reason if the settings are unavailable.
+    fn tls(&self) -> Result<Option<Tls>, String>;
 
-    /// The name of the database at the server.
-    fn database(&self) -> &str;
+    /// The limit that all connections to this server count against.
+    fn limit(&self) -> &ConnectionLimit;
 }
 
 /// Database credentials.
+#[derive(Clone)]
 pub struct Login {
     /// The name of the role.
     pub user: String,
     /// Its password; empty if the server asks for none.
     pub password: Vec<u8>,
+    /// The name of the database at the server.
+    pub database: String,
 }
 
 // Not derived: it must not show the password.
@@ -52,22 +65,52 @@ impl fmt::Debug for Login {
     }
 }
 
+/// How connections are encrypted.
+#[derive(Clone, Debug)]
+pub struct Tls {
+    /// Verifies the server's certificate.
+    pub config: Arc<ClientConfig>,
+    /// The expected name of the server.
+    pub name: ServerName<'static>,
+    /// Whether to continue in plaintext if the server has no TLS.
+    pub is_optional: bool,
+}
+
 /// A connection with or without TLS.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Connects to a server, with TLS if configured.
+pub(crate) async fn dial(server: &dyn Server) -> Result<Box<dyn Stream>, Error> {
+    let tls = server.tls().map_err(Error::Unavailable)?;
+    let permit = permit(server).await?;
+    let stream = server.dial().await.map_err(Error::Unavailable)?;
+    encrypt(Socket::new(stream, permit), tls).await
+}
+
+/// Waits briefly until the server's limit allows another connection.
+pub(crate) async fn permit(server: &dyn Server) -> Result<Permit, Error> {
+    let reason = "the server has not closed this node's earlier connections yet";
+    timeout(LIMIT_TIMEOUT, server.limit().permit()).await.map_err(|_| Error::Unavailable(reason.to_owned()))
+}
+
+/// Negotiates TLS on a new connection.
 ///
 /// The driver could perform the handshake, but only through four traits that would need implementing for rustls.
-pub(crate) async fn dial(server: &dyn Server) -> Result<Box<dyn Stream>, Error> {
-    let mut stream = server.dial().await.map_err(Error::Unavailable)?;
-    let Some((config, name)) = server.tls() else { return Ok(Box::new(stream)) };
+pub(crate) async fn encrypt(
+    mut stream: impl Stream + 'static,
+    tls: Option<Tls>,
+) -> Result<Box<dyn Stream>, Error> {
+    let Some(Tls { config, name, is_optional }) = tls else { return Ok(Box::new(stream)) };
     let unavailable =
         |error: std::io::Error| Error::Unavailable(format!("the TLS handshake failed: {error}"));
     stream.write_all(&TLS_REQUEST).await.map_err(unavailable)?;
     // Read exactly one byte, so that injected plaintext after it breaks the handshake.
-    if stream.read_u8().await.map_err(unavailable)? != TLS_ACCEPTED {
-        return Err(Error::Unavailable("it does not speak TLS, but its settings have tls".to_owned()));
+    match stream.read_u8().await.map_err(unavailable)? {
+        TLS_ACCEPTED => {
+            Ok(Box::new(TlsConnector::from(config).connect(name, stream).await.map_err(unavailable)?))
+        }
+        TLS_REFUSED if is_optional => Ok(Box::new(stream)),
+        _ => Err(Error::Unavailable("it does not speak TLS, but its settings require it".to_owned())),
     }
-    Ok(Box::new(TlsConnector::from(config).connect(name, stream).await.map_err(unavailable)?))
 }

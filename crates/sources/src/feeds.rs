@@ -7,7 +7,6 @@
 //! * `reading`: turns transactions into Removes, then confirms them to the database.
 //! * `removing`: issues the Removes and Flushes. `early_flush` flushes for large transactions before all their rows
 //!   arrive.
-//! * `queries`: detects queries whose keys differ from the feed's.
 //! * `state`: whether a feed is caught up, for loaders, metrics and the operator.
 //! * `loader`: shortens TTLs while a feed is not caught up.
 
@@ -15,12 +14,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use arc_swap::ArcSwap;
-use groupcache_group::group::Settings;
 use groupcache_group::groups::Groups;
 use groupcache_group::loader::Loader;
 use groupcache_group::view::View;
-use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
+use groupcache_member::configuration::Database;
 use groupcache_member::membership::FIXED_CLUSTER_UID;
 use groupcache_postgres::feed::setup::SLOT_PREFIX;
 use groupcache_postgres::server::Server;
@@ -33,7 +30,6 @@ use tokio::task::{AbortHandle, JoinSet};
 
 use crate::feeds::loader::TtlCappingLoader;
 use crate::feeds::metrics::FeedMetrics;
-use crate::feeds::queries::Queries;
 use crate::feeds::state::FeedHealth;
 use crate::loaders::databases::Databases;
 use crate::secrets::Secrets;
@@ -42,7 +38,6 @@ mod early_flush;
 mod following;
 mod loader;
 pub mod metrics;
-mod queries;
 mod reading;
 mod removing;
 mod state;
@@ -63,8 +58,6 @@ struct Feed {
     database: Database,
     server: Box<dyn Server>,
     settings: ChangeFeed,
-    /// The queries of the feed's groups that load from this database.
-    queries: ArcSwap<Queries>,
     /// The prefix of this cluster's slot names for this database.
     own_slots: String,
     /// The slot name, which is derived from the settings. A feed with different tables has missed their changes and
@@ -85,15 +78,6 @@ impl Feed {
         self.settings.tables.iter().any(|table| table.groups.iter().any(|name| name == group))
     }
 
-    fn note_queries(&self, groups: &[(Settings, Option<LoaderSettings>)]) {
-        let queries = groups.iter().filter_map(|(group, loader)| {
-            let LoaderKind::Sql { database, query } = &loader.as_ref()?.kind else { return None };
-            let is_fed = *database == self.database && self.concerns(&group.name);
-            is_fed.then(|| (Arc::clone(&group.name), Arc::clone(query)))
-        });
-        self.queries.store(Arc::new(Queries::new(queries.collect())));
-    }
-
     fn report(&self) -> FeedState {
         let (caught_up, findings) = (self.state.is_caught_up(), self.state.findings());
         FeedState { database: self.database.name.clone(), whole: caught_up, findings }
@@ -108,12 +92,7 @@ impl Feeds {
     }
 
     /// Applies a configuration. Unchanged feeds keep running.
-    pub fn configure(
-        &self,
-        wanted: Vec<(Database, ChangeFeed)>,
-        groups: &[(Settings, Option<LoaderSettings>)],
-        view: &View,
-    ) {
+    pub fn configure(&self, wanted: Vec<(Database, ChangeFeed)>, view: &View) {
         let former = self.in_use.borrow().clone();
         let feed = |(database, settings): (Database, ChangeFeed)| {
             let new = self.feed(database, settings, view);
@@ -121,7 +100,6 @@ impl Feeds {
             same.cloned().unwrap_or_else(|| Arc::new(new))
         };
         let feeds: Vec<Arc<Feed>> = wanted.into_iter().map(feed).collect();
-        feeds.iter().for_each(|feed| feed.note_queries(groups));
         for removed in former.iter().filter(|feed| !feeds.iter().any(|new| new.own_slots == feed.own_slots)) {
             self.metrics.end(&[&removed.database.name]);
         }
@@ -150,7 +128,6 @@ impl Feeds {
             database,
             server,
             settings,
-            queries: ArcSwap::default(),
             own_slots,
             slot,
             slot_stays: self.slots_stay,

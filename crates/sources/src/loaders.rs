@@ -5,7 +5,7 @@
 //!   size.
 //! * [`http`]: loaders that respond to GET. `pool` manages the connections, and [`freshness`] derives the TTL from the
 //!   headers.
-//! * `sql`: PostgreSQL queries. `databases` holds their connection pools.
+//! * `sql`: PostgreSQL queries. [`databases`] holds their connection pools.
 //! * `credentials`: how the node authenticates to a loader.
 //! * `resolver` resolves a loader's name and rejects forbidden addresses; `dialer` connects with TCP and TLS.
 //! * `source`: the trait that all three kinds implement. Each [`failure`] is classified for the circuit breaker.
@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use groupcache_group::loader::Loader;
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
+use groupcache_postgres::query::Query;
 use groupcache_proto::cluster::{LoaderReach, LoaderState};
 use parking_lot::Mutex;
 
@@ -44,7 +45,7 @@ pub mod budget;
 mod call_loss;
 mod connections;
 pub(crate) mod credentials;
-pub(crate) mod databases;
+pub mod databases;
 pub mod dialer;
 pub mod failure;
 pub mod freshness;
@@ -120,6 +121,12 @@ impl Loaders {
         loaders
     }
 
+    /// The connection pools of the SQL loaders.
+    #[must_use]
+    pub fn databases(&self) -> Databases {
+        self.databases.clone()
+    }
+
     /// The number of loads in flight, by group.
     #[must_use]
     pub fn in_flight(&self) -> Vec<(Arc<str>, u64)> {
@@ -170,7 +177,8 @@ impl Loaders {
                 Box::new(HttpLoader::new(settings, template, resolver, cache_limits, credentials, budget))
             }
             LoaderKind::Sql { database, query } => {
-                Box::new(SqlLoader::new(name, self.databases.get(database), Arc::clone(query), budget))
+                let query = Query::new(query, settings.timeout);
+                Box::new(SqlLoader::new(name, self.databases.get(database), query, budget))
             }
         };
         Guard::around(source, group, settings, &self.metrics)

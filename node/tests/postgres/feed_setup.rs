@@ -6,10 +6,9 @@ use futures::future::BoxFuture;
 use groupcache_postgres::feed::NewSlot;
 use groupcache_postgres::feed::observer::Observer;
 use groupcache_postgres::feed::setup::{Findings, check};
-use groupcache_postgres::server::{Login, Server};
+use groupcache_postgres::server::{Login, Server, Tls};
+use groupcache_postgres::socket::ConnectionLimit;
 use groupcache_settings::change_feed::ChangeFeed;
-use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
@@ -20,11 +19,16 @@ use crate::postgres_server::{PASSWORD, Postgres};
 pub(crate) struct Local {
     address: String,
     user: String,
+    limit: ConnectionLimit,
 }
 
 impl Local {
     pub(crate) fn new(server: &Postgres, user: &str) -> Self {
-        Local { address: server.database().address, user: user.to_owned() }
+        Local {
+            address: server.process.client.address.to_string(),
+            user: user.to_owned(),
+            limit: ConnectionLimit::new(8),
+        }
     }
 }
 
@@ -34,15 +38,15 @@ impl Server for Local {
     }
 
     fn login(&self) -> Result<Login, String> {
-        Ok(Login { user: self.user.clone(), password: PASSWORD.into() })
+        Ok(Login { user: self.user.clone(), password: PASSWORD.into(), database: "postgres".to_owned() })
     }
 
-    fn tls(&self) -> Option<(Arc<ClientConfig>, ServerName<'static>)> {
-        None
+    fn tls(&self) -> Result<Option<Tls>, String> {
+        Ok(None)
     }
 
-    fn database(&self) -> &str {
-        "postgres"
+    fn limit(&self) -> &ConnectionLimit {
+        &self.limit
     }
 }
 

@@ -4,14 +4,12 @@ use std::process::Command;
 use std::sync::Arc;
 
 use groupcache_postgres::feed::observer::Observer;
-use groupcache_proto::inspect::StatusRequest;
-use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
 use serde_json::json;
 
 use crate::fed_cluster::{FedCluster, service, settings, sql};
 use crate::feed_setup::Local;
 use crate::postgres_server::Postgres;
-use crate::support::{Source, channel};
+use crate::support::Source;
 
 pub(crate) const USERS: &str = "create table users (id int primary key, name text);
     insert into users select n, 'name ' || n from generate_series(1, 1000) n;
@@ -212,27 +210,4 @@ async fn the_groups_of_a_large_transaction_are_emptied_before_its_commit_has_arr
         let number = server.run(&format!("begin; select pg_current_xact_id(); {end}")).parse().unwrap();
         assert_eq!(observer.has_committed(number).await.unwrap(), has_committed);
     }
-}
-
-/// Catches: a feed that silently removes keys other than the query's, also in the node's status.
-#[tokio::test(flavor = "multi_thread")]
-async fn keys_that_differ_between_query_and_feed_are_named() {
-    let tables = format!("{USERS} alter table users replica identity full");
-    let server = Postgres::start(&tables);
-    let by_name = sql("select name as key, id from users where name = any($1);");
-    let advice = async |fed: &FedCluster| {
-        let mut inspect = InspectServiceClient::new(channel(fed.cluster.nodes[0].data).await);
-        let feed =
-            inspect.status(StatusRequest {}).await.unwrap().into_inner().groups.remove(0).feeds.remove(0);
-        assert_eq!(feed.database, "shop");
-        feed.findings.into_iter().find(|finding| finding.contains("stay in the group"))
-    };
-    let fed = FedCluster::start(1, &settings(&server, &by_name, &by_id())).await;
-    let expected = r#"changed rows of users stay in the group users, because its query has the column name as key, and the feed removes {id}: in changeFeeds, set key: "{name}""#;
-    assert_eq!(advice(&fed).await.as_deref(), Some(expected));
-
-    let both = json!([by_id()[0], {"name": "users", "groups": ["users"], "key": "{name}"}]);
-    let server = Postgres::start(&tables);
-    let mended = FedCluster::start(1, &settings(&server, &by_name, &both)).await;
-    assert_eq!(advice(&mended).await, None);
 }

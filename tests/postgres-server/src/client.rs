@@ -1,10 +1,10 @@
 //! Runs PostgreSQL's binaries with a server's address and credentials.
 
 use std::ffi::OsString;
-use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 
@@ -13,6 +13,9 @@ pub const USER: &str = "postgres";
 
 /// Debian installs the server binaries outside PATH, in one directory per version.
 const DEBIAN: &str = "/usr/lib/postgresql";
+
+/// The environment variable that selects a version by the directory of its binaries.
+pub const PROGRAMS_VARIABLE: &str = "GROUPCACHE_TEST_POSTGRES";
 
 /// How to reach a server.
 #[derive(Clone, Debug)]
@@ -28,12 +31,13 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client with the newest PostgreSQL of this host.
+    /// A client with the PostgreSQL in [`PROGRAMS_VARIABLE`], or else the newest one of this host.
     #[must_use]
     pub fn new(address: SocketAddr, password: &str) -> Self {
         let folders = fs::read_dir(DEBIAN).into_iter().flatten().flatten().map(|version| version.path());
         let newest = folders.map(|folder| folder.join("bin")).filter(|bin| bin.join("initdb").exists()).max();
-        let programs = newest.unwrap_or_else(|| DEBIAN.into());
+        let programs =
+            env::var_os(PROGRAMS_VARIABLE).map(PathBuf::from).or(newest).unwrap_or_else(|| DEBIAN.into());
         Client { address, password: password.to_owned(), programs, launcher: Vec::new() }
     }
 

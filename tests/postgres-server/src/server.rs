@@ -20,8 +20,8 @@ const NOBODY: u32 = 65534;
 const AS_NOBODY: [&str; 4] = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"];
 
 /// How long the server may take to start or to stop, and the time between two checks.
-const LIMIT: Duration = Duration::from_secs(120);
-const PAUSE: Duration = Duration::from_millis(20);
+pub(crate) const LIMIT: Duration = Duration::from_secs(120);
+pub(crate) const PAUSE: Duration = Duration::from_millis(20);
 
 /// The settings of every server.
 const SETTINGS: &str = "wal_level = logical\nfsync = off\nunix_socket_directories = ''\n";
@@ -196,12 +196,12 @@ impl Drop for Server {
 }
 
 /// Writes a file that only the server can read.
-fn write_private(path: &Path, content: &str) -> Result<()> {
+pub(crate) fn write_private(path: &Path, content: &str) -> Result<()> {
     File::options().write(true).create_new(true).mode(0o600).open(path)?.write_all(content.as_bytes())?;
     chown_to_server_user(path)
 }
 
-fn chown_to_server_user(path: &Path) -> Result<()> {
+pub(crate) fn chown_to_server_user(path: &Path) -> Result<()> {
     if geteuid().is_root() {
         chown(path, Some(NOBODY), Some(NOBODY))?;
     }

@@ -58,6 +58,7 @@ const TEST_PACKAGES: &[Package] = &[
     Package { name: "curl", probe: "curl", why: "runs the commands in the docs" },
     Package { name: "procps", probe: "kill", why: "sends signals to processes under test" },
     POSTGRES,
+    Package { name: "pgbouncer", probe: "pgbouncer", why: "is a connection pooler in front of PostgreSQL" },
 ];
 
 const POSTGRES: Package =

@@ -24,6 +24,8 @@ const WORKERS: usize = 2;
 const MODEL: &str = "model";
 /// The modules of tests that run under many thread interleavings, in a separate binary.
 const SCHEDULES: &str = "schedules";
+/// The modules of tests that run only with `--all`.
+const LONG: &str = "long::";
 /// Files in `tests/` that have tiers of their own.
 const SCENARIOS: [&str; 2] = ["process", "kubernetes"];
 
@@ -70,7 +72,9 @@ fn run<'a>(
     let word = world.only.as_deref().unwrap_or_default();
     let mut batches = Vec::new();
     for program in programs {
-        batches.push(batch(program, program.names(&[module, word])?));
+        let mut names = program.names(&[module, word])?;
+        names.retain(|name| world.all || !name.contains(LONG));
+        batches.push(batch(program, names));
     }
     batches.retain(|batch| !batch.tests.is_empty());
     ensure!(!batches.is_empty(), "no test of tier {tier} has {word:?} in its name");

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use tokio::task::JoinSet;
 use tokio::time::sleep;
+use tokio_postgres::Row;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Row, Statement};
 
-use crate::connection::connect;
+use crate::connection::{Connection, Limits};
 use crate::error::Error;
 use crate::feed::{UNFINISHED, with_timeout};
 use crate::server::Server;
@@ -21,9 +20,7 @@ const REPLICA: &str =
 
 /// The connection.
 pub struct Observer {
-    client: Client,
-    /// The task that reads and writes. It ends with this set.
-    _driver: JoinSet<()>,
+    connection: Connection,
 }
 
 /// The state of a replication slot. Positions are LSNs.
@@ -61,11 +58,7 @@ impl Observer {
     /// # Errors
     /// Fails if the server is unreachable or rejects the login.
     pub async fn open(server: &dyn Server) -> Result<Self, Error> {
-        let (client, driver) = with_timeout(connect(server)).await?;
-        let mut tasks = JoinSet::new();
-        // An error closes the connection, which also fails any pending query.
-        tasks.spawn(async move { drop(driver.await) });
-        Ok(Observer { client, _driver: tasks })
+        Ok(Observer { connection: with_timeout(Connection::open(server)).await? })
     }
 
     /// The state of a slot.
@@ -151,24 +144,12 @@ impl Observer {
         }
     }
 
-    /// Describes the columns of a user's query. Returns `None` if it is invalid or one of its tables is locked, because
-    /// the feed must not wait for a long `alter table`.
-    pub(crate) async fn describe(&self, query: &str) -> Result<Option<Statement>, Error> {
-        with_timeout(async {
-            self.client.batch_execute("set lock_timeout = '10ms'").await?;
-            let statement = self.client.prepare(query).await.ok();
-            self.client.batch_execute("reset lock_timeout").await?;
-            Ok(statement)
-        })
-        .await
-    }
-
     /// Runs a query whose only parameter is a text array.
     pub(crate) async fn query(&self, query: &str, texts: &[&str]) -> Result<Vec<Row>, Error> {
         let parameter: &(dyn ToSql + Sync) = &texts;
         let parameters = [(parameter, Type::TEXT_ARRAY)];
         let parameters = if query.contains("$1") { &parameters[..] } else { &[] };
-        with_timeout(async { Ok(self.client.query_typed(query, parameters).await?) }).await
+        with_timeout(self.connection.query(Limits::CATALOG, query, parameters)).await
     }
 }
 

@@ -67,7 +67,7 @@ impl Session {
         };
         let parameters = [
             ("user", login.user.as_str()),
-            ("database", server.database()),
+            ("database", login.database.as_str()),
             ("replication", "database"),
             ("client_encoding", "UTF8"),
             // Must not match a standby's name, or commits could wait for this connection.

@@ -97,10 +97,8 @@ impl Feed {
 
     /// Returns the errors that keep the database from publishing all changes. If there are none, records the warnings.
     async fn errors(&self, observer: &Observer) -> Result<Vec<String>, Failures> {
-        let Findings { faults: errors, mut advice } =
-            check(observer, &self.settings, &self.own_slots).await?;
+        let Findings { faults: errors, advice } = check(observer, &self.settings, &self.own_slots).await?;
         if errors.is_empty() {
-            advice.extend(self.queries.load_full().advice(observer, &self.settings).await?);
             self.state.set_findings(advice);
         }
         Ok(errors)

@@ -7,10 +7,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_member::configuration::Database as Settings;
 use groupcache_postgres::database::Database;
-use groupcache_postgres::server::{Login, Server};
+use groupcache_postgres::server::{Login, Server, Tls};
+use groupcache_postgres::socket::ConnectionLimit;
 use parking_lot::Mutex;
-use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 
 use crate::loaders::dialer::{Dialer, client_config};
@@ -20,17 +19,20 @@ use crate::secrets::Secrets;
 /// Selects the longest TCP user timeout of [`Dialer`], because loaders with different timeouts share a connection.
 const MAX_LOAD_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The databases by their names in the settings.
-#[derive(Debug)]
-pub(crate) struct Databases {
+/// The connections of a change feed: one that reads, one that observes, and one that the server is still closing.
+const FEED_CONNECTIONS: usize = 3;
+
+/// The databases by their names in the settings. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Databases {
     secrets: Secrets,
-    by_name: Mutex<HashMap<String, (Settings, Database)>>,
+    by_name: Arc<Mutex<HashMap<String, (Settings, Database)>>>,
 }
 
 impl Databases {
     /// Creates an empty set. `secrets` provides the credentials.
     pub(crate) fn new(secrets: Secrets) -> Self {
-        Databases { secrets, by_name: Mutex::default() }
+        Databases { secrets, by_name: Arc::default() }
     }
 
     /// The database with these settings. It keeps its connections as long as they do not change.
@@ -41,14 +43,18 @@ impl Databases {
         {
             return database.clone();
         }
-        let database = Database::new(self.server(settings), settings.max_connections);
+        let database = Database::new(Box::new(PostgresServer::new(
+            settings,
+            settings.max_connections,
+            self.secrets.clone(),
+        )));
         by_name.insert(settings.name.clone(), (settings.clone(), database.clone()));
         database
     }
 
-    /// The server of a database, for connections that are not shared.
+    /// The server of a database, for its change feed.
     pub(crate) fn server(&self, settings: &Settings) -> Box<dyn Server> {
-        Box::new(PostgresServer::new(settings, self.secrets.clone()))
+        Box::new(PostgresServer::new(settings, FEED_CONNECTIONS, self.secrets.clone()))
     }
 
     /// Drops the databases that are no longer used.
@@ -61,7 +67,8 @@ impl Databases {
 struct PostgresServer {
     resolver: Resolver,
     dialer: Dialer,
-    tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
+    tls: Option<Tls>,
+    limit: ConnectionLimit,
     database: String,
     /// The Secret with the login.
     secret: String,
@@ -69,12 +76,17 @@ struct PostgresServer {
 }
 
 impl PostgresServer {
-    fn new(settings: &Settings, secrets: Secrets) -> Self {
-        let tls = |expected| (Arc::new(client_config(expected, None)), expected.name().clone());
+    fn new(settings: &Settings, max_connections: usize, secrets: Secrets) -> Self {
+        let tls = |expected| Tls {
+            config: Arc::new(client_config(expected, None)),
+            name: expected.name().clone(),
+            is_optional: false,
+        };
         PostgresServer {
             resolver: Resolver::system(&settings.address),
             dialer: Dialer::http(None, MAX_LOAD_TIMEOUT),
             tls: settings.tls.as_ref().map(tls),
+            limit: ConnectionLimit::new(max_connections),
             database: settings.name_at_server.clone(),
             secret: settings.secret_name.clone(),
             secrets,
@@ -104,14 +116,14 @@ impl Server for PostgresServer {
         let [user, password] = ["username", "password"].map(|key| values.get(&self.secret, key));
         let user = String::from_utf8(user?.into())
             .map_err(|_| format!("the username of the Secret {} is not UTF-8", self.secret))?;
-        Ok(Login { user, password: password?.into() })
+        Ok(Login { user, password: password?.into(), database: self.database.clone() })
     }
 
-    fn tls(&self) -> Option<(Arc<ClientConfig>, ServerName<'static>)> {
-        self.tls.clone()
+    fn tls(&self) -> Result<Option<Tls>, String> {
+        Ok(self.tls.clone())
     }
 
-    fn database(&self) -> &str {
-        &self.database
+    fn limit(&self) -> &ConnectionLimit {
+        &self.limit
     }
 }

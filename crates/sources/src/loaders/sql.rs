@@ -1,7 +1,5 @@
 //! The SQL loader, which loads one key or a batch with a single PostgreSQL query.
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
 use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded, SourceAnswer};
 use groupcache_group::metadata::Metadata;
@@ -9,6 +7,7 @@ use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_postgres::database::Database;
 use groupcache_postgres::error::Error;
+use groupcache_postgres::query::Query;
 use groupcache_postgres::row_result::RowResult;
 
 use crate::loaders::batch_limit::BatchLimit;
@@ -31,14 +30,14 @@ const LARGE_ANSWER_BYTES: usize = MAX_VALUE_BYTES as usize;
 pub(crate) struct SqlLoader {
     name: String,
     database: Database,
-    query: Arc<str>,
+    query: Query,
     batch_limit: BatchLimit,
     budget: GroupBudget,
 }
 
 impl SqlLoader {
     /// Creates a loader for `query`. Results are charged to `budget`.
-    pub(crate) fn new(name: String, database: Database, query: Arc<str>, budget: GroupBudget) -> Self {
+    pub(crate) fn new(name: String, database: Database, query: Query, budget: GroupBudget) -> Self {
         let batch_limit = BatchLimit::default();
         // Every database can load several keys.
         batch_limit.note_support();
@@ -66,12 +65,13 @@ impl SqlLoader {
 
     async fn ask(&self, keys: &[&[u8]], max_bytes: usize) -> Result<Vec<RowResult>, Error> {
         let _reserved = self.budget.reserve(max_bytes as u64).await;
-        self.database.load(&self.query, keys, max_bytes).await
+        let turn = self.database.reserve().await;
+        self.database.load(turn, &self.query, keys, max_bytes).await
     }
 
     fn loaded(&self, answer: RowResult) -> Result<Loaded, Failure> {
         let outcome = match answer {
-            RowResult::Value(value) => Outcome::Value(value),
+            RowResult::Value(value) | RowResult::Json(value) => Outcome::Value(value),
             RowResult::NoRow => Outcome::NotFound,
             RowResult::Rejected(reason) => {
                 let reason = format!("the database does not accept this key: {reason}");
@@ -83,7 +83,7 @@ impl SqlLoader {
 
     fn failure(&self, error: &Error) -> Failure {
         match error {
-            Error::Unavailable(_) | Error::Disconnected(_) => {
+            Error::Unavailable(_) | Error::Disconnected(_) | Error::Locked => {
                 failure(&self.name, UNAVAILABLE, format!("the database: {error}"))
             }
             // The code is a client error, but the query fails for every key, so the source counts as failing.

@@ -1,0 +1,147 @@
+//! A bounded pool of connections, all of which lead to the same server.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+use crate::connection::Connection;
+use crate::error::Error;
+use crate::identity::Identity;
+use crate::server::Server;
+use crate::socket::Permit;
+
+/// Connections idle for longer are closed.
+const MAX_IDLE: Duration = Duration::from_secs(60);
+
+/// The maximum lifetime of a connection. After a failover, its server may have become a replica.
+const MAX_AGE: Duration = Duration::from_secs(600);
+
+/// The timeout for connecting and authenticating.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The connections to a server.
+#[derive(Debug)]
+pub(crate) struct Pool {
+    server: Box<dyn Server>,
+    state: Mutex<State>,
+    /// Notified when a connection becomes idle.
+    returned: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The idle connections, and when each became idle.
+    idle: Vec<(Pooled, Instant)>,
+    /// Connections of earlier generations are closed instead of reused.
+    generation: u64,
+    /// The server that this generation has reached.
+    identity: Option<Identity>,
+}
+
+#[derive(Debug)]
+struct Pooled {
+    connection: Arc<Connection>,
+    opened: Instant,
+    generation: u64,
+}
+
+/// A connection in use. Dropping it returns it to the pool, or closes it if it still runs a statement.
+pub(crate) struct Lease {
+    pool: Arc<Pool>,
+    pooled: Pooled,
+    /// False if the connection was idle before, in which case the server may have just closed it.
+    pub(crate) is_new: bool,
+}
+
+impl Pool {
+    pub(crate) fn new(server: Box<dyn Server>) -> Self {
+        Pool { server, state: Mutex::default(), returned: Notify::new() }
+    }
+
+    /// Returns the most recently used connection, or a new one as soon as the limit allows it.
+    pub(crate) async fn lease(self: &Arc<Self>) -> Result<Lease, Error> {
+        loop {
+            let returned = self.returned.notified();
+            if let Some(pooled) = self.take_idle() {
+                return Ok(Lease { pool: Arc::clone(self), pooled, is_new: false });
+            }
+            let permit = tokio::select! {
+                permit = self.server.limit().permit() => permit,
+                () = returned => continue,
+            };
+            // In a task, so that a login that takes longer than a load may wait still benefits the next load.
+            let opened = tokio::spawn(timeout(CONNECT_TIMEOUT, Arc::clone(self).open(permit))).await;
+            let opened = opened.map_err(|_| Error::Unavailable("the node is stopping".to_owned()))?;
+            let late = |_| Error::Unavailable(format!("no login within {} s", CONNECT_TIMEOUT.as_secs()));
+            return opened.map_err(late)?;
+        }
+    }
+
+    fn take_idle(&self) -> Option<Pooled> {
+        let idle = &mut self.state.lock().idle;
+        idle.retain(|(pooled, since)| {
+            pooled.connection.is_reusable() && since.elapsed() < MAX_IDLE && pooled.opened.elapsed() < MAX_AGE
+        });
+        idle.pop().map(|(pooled, _)| pooled)
+    }
+
+    async fn open(self: Arc<Self>, permit: Permit) -> Result<Lease, Error> {
+        let before = self.state.lock().generation;
+        let connection = Arc::new(Connection::open_with(&*self.server, permit).await?);
+        // Loads also work at a server that does not tell.
+        let identity = Identity::of(&connection).await.ok();
+        let mut state = self.state.lock();
+        let generation = match identity {
+            Some(identity) => state.reached(identity),
+            None => before,
+        };
+        drop(state);
+        Ok(Lease {
+            pool: self,
+            pooled: Pooled { connection, opened: Instant::now(), generation },
+            is_new: true,
+        })
+    }
+
+    /// Closes the idle connections now, and the others after their current statement.
+    pub(crate) fn retire_all(&self) {
+        self.state.lock().retire_all();
+    }
+}
+
+impl State {
+    /// Notes which server a new connection has reached, and returns its generation.
+    fn reached(&mut self, identity: Identity) -> u64 {
+        if self.identity.replace(identity).is_some_and(|former| former != identity) {
+            self.retire_all();
+        }
+        self.generation
+    }
+
+    fn retire_all(&mut self) {
+        self.generation += 1;
+        self.idle.clear();
+    }
+}
+
+impl Lease {
+    pub(crate) fn connection(&self) -> &Connection {
+        &self.pooled.connection
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let Pooled { ref connection, opened, generation } = self.pooled;
+        let mut state = self.pool.state.lock();
+        if connection.is_reusable() && generation == state.generation {
+            state
+                .idle
+                .push((Pooled { connection: Arc::clone(connection), opened, generation }, Instant::now()));
+            self.pool.returned.notify_waiters();
+        }
+    }
+}

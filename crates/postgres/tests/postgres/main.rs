@@ -1,0 +1,10 @@
+//! Connections, loads and change feeds with a real PostgreSQL and PgBouncer. They must be installed, so plain
+//! `cargo test` leaves these out: run `cargo xtask test services`, which installs them.
+//!
+//! Tests in a module named `long` run only with `--all`.
+
+#![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
+
+mod limits;
+mod poolers;
+mod support;

@@ -1,0 +1,67 @@
+//! Loads through PgBouncer in transaction mode, which gives each transaction to another backend.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use groupcache_postgres::database::Database;
+use groupcache_postgres::query::Query;
+use groupcache_postgres::row_result::RowResult;
+use groupcache_postgres_server::client::USER;
+use groupcache_postgres_server::pooler::Pooler;
+
+use crate::support::{LIMIT, Postgres, free_port, load, server_at, value};
+
+/// The driver has to look up types such as these.
+const TABLES: &str = "create type state as enum ('new'); create domain number as int;
+    create table users (id number primary key, v text, s state default 'new');
+    create table orders (like users including all);
+    insert into users select n, 'users ' || n from generate_series(1, 1000) n;
+    insert into orders select n, 'orders ' || n from generate_series(1, 1000) n;";
+
+fn start(backends: usize) -> (Postgres, Pooler) {
+    let server = Postgres::start(TABLES);
+    let pooler = Pooler::start(&server.process.client, free_port(), backends).unwrap();
+    (server, pooler)
+}
+
+/// Catches: prepared statements, whose names collide in a shared backend, and settings that stay there.
+#[tokio::test(flavor = "multi_thread")]
+async fn two_queries_get_their_own_rows_and_leave_nothing_in_the_backends() {
+    let (_server, pooler) = start(2);
+    let callers = (0..12).map(async |caller| {
+        let database = Database::new(server_at(pooler.client.address, USER, 1));
+        let table = ["users", "orders"][caller % 2];
+        let query = Query::new(&format!("select id as key, v, s from {table} where id = any($1)"), LIMIT);
+        for number in 1..=40 {
+            let (key, row) = (number.to_string(), format!(r#"{{"v":"{table} {number}","s":"new"}}"#));
+            assert_eq!(load(&database, &query, &[&key]).await, value(&row));
+            if number % 10 == 0 {
+                let mixed = load(&database, &query, &["x", &key, "0", "y"]).await.unwrap();
+                assert_eq!(mixed[1..3], [RowResult::Json(row.into()), RowResult::NoRow]);
+                assert!(matches!(mixed[..], [RowResult::Rejected(_), .., RowResult::Rejected(_)]));
+            }
+        }
+    });
+    join_all(callers).await;
+    let left = "select current_setting('statement_timeout'), current_setting('lock_timeout'), count(*) \
+        from pg_prepared_statements";
+    for _ in 0..2 {
+        assert_eq!(pooler.client.run(left).unwrap(), "0|0|0");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_abandoned_load_is_cancelled_through_the_pooler() {
+    let (server, pooler) = start(1);
+    let database = Database::new(server_at(pooler.client.address, USER, 1));
+    let slow = "select id as key, pg_sleep(3000)::text from users where id = any($1)";
+    let slow = Query::new(slow, Duration::from_secs(3600));
+    let sleeping = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'";
+    tokio::select! {
+        result = load(&database, &slow, &["1"]) => panic!("{result:?}"),
+        () = server.wait_for(sleeping, "1") => {}
+    }
+    server.wait_for(sleeping, "0").await;
+    let quick = Query::new("select id as key, v from users where id = any($1)", LIMIT);
+    assert_eq!(load(&database, &quick, &["1"]).await, value("users 1"));
+}
