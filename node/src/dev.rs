@@ -51,7 +51,7 @@ pub struct DevArgs {
     /// input.
     file: Option<PathBuf>,
 
-    /// Only validate the file. Exits with 1 if it is invalid.
+    /// Only validate the file, and warn about likely typos. Exits with 1 if it is invalid.
     #[arg(long, requires = "file")]
     check: bool,
 
@@ -114,7 +114,9 @@ pub async fn run(args: DevArgs) -> anyhow::Result<()> {
     let mut file = WatchedFile::new(args.file.clone());
     let first = file.read(EXAMPLE)?;
     if args.check {
-        cluster_spec::check(&first).with_context(|| file.name())?;
+        for warning in cluster_spec::check(&first).with_context(|| file.name())? {
+            eprintln!("warning: {warning}");
+        }
         println!("{} is valid", file.name());
         return Ok(());
     }

@@ -26,6 +26,9 @@ pub const STALENESS_BOUND_MS: u64 = DEFAULT_STALENESS_BOUND_SECONDS as u64 * 100
 /// The default timeout of a purge at one node.
 pub const PURGE_TIMEOUT_MS: u64 = DEFAULT_PURGE_TIMEOUT_MILLISECONDS as u64;
 
+/// The field of the settings with the URLs that older releases would reject. They ignore this field.
+const LOADER_URLS: &str = "loaderUrls";
+
 /// Validates the settings of a spec and converts them to the node configuration.
 ///
 /// The CustomResourceDefinition rejects most errors at `kubectl apply`. They are checked again here, because the
@@ -61,6 +64,11 @@ pub fn to_wire(settings: &Settings) -> cluster::Configuration {
 fn settings_json(settings: &Settings) -> Value {
     let loaders: Vec<Loader> = settings.loaders.iter().map(legacy::with_known_kind).collect();
     let mut written = json!({"groups": normalized(settings), "loaders": loaders});
+    for loader in &settings.loaders {
+        if let Some(url) = legacy::later_url(loader) {
+            written[LOADER_URLS][&loader.name] = json!(url);
+        }
+    }
     if !settings.databases.is_empty() {
         written["databases"] = json!(settings.databases);
     }
@@ -114,7 +122,8 @@ pub fn settings(wire: &cluster::Configuration) -> Result<Settings, Vec<String>> 
             vec![format!("this release does not support all of the settings: {error}; upgrade the node")]
         })?
     };
-    settings.loaders.iter_mut().for_each(legacy::restore_kind);
+    let written: Value = serde_json::from_str(&wire.settings).unwrap_or_default();
+    settings.loaders.iter_mut().for_each(|loader| legacy::restore_kind(loader, &written[LOADER_URLS]));
     settings.invalidation = legacy::invalidation(wire);
     settings.access = wire.access.as_ref().map(access::settings).transpose()?.flatten();
     Ok(settings)

@@ -144,6 +144,12 @@ impl Settings {
         errors.0
     }
 
+    /// Warnings about settings that are valid, but probably mistakes, each with the path of its field.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        self.loaders.iter().filter_map(Loader::warning).collect()
+    }
+
     /// The sum of all groups' memory budgets on each node, in bytes.
     #[must_use]
     pub fn budgets(&self) -> u64 {

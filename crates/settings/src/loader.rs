@@ -98,6 +98,12 @@ impl Loader {
         self.credentials.as_ref().map(|credentials| credentials.secrets(&path)).unwrap_or_default()
     }
 
+    /// A warning about a setting that is valid, but probably a mistake.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let typo = UrlTemplate::parse(&self.http.as_ref()?.url).ok()?.likely_typo()?;
+        Some(format!("{}.http.url {typo}", entry("loaders", &self.name)))
+    }
+
     /// Validates the loader settings.
     pub(crate) fn check(&self, errors: &mut ValidationErrors) {
         let path = &entry("loaders", &self.name);
@@ -209,8 +215,8 @@ pub struct GrpcLoader {
         "fieldPath": ".url",
     },
     {
-        "rule": "self.url.contains('{key}')",
-        "message": "url must contain {key}, which is replaced by the key that is loaded",
+        "rule": "self.url.contains('{key}') || self.url.contains('{+key}')",
+        "message": "url must contain {key} or {+key}, which is replaced by the key that is loaded",
         "fieldPath": ".url",
     },
     {
@@ -221,8 +227,9 @@ pub struct GrpcLoader {
 ]))]
 pub struct HttpLoader {
     /// URL template, for example `http://users.default.svc/users/{key}`. `{key}` expands to the key, percent-encoded as
-    /// a single path segment, and the optional `{group}` to the group name. The body of a 200 response is the value;
-    /// 404 means that the key does not exist.
+    /// a single path segment, and the optional `{group}` to the group name. `{+key}` passes the key as a path with an
+    /// optional query instead, and cannot leave the path before it. The body of a 200 response is the value; 404 and
+    /// 410 mean that the key does not exist.
     #[schemars(length(min = 10, max = 2048))]
     pub url: String,
 }

@@ -105,7 +105,7 @@ fn invalid_objects_are_rejected_with_the_field_and_the_rule() {
             "spec.loaders[0].grpc: exactly one of grpc, http and sql must be set",
         ),
         (&[("/spec/loaders/0/http", Value::Null)], "exactly one of grpc, http and sql must be set"),
-        (&[("/spec/loaders/0/http/url", json!("http://people/"))], "url must contain {key}"),
+        (&[("/spec/loaders/0/http/url", json!("http://people/"))], "url must contain {key} or {+key}"),
         (&[("/spec/resources", Value::Null)], "resources.limits.memory must be set"),
         (&[("/spec/resources/limits", json!({"cpu": 1}))], "resources.limits.memory must be set"),
         (&[("/spec/groups/0/maxBytes", json!("180Mi"))], "are 180Mi and need a limit of 258Mi"),

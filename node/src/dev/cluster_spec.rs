@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use groupcache_control::configuration::configuration;
+use groupcache_control::configuration::{configuration, settings};
 use groupcache_control::secrets::{self, Values as Files};
 use groupcache_proto::cluster::Configuration;
-use groupcache_proto::cluster::loader::Kind;
 use groupcache_settings::Settings;
 use groupcache_tls::credentials::{CHAIN_FILE, KEY_FILE};
 use groupcache_tls::server_certificate::ServerCertificate;
@@ -60,22 +59,22 @@ impl ClusterSpec {
     /// True if the URL of an HTTP loader has this port. The host may be written in several ways.
     pub(super) fn calls_port(&self, port: u16) -> bool {
         let port = format!(":{port}/");
-        let is_called = |kind: &Kind| matches!(kind, Kind::Http(http) if http.url.contains(&port));
-        self.configuration.loaders.iter().filter_map(|loader| loader.kind.as_ref()).any(is_called)
+        let loaders = settings(&self.configuration).unwrap_or_default().loaders;
+        loaders.iter().filter_map(|loader| loader.http.as_ref()).any(|http| http.url.contains(&port))
     }
 }
 
 /// Local addresses of loaders that have another address in the cluster, by the loader's name.
 pub(super) type LoaderAddresses = BTreeMap<String, String>;
 
-/// Validates a file. The Secrets that it names may be missing.
+/// Validates a file, and returns its warnings. The Secrets that it names may be missing.
 ///
 /// # Errors
 /// As [`read`].
-pub(super) fn check(text: &str) -> anyhow::Result<()> {
+pub(super) fn check(text: &str) -> anyhow::Result<Vec<String>> {
     let ClusterFile { object, checked, .. } = cluster_object::read(cluster_object::documents(text)?, None)?;
     let settings = serde_json::from_value::<Settings>(checked["spec"].clone())?;
-    configuration(&settings).map(drop).map_err(|errors| invalid(&object, &errors))
+    configuration(&settings).map(|_| settings.warnings()).map_err(|errors| invalid(&object, &errors))
 }
 
 /// Reads a file; `before` is its previous content.
@@ -245,6 +244,13 @@ spec:
         assert!(parse(&format!("{VALID_FILE}---{VALID_FILE}")).unwrap_err().contains("2 CacheClusters"));
         let old = parse(&VALID_FILE.replace("v1alpha1", "v1")).unwrap_err();
         assert!(old.contains("it must be \"groupcache.dev/v1alpha1\""), "{old}");
+    }
+
+    #[test]
+    fn a_likely_typo_in_a_url_is_a_warning() {
+        assert_eq!(check(&VALID_FILE.replace("{key}", "{+key}")).unwrap(), Vec::<String>::new());
+        let warnings = check(&VALID_FILE.replace("{key}", "${key}")).unwrap();
+        assert!(warnings[0].starts_with("loaders[people].http.url has `$` before"), "{warnings:?}");
     }
 
     #[test]

@@ -282,6 +282,18 @@ fn template(bytes: &[u8]) -> bool {
     };
     let key = Key::new(key.to_vec(), MAX_KEY_BYTES as usize);
     let (Ok(key), Ok(plain)) = (key, Key::new("k", 1)) else { return true };
+    if template.has_reserved_key() {
+        let Ok(filled) = template.of("g", key.as_bytes()) else { return true };
+        let text = String::from_utf8_lossy(url).replace("{group}", "g");
+        let prefix = text.split(['{', '?']).next().unwrap_or_default();
+        assert!(filled.to_string().starts_with(prefix), "{filled} is not below {prefix}");
+        let path: Vec<u8> = percent_decode_str(filled.path()).collect();
+        assert!(
+            path.split(|byte| *byte == b'/').all(|segment| segment != b".."),
+            "{filled} changes the path"
+        );
+        return true;
+    }
     let plain = template.of("g", plain.as_bytes()).expect("a valid template makes a URL of a short key");
     // A template that repeats the key many times can exceed the length of a URL.
     let Ok(filled) = template.of("g", key.as_bytes()) else { return true };

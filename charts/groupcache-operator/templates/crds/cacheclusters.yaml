@@ -863,8 +863,9 @@ spec:
                         url:
                           description: |-
                             URL template, for example `http://users.default.svc/users/{key}`. `{key}` expands to the key, percent-encoded as
-                            a single path segment, and the optional `{group}` to the group name. The body of a 200 response is the value;
-                            404 means that the key does not exist.
+                            a single path segment, and the optional `{group}` to the group name. `{+key}` passes the key as a path with an
+                            optional query instead, and cannot leave the path before it. The body of a 200 response is the value; 404 and
+                            410 mean that the key does not exist.
                           maxLength: 2048
                           minLength: 10
                           type: string
@@ -876,8 +877,8 @@ spec:
                         message: url must have http:// or https://, a host and a path, such as http://users.default.svc/users/{key}
                         rule: self.url.matches('^https?://[^\\s/]+/\\S*$')
                       - fieldPath: .url
-                        message: url must contain {key}, which is replaced by the key that is loaded
-                        rule: self.url.contains('{key}')
+                        message: url must contain {key} or {+key}, which is replaced by the key that is loaded
+                        rule: self.url.contains('{key}') || self.url.contains('{+key}')
                       - fieldPath: .url
                         message: url must name a port of 1 to 65535, or none
                         rule: '!self.url.matches(''^https?://[^/]*:(0+|6553[6-9]|655[4-9][0-9]|65[6-9][0-9]{2}|6[6-9][0-9]{3}|[7-9][0-9]{4}|[0-9]{6,})/'')'

@@ -10,25 +10,39 @@ use groupcache_settings::group::{self, Group, Mode, OnQuorumLoss};
 use groupcache_settings::invalidation::Invalidation;
 use groupcache_settings::loader::{HttpLoader, Loader};
 use groupcache_settings::seconds::Seconds;
+use groupcache_settings::url::UrlTemplate;
 use serde_json::{Value, json};
 
 /// The largest value of a numeric setting. Larger values are clamped to it, which is still outside every valid range.
 const MAX_NUMBER: u32 = i32::MAX.unsigned_abs();
 
-/// Placeholder address for a loader kind that older releases do not support. It never resolves, so loads on those nodes
-/// fail with a clear error. Without an address, they would reject the whole membership.
-const UNKNOWN_KIND: &str = "http://loader-of-a-later-release.invalid/{key}";
+/// Placeholder address for a loader that older releases do not support. It never resolves, so loads on those nodes fail
+/// with a clear error. Without an address that they accept, they would reject the whole membership.
+const UNKNOWN_KIND: &str = "loader-of-a-later-release.invalid/{key}";
 
 /// Returns the loader in a form that nodes of every release accept.
 pub(super) fn with_known_kind(loader: &Loader) -> Loader {
-    let address = loader.sql.as_ref().map(|_| HttpLoader { url: UNKNOWN_KIND.to_owned() });
-    Loader { http: address.or_else(|| loader.http.clone()), ..loader.clone() }
+    let scheme = match later_url(loader) {
+        // The loader's TLS settings are valid only with this scheme.
+        Some(url) if url.starts_with("https://") => "https",
+        None if loader.sql.is_none() => return loader.clone(),
+        _ => "http",
+    };
+    Loader { http: Some(HttpLoader { url: format!("{scheme}://{UNKNOWN_KIND}") }), ..loader.clone() }
 }
 
-/// Undoes [`with_known_kind`] for the kinds that this release knows.
-pub(super) fn restore_kind(loader: &mut Loader) {
+/// The URL of a loader if older releases would reject it, so that [`with_known_kind`] replaces it.
+pub(super) fn later_url(loader: &Loader) -> Option<&str> {
+    let url = &loader.http.as_ref()?.url;
+    UrlTemplate::parse(url).is_ok_and(|template| template.has_reserved_key()).then_some(url.as_str())
+}
+
+/// Undoes [`with_known_kind`] for the kinds that this release knows. `urls` has each [`later_url`] by loader name.
+pub(super) fn restore_kind(loader: &mut Loader, urls: &Value) {
     if loader.sql.is_some() {
         loader.http = None;
+    } else if let Some(url) = urls[&loader.name].as_str() {
+        loader.http = Some(HttpLoader { url: url.to_owned() });
     }
 }
 

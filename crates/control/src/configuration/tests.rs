@@ -251,3 +251,18 @@ fn the_certificate_of_a_database_has_the_name_of_its_host() {
     assert_eq!(with("{ serverName: db.example }").as_deref(), Ok("db.example"));
     assert!(with("{ caBundle: x }").unwrap_err()[0].starts_with("databases[shop].tls.caBundle holds no"));
 }
+
+/// Fails if older nodes get `{+key}`, for which they would reject the whole membership.
+#[test]
+fn a_url_that_older_releases_reject_is_hidden_from_them() {
+    for scheme in ["http", "https"] {
+        let spec = parse(&VALID.replace("http://people/{key}", &format!("{scheme}://people/{{+key}}")));
+        let wire = configuration(&spec).unwrap();
+        assert_eq!(settings(&wire).unwrap().loaders, spec.loaders);
+        let placeholder = format!("{scheme}://loader-of-a-later-release.invalid/{{key}}");
+        let older: Settings = serde_json::from_str(&wire.settings).unwrap();
+        assert_eq!(older.loaders[0].http.as_ref().unwrap().url, placeholder);
+        assert!(format!("{:?}", wire.loaders).contains(&placeholder));
+    }
+    assert!(!configuration(&parse(VALID)).unwrap().settings.contains(LOADER_URLS));
+}
