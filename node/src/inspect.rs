@@ -132,6 +132,7 @@ impl Inspector {
                 value_bytes: load.result.clone().ok().flatten().map(|bytes| bytes as u64),
                 failure: load.result.err().map(|message| message.to_string()),
             }),
+            last_request: self.program.loaders.last_request(&group.settings().name, key),
             waiting: known.waiting as u64,
             not_cached: known.not_cached.map(|reason| wire::NotCached {
                 code: reason.code().to_owned(),

@@ -18,9 +18,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::loader::Loader;
+use groupcache_group::value::Key;
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
 use groupcache_postgres::query::Query;
 use groupcache_proto::cluster::{LoaderReach, LoaderState};
+use groupcache_proto::inspect::LastRequest;
 use parking_lot::Mutex;
 
 use crate::loaders::breaker::Circuit;
@@ -147,6 +149,13 @@ impl Loaders {
     #[must_use]
     pub fn timeout(&self, group: &str) -> Option<Duration> {
         self.by_group.lock().get(group).map(|((_, settings), _)| settings.timeout)
+    }
+
+    /// The last request for a key to the HTTP loader of a group, if it is on record.
+    #[must_use]
+    pub fn last_request(&self, group: &str, key: &Key) -> Option<LastRequest> {
+        let guard = Arc::clone(&self.by_group.lock().get(group)?.1);
+        guard.last_request(key)
     }
 
     /// The health of the loaders, by group.

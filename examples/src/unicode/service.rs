@@ -99,11 +99,11 @@ fn response(row: Option<&Record>) -> LoadResponse {
             outcome: Some(load_response::Outcome::Value(row.name.clone().into())),
             ttl_ms: None,
             version: Some(row.version),
+            content_type: String::new(),
         },
         None => LoadResponse {
             outcome: Some(load_response::Outcome::NotFound(NotFound {})),
-            ttl_ms: None,
-            version: None,
+            ..LoadResponse::default()
         },
     }
 }

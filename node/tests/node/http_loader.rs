@@ -111,7 +111,8 @@ async fn each_response_of_the_loader_gets_its_result() {
         ("!zipped", "compressed"),
     ] {
         let status = client.get(get(key)).await.unwrap_err();
-        assert!(matches!(status.code(), Code::Unknown | Code::Unavailable), "{key}: {status:?}");
+        let codes = [Code::Unknown, Code::Unavailable, Code::FailedPrecondition];
+        assert!(codes.contains(&status.code()), "{key}: {status:?}");
         assert!(status.message().contains(message), "{key}: {status:?}");
     }
     let before = web.heads.lock().len();
@@ -220,7 +221,7 @@ async fn rejected_keys_do_not_open_the_circuit_breaker() {
     let web = start_web_server().await;
     let cluster = Cluster::start(1, with_http_loader(&web.url)).await;
     let mut client = client(&cluster.nodes[0]).await;
-    for status in [400, 403, 410, 422] {
+    for status in [400, 403, 301, 422] {
         for _ in 0..25 {
             let refused = client.get(get(format!("!refused-{status}"))).await.unwrap_err();
             assert!(refused.message().contains(&format!("it answered {status}")), "{refused:?}");

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use groupcache_group::loader::{LoadError, LoadManyRequest, Loaded, Loader};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::value::Outcome;
 use groupcache_member::configuration::UrlTemplate;
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
@@ -68,7 +69,8 @@ fn response(key: &Bytes) -> LoadResponse {
             Err(_) => LoadOutcome::Value(key.clone()),
         },
     };
-    LoadResponse { outcome: Some(outcome), ttl_ms: Some(5), version: Some(7) }
+    let content_type = String::from_utf8_lossy(key.strip_prefix(b"type=").unwrap_or_default()).into_owned();
+    LoadResponse { outcome: Some(outcome), ttl_ms: Some(5), version: Some(7), content_type }
 }
 
 #[tonic::async_trait]
@@ -79,6 +81,9 @@ impl LoaderService for Source {
         self.calls.lock().push(format!("Load {} within {timeout}", key.escape_ascii()));
         if &key[..] == b"verbose" {
             return Err(Status::data_loss("no row ".repeat(10_000)));
+        }
+        if let Some(code) = key.strip_prefix(b"code=") {
+            return Err(Status::new(tonic::Code::from_bytes(code), "no"));
         }
         Ok(Response::new(response(&key)))
     }
@@ -96,7 +101,8 @@ impl LoaderService for Source {
             |code, message: &str| KeyResult::Failure(loader::Failure { code, message: message.into() });
         let result = |key: &Bytes| match &key[..] {
             b"fail" => Some(failure(15, "the disk is gone")),
-            b"absent" => Some(failure(5, &"no row ".repeat(1_000))),
+            b"absent" => Some(failure(5, "no row")),
+            b"denied" => Some(failure(7, &"no row ".repeat(1_000))),
             b"nothing" => None,
             _ => Some(KeyResult::Response(response(key))),
         };
@@ -135,16 +141,51 @@ async fn several_keys_are_loaded_in_one_call_with_a_result_for_each() {
     let source = Source::default();
     let loader = &loaders(&MemoryBudget::new(8 << 20), &[("users", &source.start().await)])[0];
     assert_eq!(loader.max_keys(), 8);
-    let answers = load_many(loader, "users", ["ada", "none", "fail", "absent", "nothing"]).await.unwrap();
+    let answers =
+        load_many(loader, "users", ["ada", "none", "fail", "denied", "nothing", "absent"]).await.unwrap();
     let loaded = |outcome| Loaded { outcome, ttl: Some(Duration::from_millis(5)), version: Some(7) };
     assert_eq!(answers[0], Ok(loaded(Outcome::Value("ada".into()))));
     assert_eq!(answers[1], Ok(loaded(Outcome::NotFound)));
     assert_eq!(answers[2], failure(15, "the disk is gone"));
-    // A failure of the loader must never look like a missing key. Its message is truncated.
-    assert_eq!(answers[3], failure(2, &"no row ".repeat(1_000)[..256]));
+    assert_eq!(answers[3], failure(7, &"no row ".repeat(1_000)[..256]), "the message is truncated");
     assert_eq!(answers[4], failure(2, "a result is neither a response nor a failure"));
-    assert_eq!(source.take_calls(), ["LoadMany 5"]);
+    assert_eq!(answers[5], Ok(Loaded::not_found()));
+    assert_eq!(source.take_calls(), ["LoadMany 6"]);
     assert_eq!(loader.max_keys(), 256, "the loader has LoadMany");
+}
+
+#[tokio::test]
+async fn a_result_has_its_content_type_and_says_whether_an_error_is_about_the_key() {
+    let source = Source::default();
+    let loader = &loaders(&MemoryBudget::new(8 << 20), &[("users", &source.start().await)])[0];
+    let one = |text: &str| {
+        let request = groupcache_group::loader::LoadRequest {
+            group: "users".into(),
+            key: key(&text),
+            deadline: deadline(),
+        };
+        loader.load_with_metadata(request, Metadata::default())
+    };
+    assert_eq!(one("type=text/csv").await.unwrap().metadata.content_type(), Some("text/csv"));
+    assert!(one("type=a\r\nb").await.unwrap_err().to_string().contains("its content_type is not valid"));
+    assert_eq!(one("code=5").await.unwrap().outcome, Some(Outcome::NotFound));
+    for (code, is_about_key) in
+        [(3, true), (7, true), (9, true), (2, false), (8, false), (12, false), (14, false)]
+    {
+        let error = one(&format!("code={code}")).await.unwrap_err();
+        assert_eq!(error.status.is_about_key, is_about_key, "{code}");
+    }
+
+    let keys = ["type=text/csv", "ada", "denied", "fail"].iter().map(key).collect();
+    let request = LoadManyRequest { group: "users".into(), keys, deadline: deadline() };
+    let results = loader.load_many_with_metadata(request).await.unwrap();
+    let results: Vec<_> = results
+        .iter()
+        .map(|result| {
+            result.as_ref().map(|it| it.metadata.content_type()).map_err(|it| it.status.is_about_key)
+        })
+        .collect();
+    assert_eq!(results, [Ok(Some("text/csv")), Ok(None), Err(true), Err(false)]);
 }
 
 #[tokio::test]

@@ -100,7 +100,11 @@ impl LoaderService for Source {
             let value = self.values.lock().get(&key).cloned();
             loader::load_response::Outcome::Value(value.unwrap_or(key))
         };
-        Ok(Response::new(LoadResponse { outcome: Some(outcome), ttl_ms: None, version: Some(7) }))
+        Ok(Response::new(LoadResponse {
+            outcome: Some(outcome),
+            version: Some(7),
+            ..LoadResponse::default()
+        }))
     }
 
     async fn load_many(&self, _: Request<LoadManyRequest>) -> Result<Response<LoadManyResponse>, Status> {

@@ -210,6 +210,19 @@ pub struct ExplainResponse {
     /// Absent: the node has a fresh copy that it may serve.
     #[prost(message, optional, tag = "6")]
     pub not_cached: ::core::option::Option<NotCached>,
+    /// The last request of this node to an HTTP loader. Absent: there was none, or its record has been evicted.
+    #[prost(message, optional, tag = "7")]
+    pub last_request: ::core::option::Option<LastRequest>,
+}
+/// LastRequest is a GET that was sent to an HTTP loader.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastRequest {
+    /// The URL. Literal values in the query of the loader's URL template read `\[hidden\]`, because they may be secrets.
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+    /// The HTTP status of the response. Absent: no response has arrived.
+    #[prost(uint32, optional, tag = "2")]
+    pub status: ::core::option::Option<u32>,
 }
 /// CachedCopy is an entry in a node's memory.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -19,6 +19,10 @@ pub struct LoadResponse {
     /// version.
     #[prost(uint64, optional, tag = "4")]
     pub version: ::core::option::Option<u64>,
+    /// The media type of the value, such as `application/json`: up to 255 ASCII characters. Callers receive it with the
+    /// value. Empty: none.
+    #[prost(string, tag = "5")]
+    pub content_type: ::prost::alloc::string::String,
     #[prost(oneof = "load_response::Outcome", tags = "1, 2")]
     pub outcome: ::core::option::Option<load_response::Outcome>,
 }
@@ -175,8 +179,8 @@ pub mod loader_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Load returns one key. If the key does not exist, return the `not_found` outcome, not the NOT_FOUND status: any
-        /// status other than OK is a loader failure, which is passed on to callers and not cached.
+        /// Load returns one key. If the key does not exist, return the `not_found` outcome or the NOT_FOUND status. Any other
+        /// error is passed on to callers and not cached. One about the key, such as PERMISSION_DENIED, drops its old value.
         pub async fn load(
             &mut self,
             request: impl tonic::IntoRequest<super::LoadRequest>,
@@ -241,8 +245,8 @@ pub mod loader_service_server {
     /// Generated trait containing gRPC methods that should be implemented for use with LoaderServiceServer.
     #[async_trait]
     pub trait LoaderService: std::marker::Send + std::marker::Sync + 'static {
-        /// Load returns one key. If the key does not exist, return the `not_found` outcome, not the NOT_FOUND status: any
-        /// status other than OK is a loader failure, which is passed on to callers and not cached.
+        /// Load returns one key. If the key does not exist, return the `not_found` outcome or the NOT_FOUND status. Any other
+        /// error is passed on to callers and not cached. One about the key, such as PERMISSION_DENIED, drops its old value.
         async fn load(
             &self,
             request: tonic::Request<super::LoadRequest>,

@@ -4,9 +4,10 @@ use std::io::{Write, stdout};
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_proto::inspect::{ExplainRequest, ExplainResponse, LastLoad, NotCached};
+use groupcache_proto::inspect::{ExplainRequest, ExplainResponse, LastLoad, LastRequest, NotCached};
 use groupcache_proto::inspection::printable;
 use serde_json::{Value, json};
+use tonic::codegen::http::StatusCode;
 
 use crate::cli::fanout::Fanout;
 use crate::cli::inspect::responses::{NodeResponses, service};
@@ -79,6 +80,11 @@ pub(super) async fn explain(
     );
     screen.item("Owner:      ", &if owners.is_empty() { "none".to_owned() } else { owners.join(", then ") });
     screen.item("Last load:  ", &last_load.map_or("none recorded".to_owned(), describe_load));
+    let loading_node = nodes.answers.iter().find(|node| last_load.is_some_and(|(name, _)| name == node.node));
+    if let Some(request) = loading_node.and_then(|node| node.last_request.as_ref()) {
+        screen.item("Request:    ", &format!("GET {}", request.url));
+        screen.item("Response:   ", &describe_response(request));
+    }
     screen.space();
     screen.table(["NODE", "COPY", ">AGE", ">TTL", ">WAITING", ">SIZE"], nodes.answers.iter().map(node_row));
     screen.print()?;
@@ -95,6 +101,12 @@ fn describe_load((node, load): (&str, &LastLoad)) -> String {
         (None, None) => "no such key".to_owned(),
     };
     format!("{} ago at {node}, {took}: {result}", millis(load.age_ms))
+}
+
+fn describe_response(request: &LastRequest) -> String {
+    let status = request.status.and_then(|status| StatusCode::from_u16(status.try_into().ok()?).ok());
+    let Some(status) = status else { return "none".to_owned() };
+    format!("{} {}", status.as_str(), status.canonical_reason().unwrap_or_default())
 }
 
 fn node_row(node: &ExplainResponse) -> [String; 6] {
@@ -133,6 +145,7 @@ fn node_json(node: &ExplainResponse) -> Value {
         "node": node.node,
         "copy": copy,
         "last_load": last_load,
+        "last_request": node.last_request.as_ref().map(|request| json!({ "url": request.url, "status": request.status })),
         "waiting": node.waiting,
         "reason": node.not_cached.as_ref().map(reason_json),
     })

@@ -12,6 +12,10 @@ pub const UNKNOWN: i32 = 2;
 pub(crate) const INVALID_ARGUMENT: i32 = 3;
 /// gRPC code of an expired deadline.
 pub(crate) const DEADLINE_EXCEEDED: i32 = 4;
+/// gRPC code of something that does not exist.
+pub(crate) const NOT_FOUND: i32 = 5;
+/// gRPC code of a request that is not allowed.
+pub(crate) const PERMISSION_DENIED: i32 = 7;
 /// gRPC code of an exceeded quota.
 pub(crate) const RESOURCE_EXHAUSTED: i32 = 8;
 /// gRPC code of a request that is valid, but cannot be served before something else has changed.
@@ -38,6 +42,12 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// Marks it as an answer about the key. That ends the key's old value, which a failure of the source does not.
+    pub(crate) fn about_key(mut self) -> Self {
+        self.status.is_about_key = true;
+        self
+    }
+
     /// Replaces the verdict.
     pub(crate) fn with_verdict(self, verdict: Verdict) -> Self {
         Failure { verdict, ..self }

@@ -1,57 +1,104 @@
-//! Derives the TTL of an HTTP response from its headers, with the rules for shared caches (RFC 9111).
+//! Derives from the headers of an HTTP response how long a shared cache may use it (RFC 9111 and 5861).
 
 use std::time::{Duration, SystemTime};
 
+use groupcache_group::metadata::Metadata;
 use http::HeaderMap;
 use http::header::{AGE, AsHeaderName, CACHE_CONTROL, DATE, EXPIRES, VARY};
 
-/// The remaining TTL of a response; zero: it must not be cached; `None`: unlimited. `default` applies to responses
-/// without their own lifetime.
-///
-/// The time that the response has spent in other caches (the header Age) is subtracted, because its value may be older
-/// than a Remove.
+/// The remaining TTL of a response; zero: it must not be served again; `None`: unlimited. `default` applies to
+/// responses without their own lifetime.
 #[must_use]
 pub fn ttl(headers: &HeaderMap, default: Option<Duration>) -> Option<Duration> {
-    let age = elements(headers, AGE).next().map_or(Duration::ZERO, |age| seconds(age).unwrap_or_default());
-    let lifetime = lifetime(headers);
-    // Without an Age header the caller applies the default itself.
-    lifetime.or(default.filter(|_| !age.is_zero())).map(|lifetime| lifetime.saturating_sub(age))
+    Freshness::of(headers).ttl(default)
 }
 
-/// The lifetime that the headers specify, counted from the creation of the response.
-fn lifetime(headers: &HeaderMap) -> Option<Duration> {
-    let (mut s_maxage, mut max_age) = (None, None);
-    for directive in elements(headers, CACHE_CONTROL) {
-        let directive = directive.to_ascii_lowercase();
-        let (name, value) = directive.split_once('=').unwrap_or((&directive, ""));
-        let field = match (name.trim_end(), value) {
-            // With an argument, a list of header names, these directives apply to those headers only.
-            ("no-store" | "no-cache" | "private", "") => return Some(Duration::ZERO),
-            ("s-maxage", _) => &mut s_maxage,
-            ("max-age", _) => &mut max_age,
-            _ => continue,
-        };
+/// What a response allows a shared cache to do. Where it is silent (`None`), the group's settings apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Freshness {
+    /// False if the response must not even be kept for revalidation.
+    pub(crate) may_store: bool,
+    /// Counted from the creation of the response.
+    pub(crate) lifetime: Option<Duration>,
+    pub(crate) stale_while_revalidate: Option<Duration>,
+    pub(crate) stale_if_error: Option<Duration>,
+    /// The time that the response has spent in other caches.
+    age: Duration,
+}
+
+impl Freshness {
+    pub(crate) fn of(headers: &HeaderMap) -> Self {
+        // With an argument, a list of header names, `private` and `no-cache` apply to those headers only.
+        let has = |name| arguments(headers, name).any(str::is_empty);
         // The shortest value applies, and an invalid one means that the response is already stale (4.2.1).
-        let seconds = seconds(value.trim_matches('"')).unwrap_or_default();
-        *field = Some(field.map_or(seconds, |before: Duration| before.min(seconds)));
+        let time =
+            |name| arguments(headers, name).map(|it| seconds(it.trim_matches('"')).unwrap_or_default()).min();
+        let may_store =
+            !has("no-store") && !has("private") && elements(headers, VARY).all(|name| name != "*");
+        let is_never_fresh = !may_store || has("no-cache");
+        let is_never_stale = is_never_fresh || has("must-revalidate") || has("proxy-revalidate");
+        let zero_if = |condition: bool| condition.then_some(Duration::ZERO);
+        let s_maxage = time("s-maxage");
+        // `s-maxage` implies `proxy-revalidate` (5.2.2.10), but is commonly sent together with an explicit allowance.
+        let stale = |name| zero_if(is_never_stale).or(time(name)).or(zero_if(s_maxage.is_some()));
+        Freshness {
+            may_store,
+            lifetime: zero_if(is_never_fresh).or(s_maxage).or(time("max-age")).or_else(|| expires(headers)),
+            stale_while_revalidate: stale("stale-while-revalidate"),
+            stale_if_error: stale("stale-if-error"),
+            age: elements(headers, AGE).next().and_then(seconds).unwrap_or_default(),
+        }
     }
-    if elements(headers, VARY).any(|header| header == "*") {
-        return Some(Duration::ZERO);
+
+    /// The freshness after a 304. Unless that has a Cache-Control header, the `cached` response's still applies (3.2).
+    pub(crate) fn revalidated(headers: &HeaderMap, cached: &Metadata) -> Self {
+        let new = Freshness::of(headers);
+        if headers.contains_key(CACHE_CONTROL) {
+            return new;
+        }
+        Freshness {
+            lifetime: new.lifetime.into_iter().chain(cached.max_age()).min(),
+            stale_while_revalidate: cached.stale_while_revalidate(),
+            stale_if_error: cached.stale_if_error(),
+            ..new
+        }
     }
-    s_maxage.or(max_age).or_else(|| expires(headers))
+
+    /// See [`ttl`]. The age is subtracted also from `default`, because the value may be older than a Remove.
+    pub(crate) fn ttl(&self, default: Option<Duration>) -> Option<Duration> {
+        // Without an age the caller applies the default itself.
+        let lifetime = self.lifetime.or(default.filter(|_| !self.age.is_zero()));
+        lifetime.map(|lifetime| lifetime.saturating_sub(self.age))
+    }
 }
 
-/// The lifetime according to the header Expires, by the source's clock if there is a header Date. An invalid time has
-/// already passed (5.3).
+/// The argument, which may be empty, of each Cache-Control directive with this name.
+fn arguments<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item = &'a str> {
+    elements(headers, CACHE_CONTROL).filter_map(move |directive| {
+        let (found, argument) = directive.split_once('=').unwrap_or((directive, ""));
+        found.trim_end().eq_ignore_ascii_case(name).then_some(argument)
+    })
+}
+
+/// The lifetime according to the header Expires. An invalid time has already passed (5.3).
 fn expires(headers: &HeaderMap) -> Option<Duration> {
-    let time = |name| headers.get(name)?.to_str().ok().and_then(|text| httpdate::parse_http_date(text).ok());
     headers.get(EXPIRES)?;
-    let now = time(DATE).unwrap_or_else(SystemTime::now);
-    Some(time(EXPIRES).and_then(|expires| expires.duration_since(now).ok()).unwrap_or_default())
+    let left = date(headers, EXPIRES).and_then(|expires| expires.duration_since(sent_at(headers)).ok());
+    Some(left.unwrap_or_default())
+}
+
+/// When a response was sent: by the source's clock if there is a header Date.
+pub(crate) fn sent_at(headers: &HeaderMap) -> SystemTime {
+    date(headers, DATE).unwrap_or_else(SystemTime::now)
+}
+
+/// The value of a header with a date, if it is valid.
+pub(crate) fn date(headers: &HeaderMap, name: impl AsHeaderName) -> Option<SystemTime> {
+    httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok()
 }
 
 /// The elements of a list header; values that are not text count as empty.
-fn elements(headers: &HeaderMap, name: impl AsHeaderName) -> impl Iterator<Item = &str> {
+pub(crate) fn elements(headers: &HeaderMap, name: impl AsHeaderName) -> impl Iterator<Item = &str> {
     headers
         .get_all(name)
         .iter()
@@ -60,27 +107,49 @@ fn elements(headers: &HeaderMap, name: impl AsHeaderName) -> impl Iterator<Item 
 }
 
 /// Parses whole seconds. A number that is too large counts as the longest duration.
-fn seconds(text: &str) -> Option<Duration> {
+pub(crate) fn seconds(text: &str) -> Option<Duration> {
     let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     is_number.then(|| text.parse().map_or(Duration::MAX, Duration::from_secs))
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use http::{HeaderName, HeaderValue};
 
     use super::*;
 
     const MINUTE: Option<Duration> = Some(Duration::from_secs(60));
 
-    /// The TTL in seconds for the headers in a text, one per line.
-    fn ttl_of(headers: &str, default: Option<Duration>) -> Option<u64> {
-        let headers: HeaderMap = headers
-            .lines()
+    /// The headers in a text, one per line.
+    pub(crate) fn headers(text: &str) -> HeaderMap {
+        text.lines()
             .map(|line| line.split_once(": ").unwrap())
             .map(|(name, value)| (name.parse::<HeaderName>().unwrap(), HeaderValue::from_str(value).unwrap()))
-            .collect();
-        ttl(&headers, default).map(|ttl| ttl.as_secs())
+            .collect()
+    }
+
+    /// The TTL in seconds.
+    fn ttl_of(text: &str, default: Option<Duration>) -> Option<u64> {
+        ttl(&headers(text), default).map(|ttl| ttl.as_secs())
+    }
+
+    #[test]
+    fn directives_limit_stale_values() {
+        for (directives, expected) in [
+            ("max-age=60", [None, None]),
+            ("max-age=60, stale-while-revalidate=5", [Some(5), None]),
+            ("Stale-If-Error=7, stale-while-revalidate=0", [Some(0), Some(7)]),
+            ("stale-if-error=soon", [None, Some(0)]),
+            ("must-revalidate, stale-if-error=7", [Some(0), Some(0)]),
+            ("proxy-revalidate", [Some(0), Some(0)]),
+            ("no-cache", [Some(0), Some(0)]),
+            ("s-maxage=60", [Some(0), Some(0)]),
+            ("s-maxage=60, stale-while-revalidate=5", [Some(5), Some(0)]),
+        ] {
+            let found = Freshness::of(&headers(&format!("cache-control: {directives}")));
+            let limits = [found.stale_while_revalidate, found.stale_if_error];
+            assert_eq!(limits, expected.map(|limit| limit.map(Duration::from_secs)), "{directives}");
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded, SourceAnswer};
 use groupcache_group::metadata::Metadata;
+use groupcache_group::trace::{self, KeyValue};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_process::causes::{causes, find_cause};
@@ -25,7 +26,8 @@ use crate::loaders::connections::Connections;
 use crate::loaders::credentials::{Credentials, redact_secrets};
 use crate::loaders::dialer::Dialer;
 use crate::loaders::failure::{
-    DEADLINE_EXCEEDED, Failure, OUT_OF_RANGE, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, failure, verdict,
+    DEADLINE_EXCEEDED, Failure, NOT_FOUND, OUT_OF_RANGE, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, failure,
+    verdict,
 };
 use crate::loaders::metered::{MeteredConnection, TooLarge};
 use crate::loaders::resolver::Resolver;
@@ -86,11 +88,13 @@ impl GrpcLoader {
         }
     }
 
-    async fn load_one(&self, request: LoadRequest) -> Result<Loaded, Failure> {
+    async fn load_one(&self, request: LoadRequest) -> Result<SourceAnswer, Failure> {
         let message = wire::LoadRequest { group: request.group.to_string(), key: request.key.to_bytes() };
         let headers = self.headers()?;
-        let response = self.call((LOAD, &headers), message, request.deadline).await;
-        loaded(&self.name, response.map_err(|(_, failure)| failure)?)
+        match self.call((LOAD, &headers), message, request.deadline).await {
+            Ok(response) => loaded(&self.name, response),
+            Err((code, reason)) => self.key_result(code, reason),
+        }
     }
 
     async fn load_batch(&self, request: LoadManyRequest) -> Result<KeyResults, Failure> {
@@ -104,13 +108,13 @@ impl GrpcLoader {
                 self.batch_limit.note_support();
                 response
             }
-            Err((code, failure)) => {
+            Err((code, reason)) => {
                 match code {
                     UNIMPLEMENTED => self.batch_limit.note_unsupported(),
                     OUT_OF_RANGE => self.batch_limit.note_too_large(requested),
                     _ => {}
                 }
-                return Err(failure);
+                return Err(self.failure(code, reason));
             }
         };
         let received = response.results.len();
@@ -120,22 +124,34 @@ impl GrpcLoader {
             );
             return Err(failure(&self.name, UNKNOWN, reason));
         }
-        Ok(response
-            .results
-            .into_iter()
-            .map(|result| self.convert_result(result, &headers).map(Into::into))
-            .collect())
+        Ok(response.results.into_iter().map(|result| self.convert_result(result, &headers)).collect())
     }
 
-    fn convert_result(&self, result: wire::LoadResult, sent: &HeaderMap) -> Result<Loaded, Failure> {
+    fn convert_result(&self, result: wire::LoadResult, sent: &HeaderMap) -> Result<SourceAnswer, Failure> {
         match result.result {
             Some(load_result::Result::Response(response)) => loaded(&self.name, response),
             Some(load_result::Result::Failure(error)) => {
-                let code = Code::from_i32(error.code);
-                let failure = failure(&self.name, code_for_callers(code), quoted(error.message, sent));
-                Err(failure.with_verdict(verdict(code.into())))
+                self.key_result(Code::from_i32(error.code).into(), quoted(error.message, sent))
             }
             None => Err(failure(&self.name, UNKNOWN, "a result is neither a response nor a failure")),
+        }
+    }
+
+    /// The result for an error about a single key.
+    fn key_result(&self, code: i32, reason: String) -> Result<SourceAnswer, Failure> {
+        if code == NOT_FOUND { Ok(Loaded::not_found().into()) } else { Err(self.failure(code, reason)) }
+    }
+
+    fn failure(&self, code: i32, reason: String) -> Failure {
+        // NOT_FOUND of a whole batch, and OK, would look like results for each key, so callers get another code.
+        let for_callers =
+            if matches!(Code::from_i32(code), Code::Ok | Code::NotFound) { UNKNOWN } else { code };
+        let failure = failure(&self.name, for_callers, reason).with_verdict(verdict(code));
+        // UNIMPLEMENTED is about the service: a wrong target, or a proxy without a route.
+        if failure.verdict == Verdict::Rejected && code != UNIMPLEMENTED {
+            failure.about_key()
+        } else {
+            failure
         }
     }
 
@@ -144,12 +160,16 @@ impl GrpcLoader {
         self.credentials.headers().map_err(|reason| failure(&self.name, UNAVAILABLE, reason))
     }
 
-    /// Calls the loader, resending the call if it was definitely not processed. Errors include their gRPC code.
-    async fn call<Q, A>(&self, head: Head<'_>, message: Q, deadline: Instant) -> Result<A, (i32, Failure)>
+    /// Calls the loader, resending the call if it was definitely not processed. Errors are a gRPC code and a reason.
+    async fn call<Q, A>(&self, head: Head<'_>, message: Q, deadline: Instant) -> Result<A, (i32, String)>
     where
         Q: Message + Clone + Send + Sync + 'static,
         A: Message + Default + Send + Sync + 'static,
     {
+        trace::note(|| {
+            let (host, _) = self.target.rsplit_once(':').unwrap_or_default();
+            [KeyValue::new("rpc.system", "grpc"), KeyValue::new("server.address", host.to_owned())]
+        });
         let mut result = self.call_once(head, message.clone(), deadline).await;
         for _ in 0..MAX_RESENDS {
             if !matches!(result, Err(CallError { is_unprocessed: true, .. })) {
@@ -157,9 +177,7 @@ impl GrpcLoader {
             }
             result = self.call_once(head, message.clone(), deadline).await;
         }
-        result.map_err(|CallError { code, reason, verdict, .. }| {
-            (code, failure(&self.name, code, reason).with_verdict(verdict))
-        })
+        result.map_err(|CallError { code, reason, .. }| (code, reason))
     }
 
     async fn call_once<Q, A>(&self, head: Head<'_>, message: Q, deadline: Instant) -> Result<A, CallError>
@@ -168,7 +186,7 @@ impl GrpcLoader {
         A: Message + Default + Send + Sync + 'static,
     {
         let time_left = deadline.saturating_duration_since(Instant::now()).as_millis();
-        let error = |code, reason| CallError { code, reason, verdict: verdict(code), is_unprocessed: false };
+        let error = |code, reason| CallError { code, reason, is_unprocessed: false };
         let unreachable = |reason: &str| error(UNAVAILABLE, format!("{}: {reason}", self.target));
         let connection = match timeout_at(deadline, self.connections.pick()).await {
             Ok(picked) => picked.map_err(|reason| unreachable(&reason))?,
@@ -199,10 +217,7 @@ impl GrpcLoader {
         };
         let Some(loss) = call_loss(&status) else {
             connection.note_response();
-            let code = code_of(&status);
-            // Callers get another code for "not found", but the verdict about the loader follows from the original one.
-            let verdict = verdict(if code == UNKNOWN { status.code().into() } else { code });
-            return Err(CallError { code, reason, verdict, is_unprocessed: false });
+            return Err(error(code_of(&status), reason));
         };
         self.connections.retire(&connection);
         // If a previously working connection received nothing during the call, it was already broken and the loader
@@ -221,8 +236,6 @@ type Head<'a> = (&'static str, &'a HeaderMap);
 struct CallError {
     code: i32,
     reason: String,
-    /// What the failure means for the loader.
-    verdict: Verdict,
     /// The loader has certainly not processed the call: sending it again causes no second load.
     is_unprocessed: bool,
 }
@@ -255,7 +268,7 @@ impl Source for GrpcLoader {
     }
 
     fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
-        Box::pin(async move { Ok(self.load_one(request).await?.into()) })
+        Box::pin(self.load_one(request))
     }
 
     fn max_keys(&self) -> usize {
@@ -275,27 +288,22 @@ fn quoted(text: String, sent: &HeaderMap) -> String {
 /// Converts the response of the loader with that name.
 ///
 /// # Errors
-/// If the response is empty.
-pub fn loaded(loader: &str, response: wire::LoadResponse) -> Result<Loaded, Failure> {
+/// If the response is empty, or its content type is not valid.
+pub fn loaded(loader: &str, response: wire::LoadResponse) -> Result<SourceAnswer, Failure> {
     let outcome = match response.outcome {
         Some(load_response::Outcome::Value(value)) => Outcome::Value(value),
         Some(load_response::Outcome::NotFound(_)) => Outcome::NotFound,
         None => return Err(failure(loader, UNKNOWN, "it answered neither a value nor not_found")),
     };
-    Ok(Loaded { outcome, ttl: response.ttl_ms.map(Duration::from_millis), version: response.version })
+    let mut metadata = Metadata::default();
+    if matches!(outcome, Outcome::Value(_)) && !response.content_type.is_empty() {
+        let invalid = |error| failure(loader, UNKNOWN, format!("its content_type is not valid: {error}"));
+        metadata.set_content_type(&response.content_type).map_err(invalid)?;
+    }
+    let ttl = response.ttl_ms.map(Duration::from_millis);
+    Ok(SourceAnswer::new(Loaded { outcome, ttl, version: response.version }, metadata))
 }
 
 fn code_of(status: &Status) -> i32 {
-    match status.code() {
-        _ if find_cause::<TooLarge>(status).is_some() => OUT_OF_RANGE,
-        code => code_for_callers(code),
-    }
-}
-
-/// The code that callers receive. NOT_FOUND and OK would look like results for the key, so failures get another one.
-fn code_for_callers(code: Code) -> i32 {
-    match code {
-        Code::Ok | Code::NotFound => UNKNOWN,
-        code => code.into(),
-    }
+    if find_cause::<TooLarge>(status).is_some() { OUT_OF_RANGE } else { status.code().into() }
 }

@@ -19,8 +19,9 @@ use groupcache_group::loader::{
 };
 use groupcache_group::metadata::Metadata;
 use groupcache_group::trace::{self, KeyValue, Span, SpanKind};
-use groupcache_group::value::Outcome;
+use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::LoaderSettings;
+use groupcache_proto::inspect::LastRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -122,6 +123,11 @@ impl Guard {
         self.history.health(self.breaker.circuit())
     }
 
+    /// The last request for a key, if the loader keeps a record of it.
+    pub(crate) fn last_request(&self, key: &Key) -> Option<LastRequest> {
+        self.source.last_request(&self.group, key)
+    }
+
     /// Records the result of a load.
     fn finish(&self, ticket: Ticket<'_>, failure: Option<&Failure>) {
         let verdict = failure.map_or(Verdict::Answered, |failure| failure.verdict);
@@ -200,7 +206,9 @@ impl Guard {
         self.retry_budget.deposit();
         for attempts in 1.. {
             let failure = match self.call_once(attempts, deadline, &call).await {
-                Err(failure) if is_retryable(&failure.error) => failure,
+                Err(failure) if is_retryable(&failure.error) && failure.status.retry_after.is_none() => {
+                    failure
+                }
                 result => return result.map_err(|failure| with_attempts(attempts, failure)),
             };
             let delay = backoff(attempts);

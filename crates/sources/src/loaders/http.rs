@@ -1,34 +1,47 @@
-//! The HTTP loader: sends GET to a URL with the key. Status 200 returns the value, 404 means "no such key", and all
-//! others are failures.
+//! The HTTP loader: sends GET to a URL with the key, and treats the response as a shared cache does (RFC 9111).
+//!
+//! `body` reads and decompresses a response, `metadata` selects the headers that are kept with a value, and `status`
+//! classifies the responses that have none. `pause` obeys Retry-After, and `request_log` serves `explain`.
+
+mod body;
+mod metadata;
+mod pause;
+mod request_log;
+mod status;
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadRequest, Loaded, SourceAnswer};
+use groupcache_group::loader::{LoadRequest, Loaded, SourceAnswer, SourceStatus};
 use groupcache_group::metadata::Metadata;
-use groupcache_group::value::Outcome;
-use groupcache_member::configuration::{LoaderSettings, MAX_VALUE_BYTES};
-use groupcache_process::causes::{causes, one_line};
+use groupcache_group::trace::{self, KeyValue};
+use groupcache_group::value::{Key, Outcome};
+use groupcache_member::configuration::LoaderSettings;
+use groupcache_process::causes::one_line;
+use groupcache_proto::inspect::LastRequest;
+use groupcache_settings::credentials::MAX_HEADER_BYTES;
+use groupcache_settings::url::UrlTemplate;
 use groupcache_tls::expected::ServerRequirements;
-use http::header::{CACHE_CONTROL, CONTENT_ENCODING, USER_AGENT};
+use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, IF_MODIFIED_SINCE, IF_NONE_MATCH, LOCATION, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri};
-use http_body_util::{BodyExt, Full};
-use hyper::body::{Body, Incoming};
+use http_body_util::Full;
+use hyper::body::Incoming;
 use tokio::time::Instant;
 
 use crate::loaders::breaker::Verdict;
 use crate::loaders::budget::GroupBudget;
 use crate::loaders::credentials::{Credentials, redact_secrets};
 use crate::loaders::dialer::Dialer;
-use crate::loaders::failure::{Failure, INVALID_ARGUMENT, RESOURCE_EXHAUSTED, UNAVAILABLE, UNKNOWN, failure};
-use crate::loaders::freshness::ttl;
+use crate::loaders::failure::{Failure, INVALID_ARGUMENT, UNAVAILABLE, UNKNOWN, failure};
+use crate::loaders::freshness::{self, Freshness};
+use crate::loaders::http::body::BodyError;
+use crate::loaders::http::pause::Pause;
+use crate::loaders::http::request_log::RequestLog;
 use crate::loaders::pool::Pool;
 use crate::loaders::resolver::Resolver;
 use crate::loaders::source::Source;
 use crate::loaders::{AGENT, CacheLimits};
-use groupcache_settings::credentials::MAX_HEADER_BYTES;
-use groupcache_settings::url::UrlTemplate;
 
 /// Maximum length of the text that is quoted from an error response.
 const MAX_QUOTE_BYTES: usize = 256;
@@ -39,6 +52,11 @@ const MAX_ERROR_BYTES: usize = 2 * MAX_HEADER_BYTES;
 /// The request header with the remaining time in milliseconds. Clients send the same header to nodes.
 const TIMEOUT_HEADER: &str = "groupcache-timeout-ms";
 
+/// The Cache-Control of a conditional request. A cache between the node and the source must not answer it, because its
+/// copy may be older than a Remove. But Express never answers 304 if it finds `no-cache` in lowercase. Directives are
+/// case-insensitive (RFC 9111, 5.2), and a cache that overlooks this one still sees `max-age=0`.
+const REVALIDATE: &str = "max-age=0, No-Cache";
+
 /// Loads values with HTTP.
 #[derive(Debug)]
 pub struct HttpLoader {
@@ -47,6 +65,8 @@ pub struct HttpLoader {
     cache_limits: CacheLimits,
     credentials: Credentials,
     budget: GroupBudget,
+    pause: Pause,
+    requests: RequestLog,
     /// The connections, or the reason why there can be none.
     pub(crate) pool: Result<Arc<Pool>, String>,
 }
@@ -75,89 +95,119 @@ impl HttpLoader {
             Pool::new(resolver, host, dialer.with_certificate(credentials.certificate()))
         });
         let pool = pool.map_err(|errors| errors.iter().map(ToString::to_string).collect());
-        HttpLoader { name: settings.name.clone(), template, cache_limits, credentials, budget, pool }
+        let (name, pause, requests) = (settings.name.clone(), Pause::default(), RequestLog::new());
+        HttpLoader { name, template, cache_limits, credentials, budget, pause, requests, pool }
     }
 
-    async fn request_value(&self, request: LoadRequest) -> Result<Loaded, Failure> {
+    /// Loads a key. `cached` belongs to the value that a 304 would confirm.
+    async fn request_value(&self, request: LoadRequest, cached: Metadata) -> Result<SourceAnswer, Failure> {
         let fail = |code, reason: String| failure(&self.name, code, reason);
         let pool = self.pool.as_ref().map_err(|reason| fail(UNKNOWN, reason.clone()))?;
-        let url = self.template.of(&request.group, request.key.as_bytes());
-        let url =
-            url.map_err(|error| fail(INVALID_ARGUMENT, error.to_string()).with_verdict(Verdict::Unknown))?;
+        let url = self.template.of(&request.group, request.key.as_bytes()).map_err(|error| {
+            fail(INVALID_ARGUMENT, error.to_string()).with_verdict(Verdict::Unknown).about_key()
+        })?;
+        if let Some((status, left)) = self.pause.remaining() {
+            let millis = left.as_millis().max(1);
+            let reason =
+                format!("it answered {status} with Retry-After, and is not called for another {millis} ms");
+            // Only the response that began the pause says something about the source.
+            let mut failure = status::failure(&self.name, status, reason).with_verdict(Verdict::Unknown);
+            failure.status.retry_after = Some(left);
+            return Err(failure);
+        }
         let headers = self.credentials.headers().map_err(|reason| fail(UNAVAILABLE, reason))?;
-        let result = pool.send(|| self::request(&url, headers.clone(), request.deadline)).await;
+        self.requests.record(&request.key, None);
+        // Never the URL, which has the key.
+        trace::note(|| {
+            let host = url.host().unwrap_or_default().to_owned();
+            [KeyValue::new("http.request.method", "GET"), KeyValue::new("server.address", host)]
+        });
+        let result = pool.send(|| self::request(&url, headers.clone(), &cached, request.deadline)).await;
         let (response, connection) = result.map_err(|reason| fail(UNAVAILABLE, reason))?;
-        let loaded = self.read_response(response, &headers).await;
+        self.requests.record(&request.key, Some(response.status()));
+        trace::note(|| [KeyValue::new("http.response.status_code", i64::from(response.status().as_u16()))]);
+        let answer = self.read_response(response, &url, &headers, &cached).await;
         pool.keep(connection).await;
-        loaded
+        answer
     }
 
-    /// Reads the response to a request with these headers.
-    async fn read_response(&self, response: Response<Incoming>, sent: &HeaderMap) -> Result<Loaded, Failure> {
-        let fail = |code, reason: String| failure(&self.name, code, reason);
-        let (head, body) = response.into_parts();
-        let default_ttl = if head.status == StatusCode::NOT_FOUND {
-            self.cache_limits.negative_ttl
-        } else {
-            self.cache_limits.ttl
-        };
-        let ttl = ttl(&head.headers, default_ttl);
-        match head.status {
-            StatusCode::OK => {
-                let encoding = head.headers.get(CONTENT_ENCODING).map(http::HeaderValue::as_bytes);
-                if encoding.is_some_and(|encoding| encoding != b"identity") {
-                    let reason = "it sent a compressed value, but nodes accept only uncompressed ones";
-                    return Err(fail(UNKNOWN, reason.into()).with_verdict(Verdict::Rejected));
-                }
-                let value = self.read_value(body).await?;
-                Ok(Loaded { outcome: Outcome::Value(value), ttl, version: None })
+    /// Reads the response to a request with this URL and these headers.
+    async fn read_response(
+        &self,
+        response: Response<Incoming>,
+        url: &Uri,
+        sent: &HeaderMap,
+        cached: &Metadata,
+    ) -> Result<SourceAnswer, Failure> {
+        let (status, headers, limits) = (response.status(), response.headers(), &self.cache_limits);
+        match status {
+            StatusCode::OK | StatusCode::NON_AUTHORITATIVE_INFORMATION => {
+                let freshness = Freshness::of(headers);
+                let ttl = freshness.ttl(limits.ttl);
+                let metadata = metadata::of_value(status, headers, &freshness, ttl.or(limits.ttl).is_some());
+                let value = body::read_value(response, &self.budget, limits.max_value_bytes).await;
+                let outcome = Outcome::Value(value.map_err(|error| self.body_failure(&error))?);
+                Ok(SourceAnswer::new(Loaded { outcome, ttl, version: None }, metadata))
             }
-            StatusCode::NOT_FOUND => Ok(Loaded { outcome: Outcome::NotFound, ttl, version: None }),
-            status => {
-                let quote = read_quote(body, sent).await;
-                let reason = if quote.is_empty() {
-                    format!("it answered {status}")
-                } else {
-                    format!("it answered {status}: {quote}")
-                };
-                Err(fail(grpc_code(status), reason).with_verdict(verdict(status)))
+            StatusCode::NOT_MODIFIED if cached.has_validators() => {
+                let freshness = Freshness::revalidated(headers, cached);
+                Ok(SourceAnswer::not_modified(
+                    freshness.ttl(limits.ttl),
+                    metadata::revalidated(cached, &freshness),
+                ))
             }
+            StatusCode::NOT_FOUND | StatusCode::GONE => {
+                let ttl = freshness::ttl(headers, limits.negative_ttl);
+                Ok(SourceAnswer::new(Loaded { ttl, ..Loaded::not_found() }, metadata::of_status(status)))
+            }
+            _ => Err(self.status_failure(response, url, sent).await),
         }
     }
 
-    /// Reads a value after reserving memory for it, up to the size limit.
-    async fn read_value(&self, mut body: Incoming) -> Result<Bytes, Failure> {
-        let limit = MAX_VALUE_BYTES as usize;
-        let declared = body.size_hint().exact().map(|len| usize::try_from(len).unwrap_or(usize::MAX));
-        let too_large = || {
-            let reason = format!("the value is larger than {limit} bytes, the maximum value size");
-            failure(&self.name, UNKNOWN, reason).with_verdict(Verdict::Rejected)
+    fn body_failure(&self, error: &BodyError) -> Failure {
+        let rejected = || failure(&self.name, UNKNOWN, error).with_verdict(Verdict::Rejected);
+        match error {
+            BodyError::Closed(_) => failure(&self.name, UNAVAILABLE, error),
+            BodyError::TooLarge => rejected().about_key(),
+            BodyError::Encoding(_) | BodyError::Corrupt(_) => rejected(),
+        }
+    }
+
+    /// Describes a response that has no result, and begins a pause if it asks for one.
+    async fn status_failure(&self, response: Response<Incoming>, url: &Uri, sent: &HeaderMap) -> Failure {
+        let (status, headers) = (response.status(), response.headers());
+        let wait = pause::requested(status, headers);
+        let is_repeated = wait.is_some_and(|wait| !self.pause.begin(status, wait));
+        let location = headers.get(LOCATION).and_then(|location| location.to_str().ok());
+        let location = location.map(|location| self.redact(status::absolute(location, url), sent));
+        let location = location.filter(|location| location.len() <= SourceStatus::MAX_LOCATION_BYTES);
+        let reason = match (&location, self.read_quote(response, sent).await) {
+            (Some(location), _) if status.is_redirection() => {
+                format!("it answered {status}, with the location {location:.MAX_QUOTE_BYTES$}")
+            }
+            (_, quote) if quote.is_empty() => format!("it answered {status}"),
+            (_, quote) => format!("it answered {status}: {quote}"),
         };
-        if declared.is_some_and(|len| len > limit) {
-            return Err(too_large());
-        }
-        let mut capacity = declared.unwrap_or(self.cache_limits.max_value_bytes).min(limit);
-        let mut reserved = Some(self.budget.reserve(capacity as u64).await);
-        let mut value = BytesMut::with_capacity(declared.unwrap_or_default());
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| {
-                failure(&self.name, UNAVAILABLE, format!("the connection closed early: {}", causes(&error)))
-            })?;
-            let Ok(data) = frame.into_data() else { continue };
-            let len = value.len() + data.len();
-            if len > limit {
-                return Err(too_large());
-            }
-            if len > capacity {
-                // Return the reservation before asking for a larger one. Otherwise two loads could wait for each other.
-                drop(reserved.take());
-                reserved = Some(self.budget.reserve(limit as u64).await);
-                capacity = limit;
-            }
-            value.extend_from_slice(&data);
-        }
-        drop(reserved);
-        Ok(value.freeze())
+        let mut failure = status::failure(&self.name, status, reason);
+        failure.status.location = location.map(Arc::from);
+        failure.status.retry_after = wait;
+        // The loads that were in flight must not open the circuit breaker as well, which would outlast the pause.
+        if is_repeated { failure.with_verdict(Verdict::Unknown) } else { failure }
+    }
+
+    /// Reads the beginning of an error response as one line, without secrets.
+    async fn read_quote(&self, response: Response<Incoming>, sent: &HeaderMap) -> String {
+        let text = body::read_beginning(response, MAX_ERROR_BYTES).await;
+        let is_cut = text.len() >= MAX_ERROR_BYTES;
+        let text = self.redact(String::from_utf8_lossy(&text).into_owned(), sent);
+        // Drop the tail, which may hold a truncated secret that was not redacted.
+        let length = text.len() - if is_cut { MAX_HEADER_BYTES.min(text.len()) } else { 0 };
+        one_line(&text.as_bytes()[..length.min(MAX_QUOTE_BYTES)])
+    }
+
+    /// Hides the secrets of a request, which a response may repeat.
+    fn redact(&self, text: String, sent: &HeaderMap) -> String {
+        self.template.redact(redact_secrets(text, sent))
     }
 }
 
@@ -166,57 +216,35 @@ impl Source for HttpLoader {
         &self.name
     }
 
-    fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
-        Box::pin(async move { Ok(self.request_value(request).await?.into()) })
+    fn load(&self, request: LoadRequest, cached: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
+        Box::pin(self.request_value(request, cached))
+    }
+
+    fn last_request(&self, group: &str, key: &Key) -> Option<LastRequest> {
+        let status = self.requests.find(key)?.map(|status| status.as_u16().into());
+        let url = self.template.of(group, key.as_bytes()).ok()?;
+        Some(LastRequest { url: self.template.redact(url.to_string()), status })
     }
 }
 
-fn request(url: &Uri, headers: HeaderMap, deadline: Instant) -> Request<Full<Bytes>> {
+fn request(url: &Uri, headers: HeaderMap, cached: &Metadata, deadline: Instant) -> Request<Full<Bytes>> {
     let mut request = Request::new(Full::default());
     *request.uri_mut() = url.path_and_query().cloned().map(Uri::from).unwrap_or_default();
     let left = deadline.saturating_duration_since(Instant::now()).as_millis();
     *request.headers_mut() = headers;
     let headers = request.headers_mut();
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    for (name, validator) in [(IF_NONE_MATCH, cached.etag()), (IF_MODIFIED_SINCE, cached.last_modified())] {
+        if let Some(validator) = validator.and_then(|validator| HeaderValue::from_str(validator).ok()) {
+            headers.insert(name, validator);
+        }
+    }
+    let cache_control = if cached.has_validators() { REVALIDATE } else { "no-cache" };
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static(cache_control));
+    headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
     headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
     headers.insert(TIMEOUT_HEADER, HeaderValue::from(u64::try_from(left).unwrap_or(u64::MAX)));
     request
 }
 
-/// The gRPC code that corresponds best to an HTTP status.
-fn grpc_code(status: StatusCode) -> i32 {
-    match status {
-        // Not UNAVAILABLE, which would cause retries.
-        StatusCode::TOO_MANY_REQUESTS => RESOURCE_EXHAUSTED,
-        StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT => {
-            UNAVAILABLE
-        }
-        _ => UNKNOWN,
-    }
-}
-
-/// Classifies an HTTP status as a failure or overload of the source, or as a rejected request.
-fn verdict(status: StatusCode) -> Verdict {
-    match status {
-        StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => Verdict::Failed,
-        status if status.is_server_error() => Verdict::Failed,
-        _ => Verdict::Rejected,
-    }
-}
-
-/// Reads the beginning of an error response as one line, without the secrets in the headers that were sent.
-async fn read_quote(mut body: Incoming, sent: &HeaderMap) -> String {
-    let mut text = BytesMut::new();
-    while text.len() < MAX_ERROR_BYTES {
-        match body.frame().await {
-            Some(Ok(frame)) => text.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data)),
-            _ => break,
-        }
-    }
-    let is_cut = text.len() >= MAX_ERROR_BYTES;
-    text.truncate(MAX_ERROR_BYTES);
-    let text = redact_secrets(String::from_utf8_lossy(&text).into_owned(), sent);
-    // Drop the tail, which may hold a truncated secret that was not redacted.
-    let length = text.len() - if is_cut { MAX_HEADER_BYTES.min(text.len()) } else { 0 };
-    one_line(&text.as_bytes()[..length.min(MAX_QUOTE_BYTES)])
-}
+#[cfg(test)]
+mod tests;

@@ -5,6 +5,8 @@ use groupcache_group::loader::{
     LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
 };
 use groupcache_group::metadata::Metadata;
+use groupcache_group::value::Key;
+use groupcache_proto::inspect::LastRequest;
 
 use crate::loaders::failure::{Failure, UNIMPLEMENTED, failure};
 
@@ -28,6 +30,11 @@ pub(crate) trait Source: Send + Sync + 'static {
     fn load_many(&self, _: LoadManyRequest) -> BoxFuture<'_, Result<KeyResults, Failure>> {
         let failure = failure(self.name(), UNIMPLEMENTED, "it loads only one key per call");
         Box::pin(std::future::ready(Err(failure)))
+    }
+
+    /// The last HTTP request for a key of the group, if there is a record of it.
+    fn last_request(&self, _group: &str, _: &Key) -> Option<LastRequest> {
+        None
     }
 }
 

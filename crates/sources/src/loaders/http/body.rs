@@ -1,0 +1,238 @@
+//! Reads the body of an HTTP response and decompresses it, within the size limit and the memory budget.
+
+use std::io::{self, Write};
+
+use bytes::{Buf, Bytes};
+use flate2::write::MultiGzDecoder;
+use groupcache_member::configuration::MAX_VALUE_BYTES;
+use groupcache_process::causes::{causes, one_line};
+use http::Response;
+use http::header::CONTENT_ENCODING;
+use http_body::Body;
+use http_body_util::BodyExt;
+use thiserror::Error;
+
+use crate::loaders::budget::GroupBudget;
+use crate::loaders::freshness::elements;
+
+/// The memory of a gzip decoder: its window, its tables and its output buffer.
+const DECODER_BYTES: usize = 96 << 10;
+
+/// Memory for a compressed value is first reserved for this many times its size.
+const EXPECTED_RATIO: usize = 8;
+
+/// Why a body cannot be read.
+#[derive(Debug, Error)]
+pub(super) enum BodyError {
+    #[error("the connection closed early: {0}")]
+    Closed(String),
+    #[error("the value is larger than {MAX_VALUE_BYTES} bytes, the maximum value size")]
+    TooLarge,
+    #[error("it sent a value with the Content-Encoding {0:.64}, but nodes accept only gzip")]
+    Encoding(String),
+    #[error("it sent a compressed value that is not valid gzip: {0}")]
+    Corrupt(#[from] io::Error),
+}
+
+/// Reads a value after reserving memory for it. `usual_bytes` is the size that few values exceed.
+pub(super) async fn read_value<B>(
+    response: Response<B>,
+    budget: &GroupBudget,
+    usual_bytes: usize,
+) -> Result<Bytes, BodyError>
+where
+    B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin,
+{
+    let limit = MAX_VALUE_BYTES as usize;
+    let declared = response.body().size_hint().exact().map(|len| usize::try_from(len).unwrap_or(usize::MAX));
+    let (mut capacity, overhead) = match (declared, is_gzip(&response)?) {
+        (Some(len), false) if len > limit => return Err(BodyError::TooLarge),
+        (_, false) => (declared.unwrap_or(usual_bytes), 0),
+        (_, true) => {
+            (declared.unwrap_or(usual_bytes).saturating_mul(EXPECTED_RATIO).min(usual_bytes), DECODER_BYTES)
+        }
+    };
+    let mut reserved = budget.reserve((capacity + overhead) as u64).await;
+    let mut reader = Reader::new(response, declared.unwrap_or_default().min(capacity))?;
+    while reader.advance().await? {
+        let len = reader.content().len();
+        if len > limit {
+            return Err(BodyError::TooLarge);
+        }
+        if len > capacity {
+            capacity = if len > usual_bytes { limit } else { usual_bytes };
+            // Return the reservation before asking for a larger one. Otherwise two loads could wait for each other.
+            drop(reserved);
+            reserved = budget.reserve((capacity + overhead) as u64).await;
+        }
+    }
+    let mut value = std::mem::take(reader.content());
+    if value.len() > limit {
+        return Err(BodyError::TooLarge);
+    }
+    value.shrink_to_fit();
+    Ok(value.into())
+}
+
+/// Reads up to `max_bytes` of a body, or as much of it as is readable.
+pub(super) async fn read_beginning<B>(response: Response<B>, max_bytes: usize) -> Vec<u8>
+where
+    B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin,
+{
+    let Ok(mut reader) = Reader::new(response, 0) else { return Vec::new() };
+    while reader.content().len() < max_bytes && matches!(reader.advance().await, Ok(true)) {}
+    reader.content().truncate(max_bytes);
+    std::mem::take(reader.content())
+}
+
+fn is_gzip<B: Body>(response: &Response<B>) -> Result<bool, BodyError> {
+    let encodings = elements(response.headers(), CONTENT_ENCODING).map(str::to_ascii_lowercase);
+    let encodings: Vec<String> = encodings.filter(|it| !it.is_empty() && it != "identity").collect();
+    match encodings.join(", ").as_str() {
+        "" => Ok(false),
+        "gzip" | "x-gzip" => Ok(response.body().size_hint().exact() != Some(0)),
+        other => Err(BodyError::Encoding(one_line(other.as_bytes()))),
+    }
+}
+
+/// Decodes a body in small steps, so that its size can be checked in between.
+struct Reader<B> {
+    body: B,
+    /// Received, but not decoded yet.
+    pending: Bytes,
+    decoder: Decoder,
+}
+
+enum Decoder {
+    Identity(Vec<u8>),
+    Gzip(Box<MultiGzDecoder<Vec<u8>>>),
+}
+
+impl<B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin> Reader<B> {
+    fn new(response: Response<B>, capacity: usize) -> Result<Self, BodyError> {
+        let content = Vec::with_capacity(capacity);
+        let decoder = if is_gzip(&response)? {
+            Decoder::Gzip(Box::new(MultiGzDecoder::new(content)))
+        } else {
+            Decoder::Identity(content)
+        };
+        Ok(Reader { body: response.into_body(), pending: Bytes::new(), decoder })
+    }
+
+    /// What has been decoded so far.
+    fn content(&mut self) -> &mut Vec<u8> {
+        match &mut self.decoder {
+            Decoder::Identity(content) => content,
+            Decoder::Gzip(decoder) => decoder.get_mut(),
+        }
+    }
+
+    /// Decodes the next part of the body. Returns false when the content is complete.
+    async fn advance(&mut self) -> Result<bool, BodyError> {
+        if !self.pending.is_empty() {
+            // A few kilobytes can expand to megabytes, and hits are served by the same threads.
+            tokio::task::yield_now().await;
+        }
+        while self.pending.is_empty() {
+            let Some(frame) = self.body.frame().await else {
+                if let Decoder::Gzip(decoder) = &mut self.decoder {
+                    decoder.try_finish()?;
+                }
+                return Ok(false);
+            };
+            let frame = frame.map_err(|error| BodyError::Closed(causes(&error)))?;
+            self.pending = frame.into_data().unwrap_or_default();
+        }
+        let used = match &mut self.decoder {
+            Decoder::Identity(content) => content.write(&self.pending)?,
+            // One call produces at most 32 KiB.
+            Decoder::Gzip(decoder) => decoder.write(&self.pending)?,
+        };
+        if used == 0 {
+            return Err(io::Error::from(io::ErrorKind::InvalidData).into());
+        }
+        self.pending.advance(used);
+        Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use flate2::Compression;
+    use flate2::write::GzEncoder;
+    use futures::{FutureExt, stream};
+    use http_body::Frame;
+    use http_body_util::{Full, StreamBody};
+
+    use super::*;
+    use crate::loaders::budget::MemoryBudget;
+
+    const MIB: usize = 1 << 20;
+
+    fn gzip(content: &[u8]) -> Vec<u8> {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(content).unwrap();
+        encoder.finish().unwrap()
+    }
+
+    fn response<B>(encoding: &str, body: B) -> Response<B> {
+        Response::builder().header(CONTENT_ENCODING, encoding).body(body).unwrap()
+    }
+
+    async fn read(encoding: &str, body: Vec<u8>) -> Result<Bytes, BodyError> {
+        read_value(response(encoding, Full::from(body)), &MemoryBudget::new(64 << 20).group(), MIB).await
+    }
+
+    #[tokio::test]
+    async fn gzip_is_decoded_however_it_is_split() {
+        let body = [gzip(b"two "), gzip(b"members")].concat();
+        for size in 1..=body.len() {
+            let frames =
+                body.chunks(size).map(|part| Ok::<_, Infallible>(Frame::data(Bytes::from(part.to_vec()))));
+            let response = response("GZip", StreamBody::new(stream::iter(frames)));
+            let value = read_value(response, &MemoryBudget::new(64 << 20).group(), MIB).await;
+            assert_eq!(value.unwrap(), "two members", "{size} bytes per frame");
+        }
+        assert_eq!(read("gzip", Vec::new()).await.unwrap(), "");
+        assert_eq!(read("identity", b"plain".to_vec()).await.unwrap(), "plain");
+        assert_eq!(read_beginning(response("gzip", Full::<Bytes>::from(body)), 5).await, b"two m");
+    }
+
+    #[tokio::test]
+    async fn a_damaged_or_unknown_encoding_is_never_a_value() {
+        let body = gzip(b"a value, a value, a value");
+        for length in 1..body.len() {
+            let result = read("gzip", body[..length].to_vec()).await;
+            assert!(matches!(result, Err(BodyError::Corrupt(_))), "{length} bytes: {result:?}");
+        }
+        let mut wrong_sum = body.clone();
+        wrong_sum[body.len() - 5] ^= 1;
+        assert!(matches!(read("gzip", wrong_sum).await, Err(BodyError::Corrupt(_))));
+        for encoding in ["br", "gzip, gzip"] {
+            assert!(read(encoding, body.clone()).await.unwrap_err().to_string().contains(encoding));
+        }
+    }
+
+    #[tokio::test]
+    async fn the_limit_and_the_budget_apply_to_the_decompressed_size() {
+        let mebibyte = gzip(&vec![0; MIB]);
+        assert_eq!(read("gzip", mebibyte.repeat(8)).await.unwrap().len(), 8 * MIB);
+        let one_more = [mebibyte.repeat(8), gzip(b"x")].concat();
+        assert!(matches!(read("gzip", one_more).await, Err(BodyError::TooLarge)));
+
+        let budget = MemoryBudget::new(64 << 20);
+        let group = budget.group();
+        let gibibyte = response("gzip", Full::<Bytes>::from(mebibyte.repeat(1024)));
+        let (mut reading, mut most) = (Box::pin(read_value(gibibyte, &group, MIB)), 0);
+        let result = loop {
+            match (&mut reading).now_or_never() {
+                Some(result) => break result,
+                None => most = most.max(budget.taken()),
+            }
+        };
+        assert!(matches!(result, Err(BodyError::TooLarge)));
+        assert_eq!((most, budget.taken()), ((8 * MIB + DECODER_BYTES) as u64, 0));
+    }
+}

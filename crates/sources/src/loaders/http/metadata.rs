@@ -1,0 +1,112 @@
+//! Selects what is kept with a value from an HTTP response: its type, its validator and its caching directives.
+//!
+//! A header that is too long or not ASCII is left out, as if the source had not sent it.
+
+use std::time::Duration;
+
+use groupcache_group::metadata::Metadata;
+use http::header::{CONTENT_TYPE, ETAG, LAST_MODIFIED};
+use http::{HeaderMap, StatusCode};
+
+use crate::loaders::freshness::{Freshness, date, sent_at};
+
+/// The metadata of a result with this status. The usual ones need none.
+pub(super) fn of_status(status: StatusCode) -> Metadata {
+    let mut metadata = Metadata::default();
+    if !matches!(status, StatusCode::OK | StatusCode::NOT_FOUND) {
+        metadata.set_http_status(status.as_u16());
+    }
+    metadata
+}
+
+/// The metadata of a value. Only one that `expires` needs a validator.
+pub(super) fn of_value(
+    status: StatusCode,
+    headers: &HeaderMap,
+    freshness: &Freshness,
+    expires: bool,
+) -> Metadata {
+    let mut metadata = of_status(status);
+    if let Some(content_type) = headers.get(CONTENT_TYPE) {
+        metadata.set_content_type(content_type).ok();
+    }
+    if expires && freshness.may_store {
+        let has_etag = headers.get(ETAG).is_some_and(|etag| metadata.set_etag(etag).is_ok());
+        if !has_etag && has_reliable_date(headers) {
+            metadata.set_last_modified(&headers[LAST_MODIFIED]).ok();
+        }
+    }
+    with_directives(metadata, freshness)
+}
+
+/// The metadata of the `cached` value after a 304.
+pub(super) fn revalidated(cached: &Metadata, freshness: &Freshness) -> Metadata {
+    if freshness.may_store {
+        return with_directives(cached.clone(), freshness);
+    }
+    // Without its validator, the value is dropped once the waiting callers have it.
+    let mut metadata = Metadata::default();
+    if let Some(content_type) = cached.content_type() {
+        metadata.set_content_type(content_type).ok();
+    }
+    metadata
+}
+
+/// Whether Last-Modified identifies the value. If the response is from the same second, a further change could have the
+/// same date, and every later 304 would confirm the old value (RFC 9110, 8.8.2.2).
+fn has_reliable_date(headers: &HeaderMap) -> bool {
+    let age =
+        date(headers, LAST_MODIFIED).and_then(|modified| sent_at(headers).duration_since(modified).ok());
+    age.is_some_and(|age| age >= Duration::from_secs(1))
+}
+
+fn with_directives(mut metadata: Metadata, freshness: &Freshness) -> Metadata {
+    metadata.set_max_age(freshness.lifetime.filter(|_| metadata.has_validators()));
+    metadata.set_stale_while_revalidate(freshness.stale_while_revalidate);
+    metadata.set_stale_if_error(freshness.stale_if_error);
+    metadata
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::loaders::freshness::tests::headers;
+
+    fn of(text: &str) -> Metadata {
+        let headers = headers(text);
+        of_value(StatusCode::OK, &headers, &Freshness::of(&headers), true)
+    }
+
+    #[test]
+    fn a_value_keeps_one_validator_that_identifies_it() {
+        let modified = "Sun, 20 Dec 2026 01:00:00 GMT";
+        let old = format!("last-modified: {modified}\ndate: Sun, 20 Dec 2026 01:00:01 GMT");
+        for (text, expected) in [
+            (format!("etag: W/\"1\"\n{old}"), (Some("W/\"1\""), None)),
+            (old.clone(), (None, Some(modified))),
+            (format!("etag: \"{}\"\n{old}", "1".repeat(300)), (None, Some(modified))),
+            (format!("last-modified: {modified}\ndate: {modified}"), (None, None)),
+            ("etag: \"1\"\ncache-control: no-cache".to_owned(), (Some("\"1\""), None)),
+            ("etag: \"1\"\ncache-control: private".to_owned(), (None, None)),
+            (format!("cache-control: no-store\n{old}"), (None, None)),
+        ] {
+            let metadata = of(&text);
+            assert_eq!((metadata.etag(), metadata.last_modified()), expected, "{text}");
+        }
+        assert!(of("cache-control: max-age=60").is_empty());
+    }
+
+    #[test]
+    fn a_304_replaces_the_directives_only_if_it_has_some() {
+        let cached = of("content-type: text/csv\netag: \"1\"\ncache-control: max-age=5, must-revalidate");
+        let after = |text| {
+            let freshness = Freshness::revalidated(&headers(text), &cached);
+            (freshness.ttl(None).map(|ttl| ttl.as_secs()), revalidated(&cached, &freshness))
+        };
+        assert_eq!(after("etag: \"1\""), (Some(5), cached.clone()));
+        assert_eq!(after("age: 2"), (Some(3), cached.clone()));
+        let longer = of("content-type: text/csv\netag: \"1\"\ncache-control: max-age=9");
+        assert_eq!(after("cache-control: max-age=9"), (Some(9), longer));
+        assert_eq!(after("cache-control: no-store"), (Some(0), of("content-type: text/csv")));
+    }
+}

@@ -1,0 +1,148 @@
+//! Tests of what an HTTP loader sends, and what it makes of the responses, with a server that answers from a script.
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures::future::join_all;
+use groupcache_group::loader::{Loader, SourceError};
+use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
+
+use super::*;
+use crate::loaders::breaker::Circuit;
+use crate::loaders::budget::MemoryBudget;
+use crate::loaders::guard::Guard;
+use crate::loaders::guard::tests::settings;
+use crate::loaders::metrics::LoadMetrics;
+use crate::secrets::Secrets;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// A guarded loader and its server.
+struct Api {
+    guard: Guard,
+    /// The heads of the requests.
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl Api {
+    /// Each response is a status, and headers on further lines. The last one is repeated.
+    async fn start(responses: &[&str]) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/v1/{{+key}}?token=secret", listener.local_addr().unwrap());
+        let mut responses: VecDeque<String> =
+            responses.iter().map(|head| head.replace('\n', "\r\n")).collect();
+        let requests: Arc<Mutex<Vec<String>>> = Arc::default();
+        let log = Arc::clone(&requests);
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut head = Vec::new();
+                while !head.ends_with(b"\r\n\r\n") {
+                    head.push(stream.read_u8().await.unwrap());
+                }
+                log.lock().push(String::from_utf8(head).unwrap());
+                let head =
+                    if responses.len() > 1 { responses.pop_front().unwrap() } else { responses[0].clone() };
+                let response = format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        let template = UrlTemplate::parse(&url).unwrap();
+        let resolver = Resolver::system(&template.target());
+        let settings = LoaderSettings { timeout: MINUTE, max_attempts: 3, ..settings(64, 64, 1) };
+        let limits = CacheLimits { max_value_bytes: 1 << 20, ttl: Some(MINUTE), negative_ttl: Some(MINUTE) };
+        let credentials = Credentials::new(settings.credentials.clone(), Secrets::new(PathBuf::new()));
+        let budget = MemoryBudget::new(8 << 20).group();
+        let loader = HttpLoader::new(&settings, template, resolver, limits, credentials, budget);
+        let guard = Guard::around(Box::new(loader), &"users".into(), &settings, &LoadMetrics::default());
+        Api { guard, requests }
+    }
+
+    async fn load(&self, key: &str, cached: &Metadata) -> Result<SourceAnswer, SourceError> {
+        let key = Key::new(key.to_owned(), 100).unwrap();
+        let request = LoadRequest { group: "users".into(), key, deadline: Instant::now() + MINUTE };
+        self.guard.load_with_metadata(request, cached.clone()).await
+    }
+
+    async fn get(&self, key: &str) -> Result<SourceAnswer, SourceError> {
+        self.load(key, &Metadata::default()).await
+    }
+
+    fn last_request(&self, key: &'static str) -> Option<LastRequest> {
+        self.guard.last_request(&Key::new(key, 100).unwrap())
+    }
+}
+
+#[tokio::test]
+async fn a_value_is_revalidated_with_its_validator() {
+    let date = "Sun, 06 Nov 1994 08:49:37 GMT";
+    for (validator, condition) in [
+        ("etag: W/\"1\"".to_owned(), "if-none-match: W/\"1\"".to_owned()),
+        (format!("last-modified: {date}"), format!("if-modified-since: {date}")),
+    ] {
+        let value = format!("203 OK\ncontent-type: text/csv\ncache-control: max-age=5\n{validator}");
+        let api = Api::start(&[&value, "304 Not Modified"]).await;
+        let first = api.get("k").await.unwrap();
+        assert_eq!(first.outcome, Some(Outcome::Value(Bytes::new())));
+        assert_eq!(first.metadata.content_type(), Some("text/csv"));
+        let second = api.load("k", &first.metadata).await.unwrap();
+        assert_eq!(second, SourceAnswer::not_modified(Some(Duration::from_secs(5)), first.metadata));
+
+        let requests = api.requests.lock().clone();
+        assert!(!requests[0].contains("if-") && requests[1].contains(&condition), "{requests:?}");
+        assert!(requests.iter().all(|head| head.to_lowercase().contains("no-cache\r\n")), "{requests:?}");
+        let unasked = api.get("k").await.unwrap_err();
+        assert!(!unasked.status.is_about_key && unasked.to_string().contains("304"), "{unasked:?}");
+    }
+}
+
+#[tokio::test]
+async fn gone_is_no_such_key() {
+    let gone = Api::start(&["410 Gone\ncache-control: max-age=5"]).await.get("k").await.unwrap();
+    assert_eq!((gone.outcome, gone.ttl), (Some(Outcome::NotFound), Some(Duration::from_secs(5))));
+    assert_eq!(gone.metadata.http_status(), Some(410));
+}
+
+#[tokio::test]
+async fn callers_learn_the_url_and_the_location_without_secrets() {
+    let api = Api::start(&["301 Moved\nlocation: /v1/a/b/?token=secret&x=1"]).await;
+    let moved = api.get("a/b?x=1").await.unwrap_err();
+    assert!(moved.status.is_about_key && !moved.to_string().contains("secret"), "{moved:?}");
+    let location = moved.status.location.unwrap();
+    assert!(
+        location.starts_with("http://") && location.ends_with("/v1/a/b/?token=[hidden]&x=1"),
+        "{location}"
+    );
+    assert!(api.requests.lock()[0].starts_with("GET /v1/a/b?token=secret&x=1 HTTP/1.1"));
+    let LastRequest { url, status } = api.last_request("a/b?x=1").unwrap();
+    assert!(url.ends_with("/v1/a/b?token=[hidden]&x=1") && status == Some(301), "{url}: {status:?}");
+
+    assert!(api.get("../admin").await.unwrap_err().status.is_about_key);
+    assert_eq!((api.requests.lock().len(), api.last_request("../admin")), (1, None));
+}
+
+/// Fails if a retry or another key reaches the source during its pause, or if the breaker replaces the remaining time.
+#[tokio::test]
+async fn a_source_that_sends_retry_after_gets_no_loads_until_then() {
+    for status in [429, 503] {
+        let api = Api::start(&[&format!("{status} Busy\nretry-after: 3600")]).await;
+        let keys: Vec<String> = (0..30).map(|number| number.to_string()).collect();
+        let mut errors = join_all(keys.iter().map(|key| api.get(key))).await;
+        let sent = api.requests.lock().len();
+        errors.extend(join_all(keys.iter().map(|key| api.get(key))).await);
+        for error in errors.into_iter().map(Result::unwrap_err) {
+            assert_eq!((error.status.http_status, error.status.is_about_key), (Some(status), false));
+            assert!(error.status.retry_after.is_some_and(|left| left <= MINUTE), "{error:?}");
+            assert!(!error.to_string().contains("attempts"), "{error}");
+        }
+        assert_eq!((api.requests.lock().len(), api.guard.circuit()), (sent, Circuit::Closed));
+
+        tokio::time::pause();
+        tokio::time::advance(MINUTE).await;
+        tokio::time::resume();
+        api.get("later").await.unwrap_err();
+        assert_eq!(api.requests.lock().len(), sent + 1);
+    }
+}
