@@ -8,6 +8,7 @@ mod cut_off;
 mod dashboard;
 mod dev;
 mod drain;
+mod existing_api;
 mod frameworks;
 mod garbage;
 mod go_fleet;

@@ -122,7 +122,7 @@ const STORE_PACKAGES: &[Package] = &[
 ];
 
 const NGINX: Package =
-    Package { name: "nginx-light", probe: "nginx", why: "is a proxy in front of a loader" };
+    Package { name: "nginx-light", probe: "nginx", why: "is a loader, and a proxy in front of one" };
 
 const SKOPEO: Package =
     Package { name: "skopeo", probe: "skopeo", why: "pushes images to registries, without Docker" };
@@ -159,6 +159,14 @@ pub fn ensure_postgres(progress: &Progress) -> Result<()> {
 /// When it cannot be installed.
 pub fn ensure_npm(progress: &Progress) -> Result<()> {
     apt::ensure(&[NPM], progress)
+}
+
+/// Installs nginx if missing.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn ensure_nginx(progress: &Progress) -> Result<()> {
+    apt::ensure(&[NGINX], progress)
 }
 
 /// Installs valgrind, which counts instructions, if missing.
@@ -198,7 +206,7 @@ pub fn ensure_network_tools(progress: &Progress) -> Result<()> {
 /// When a tool or a library cannot be installed or built.
 pub fn ensure_languages(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(LANGUAGE_PACKAGES, progress)?;
-    apt::ensure(&[NGINX], progress)?;
+    ensure_nginx(progress)?;
     languages::ensure_built("languages", "installing gRPC for Go, Python and Java", progress)
 }
 

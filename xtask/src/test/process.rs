@@ -32,7 +32,10 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if scenarios.has("connections") || scenarios.has("traces::from_go") {
         scenarios.set("LANGUAGES", tools::ensure_languages(world.progress)?);
     }
-    if scenarios.has("frameworks") {
+    if scenarios.has("existing_api") {
+        tools::ensure_nginx(world.progress)?;
+    }
+    if scenarios.has("frameworks") || scenarios.has("existing_api") {
         scenarios.set("FRAMEWORKS", tools::ensure_frameworks(world.progress)?);
     }
     if scenarios.has("rails_and_laravel") {

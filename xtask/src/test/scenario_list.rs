@@ -67,6 +67,12 @@ const PROCESS: &[Entry] = &[
         .waits(),
     always("drain", Behavior, "SIGTERM fails no Get").waits(),
     always(
+        "existing_api",
+        Behavior,
+        "nginx and Express work unchanged as sources, and so do the commands of docs/existing-api.md",
+    )
+    .waits(),
+    always(
         "frameworks",
         Behavior,
         "Django, Express, Keyv and Spring work as with Redis, and random commands get the same replies as from redis-server",
