@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::loader::{LoadError, LoadManyRequest, Loader};
+use groupcache_group::loader::{LoadError, LoadManyRequest, LoadRequest, Loader};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
 use groupcache_postgres_server::client::Client;
@@ -117,6 +118,14 @@ impl SqlLoader {
     pub(crate) async fn get(&self, key: impl AsRef<[u8]>) -> LoadResult {
         let key = Key::new(Bytes::copy_from_slice(key.as_ref()), 100).unwrap();
         answer(crate::fixtures::load(&self.loader, "users", key).await)
+    }
+
+    /// The content type of a key's value.
+    pub(crate) async fn content_type(&self, key: &'static str) -> Option<String> {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let request = LoadRequest { group: "users".into(), key: Key::new(key, 100).unwrap(), deadline };
+        let answer = self.loader.load_with_metadata(request, Metadata::NONE).await.unwrap();
+        answer.metadata.content_type().map(str::to_owned)
     }
 
     /// Loads several keys in one call.

@@ -23,6 +23,18 @@ const USERS: &str = "create table users (id int primary key, name text, photo by
 const END_CONNECTIONS: &str =
     "select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'groupcache-node'";
 
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_value_that_is_json_has_that_content_type() {
+    let server = Postgres::start(USERS);
+    let json = Some("application/json");
+    for (columns, expected) in [("id, name", json), ("to_jsonb(name)", json), ("name", None), ("photo", None)]
+    {
+        let query = format!("select id as key, {columns} from users where id = any($1)");
+        let found = SqlLoader::new(server.database(), &query).content_type("1").await;
+        assert_eq!(found.as_deref(), expected, "{columns}");
+    }
+}
+
 /// Catches: an answer with another row, an entry for another spelling of a key, which no Remove of the key deletes, and
 /// a key that makes the others fail.
 #[tokio::test(flavor = "multi_thread")]

@@ -44,7 +44,7 @@ impl SqlLoader {
         SqlLoader { name, database, query, batch_limit, budget }
     }
 
-    async fn load_one(&self, key: &Key) -> Result<Loaded, Failure> {
+    async fn load_one(&self, key: &Key) -> Result<SourceAnswer, Failure> {
         let mut answers = self.ask(&[key.as_bytes()], ANSWER_BYTES).await;
         if matches!(answers, Err(Error::TooLarge(_))) {
             answers = self.ask(&[key.as_bytes()], LARGE_ANSWER_BYTES).await;
@@ -60,7 +60,7 @@ impl SqlLoader {
             self.batch_limit.note_too_large(keys.len());
         }
         let answers = answers.map_err(|error| self.failure(&error))?;
-        Ok(answers.into_iter().map(|answer| self.loaded(answer).map(Into::into)).collect())
+        Ok(answers.into_iter().map(|answer| self.loaded(answer)).collect())
     }
 
     async fn ask(&self, keys: &[&[u8]], max_bytes: usize) -> Result<Vec<RowResult>, Error> {
@@ -69,16 +69,21 @@ impl SqlLoader {
         self.database.load(turn, &self.query, keys, max_bytes).await
     }
 
-    fn loaded(&self, answer: RowResult) -> Result<Loaded, Failure> {
+    fn loaded(&self, answer: RowResult) -> Result<SourceAnswer, Failure> {
+        let mut metadata = Metadata::default();
+        if matches!(answer, RowResult::Json(_)) {
+            // Fails only for a text that is not valid.
+            metadata.set_content_type("application/json").ok();
+        }
         let outcome = match answer {
             RowResult::Value(value) | RowResult::Json(value) => Outcome::Value(value),
             RowResult::NoRow => Outcome::NotFound,
             RowResult::Rejected(reason) => {
                 let reason = format!("the database does not accept this key: {reason}");
-                return Err(failure(&self.name, INVALID_ARGUMENT, reason));
+                return Err(failure(&self.name, INVALID_ARGUMENT, reason).about_key());
             }
         };
-        Ok(Loaded { outcome, ttl: None, version: None })
+        Ok(SourceAnswer::new(Loaded { outcome, ttl: None, version: None }, metadata))
     }
 
     fn failure(&self, error: &Error) -> Failure {
@@ -102,7 +107,7 @@ impl Source for SqlLoader {
     }
 
     fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
-        Box::pin(async move { Ok(self.load_one(&request.key).await?.into()) })
+        Box::pin(async move { self.load_one(&request.key).await })
     }
 
     fn max_keys(&self) -> usize {
