@@ -6,6 +6,7 @@
 //! * `session`: one connection. `input`: read-ahead. `queue`: concurrent commands and the order of their replies.
 //! * `work`: drives the input and the queue while the session waits.
 //! * `request`: parses commands, and rejects invalid ones with Redis's messages. `reply`: encodes replies.
+//! * `output`: the encoded replies until they are written.
 //! * `commands`: the command table and its handlers. `keys`: which arguments are keys.
 //! * `call`: a running command with keys. `client`: per-client state.
 //! * `database`: maps Redis databases to groups.
@@ -20,6 +21,7 @@ mod commands;
 pub mod database;
 mod input;
 mod keys;
+mod output;
 mod pattern;
 mod queue;
 mod quoted;

@@ -1,11 +1,12 @@
 //! Encodes replies in the protocol version of the client.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use groupcache_group::group::GetError;
 use groupcache_group::operation::AddError;
 
 use crate::access::Denied;
 use crate::calls::CallError;
+use crate::redis::output::Output;
 
 /// Maximum number of bytes of a command that an error message echoes.
 pub(super) const SHOWN_BYTES: usize = 128;
@@ -64,7 +65,8 @@ impl Reply {
     }
 
     /// Appends the encoded reply. `version`: 2 or 3.
-    pub(super) fn write(&self, version: u8, to: &mut BytesMut) {
+    pub(super) fn write(&self, version: u8, output: &mut Output) {
+        let to = &mut output.text;
         let mut head = |kind: u8, number: i64| {
             to.put_u8(kind);
             // Faster than the formatting of the standard library.
@@ -101,27 +103,27 @@ impl Reply {
             Reply::Integer(number) => head(b':', *number),
             Reply::Bulk(bytes) => {
                 head(b'$', length(bytes.len()));
-                to.put_slice(bytes);
-                to.put_slice(b"\r\n");
+                output.put_value(bytes);
+                output.text.put_slice(b"\r\n");
             }
             Reply::Nil | Reply::NilArray if version == 3 => to.put_slice(b"_\r\n"),
             Reply::Nil => to.put_slice(b"$-1\r\n"),
             Reply::NilArray => head(b'*', -1),
             Reply::Array(items) => {
                 head(b'*', length(items.len()));
-                items.iter().for_each(|item| item.write(version, to));
+                items.iter().for_each(|item| item.write(version, output));
             }
             Reply::ArrayOf(items) => head(b'*', length(*items)),
             Reply::Push(items) => {
                 head(if version == 3 { b'>' } else { b'*' }, length(items.len()));
-                items.iter().for_each(|item| item.write(version, to));
+                items.iter().for_each(|item| item.write(version, output));
             }
             Reply::Map(pairs) => {
                 let (kind, count) = if version == 3 { (b'%', pairs.len()) } else { (b'*', pairs.len() * 2) };
                 head(kind, length(count));
                 for (name, value) in pairs {
-                    name.write(version, to);
-                    value.write(version, to);
+                    name.write(version, output);
+                    value.write(version, output);
                 }
             }
         }
@@ -151,9 +153,9 @@ mod tests {
             Reply::Map(vec![(Reply::text("proto"), Reply::Integer(3))]),
             Reply::Push(vec![Reply::text("invalidate"), Reply::Nil]),
         ]);
-        let mut written = BytesMut::new();
+        let mut written = Output::default();
         all.write(3, &mut written);
-        let (frame, rest) = parse_frame(written.freeze()).unwrap();
+        let (frame, rest) = parse_frame(written.text.freeze()).unwrap();
         let bulk = |text: &'static str| Frame::BulkString(Some(text.into()));
         assert!(rest.is_empty());
         assert_eq!(
@@ -169,9 +171,9 @@ mod tests {
                 Frame::Push(vec![bulk("invalidate"), Frame::Null]),
             ]))
         );
-        let mut old = BytesMut::new();
+        let mut old = Output::default();
         Reply::Array(vec![Reply::Nil, Reply::Map(vec![(Reply::Integer(1), Reply::Integer(-2))])])
             .write(2, &mut old);
-        assert_eq!(&old[..], b"*2\r\n$-1\r\n*2\r\n:1\r\n:-2\r\n");
+        assert_eq!(&old.text[..], b"*2\r\n$-1\r\n*2\r\n:1\r\n:-2\r\n");
     }
 }

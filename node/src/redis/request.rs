@@ -26,6 +26,13 @@ const MAX_WORDS: usize = 16 * MAX_KEYS;
 /// Longest line with a number.
 const MAX_NUMBER_BYTES: usize = 32;
 
+/// A word of this size keeps at most about twice its size in memory, so it can outlive its command without a copy.
+const LARGE_WORD_BYTES: usize = 64 << 10;
+
+/// After this many bytes of a command, the buffer grows to the announced length of a word in one step. Before that, a
+/// client could hold memory without sending anything.
+const TRUSTED_BYTES: usize = 16 << 10;
+
 /// The words of one command, its name first. Cheap to clone.
 pub(super) type Words = Arc<[Bytes]>;
 
@@ -40,6 +47,10 @@ pub(super) struct ReceiveBuffer {
     bytes: BytesMut,
     /// The complete words of an incomplete command.
     words: Vec<Range<usize>>,
+    /// Where the incomplete word of that command ends; 0 if that is not known.
+    word_end: usize,
+    /// The size of the allocation behind `bytes`, which the words of commands share.
+    block_bytes: usize,
     last_read: usize,
     /// True if its memory is larger than that for a read.
     is_large: bool,
@@ -52,7 +63,10 @@ impl ReceiveBuffer {
         // Reuse a small, unshared buffer from its start, which is still in the CPU cache.
         let fits = self.bytes.is_empty() && self.bytes.try_reclaim(wanted);
         if !fits && self.bytes.capacity() - self.bytes.len() < READ_BYTES.start / 4 {
-            self.bytes.reserve(wanted);
+            let missing = self.word_end.saturating_sub(self.bytes.len());
+            let is_announced = missing > 0 && self.bytes.len() >= TRUSTED_BYTES;
+            self.bytes.reserve(if is_announced { missing + READ_BYTES.start } else { wanted });
+            self.block_bytes = self.block_bytes.max(self.bytes.capacity());
         }
         self.last_read = io.read_buf(&mut self.bytes).await?;
         self.is_large |= self.bytes.len() > READ_BYTES.end;
@@ -63,6 +77,7 @@ impl ReceiveBuffer {
     pub(super) fn shrink(&mut self) {
         if self.is_large && self.bytes.len() < READ_BYTES.end {
             (self.bytes, self.is_large) = (BytesMut::from(&self.bytes[..]), false);
+            self.block_bytes = self.bytes.capacity();
             self.words.shrink_to(0);
         }
     }
@@ -104,10 +119,25 @@ impl ReceiveBuffer {
         while self.words.len() < count {
             let Some(word) = word(&self.bytes, at)? else { return Ok(None) };
             at = word.end + LINE_END.len();
-            self.words.push(word);
+            match self.bytes.get(word.end..at) {
+                Some(LINE_END) => self.words.push(word),
+                Some(_) => return Err(protocol_error(INVALID_LENGTH)),
+                None => {
+                    self.word_end = at;
+                    return Ok(None);
+                }
+            }
         }
-        let command = self.bytes.split_to(at).freeze();
-        Ok(Some(self.words.drain(..).map(|word| command.slice(word)).collect()))
+        self.word_end = 0;
+        let (command, block_bytes) = (self.bytes.split_to(at).freeze(), self.block_bytes);
+        let word = |word: Range<usize>| {
+            if (LARGE_WORD_BYTES..block_bytes / 2).contains(&word.len()) {
+                Bytes::copy_from_slice(&command[word])
+            } else {
+                command.slice(word)
+            }
+        };
+        Ok(Some(self.words.drain(..).map(word).collect()))
     }
 
     /// Parses an inline command, which may have quoted arguments.
@@ -130,26 +160,27 @@ impl ReceiveBuffer {
 /// The end of each line and each word.
 const LINE_END: &[u8] = b"\r\n";
 
+const INVALID_LENGTH: &str = "invalid bulk length";
+
+/// A word that may be kept after its command. A slice of a small one would keep all received input in memory.
+pub(super) fn detach(word: &Bytes) -> Bytes {
+    if word.len() < LARGE_WORD_BYTES { Bytes::copy_from_slice(word) } else { word.clone() }
+}
+
 fn protocol_error(what: &str) -> ProtocolError {
     ProtocolError(format!("ERR Protocol error: {what}"))
 }
 
-/// The range of the word whose length stands at this position. `None` if it is incomplete.
+/// The range of the word whose length stands at this position. `None` if the length is incomplete.
 fn word(bytes: &[u8], at: usize) -> Result<Option<Range<usize>>, ProtocolError> {
     match bytes.get(at) {
         None => return Ok(None),
         Some(b'$') => {}
         Some(other) => return Err(protocol_error(&format!("expected '$', got '{}'", other.escape_ascii()))),
     }
-    let wrong = "invalid bulk length";
-    let Some((length, begin)) = number(bytes, at, wrong)? else { return Ok(None) };
+    let Some((length, begin)) = number(bytes, at, INVALID_LENGTH)? else { return Ok(None) };
     let length = usize::try_from(length).ok().filter(|length| begin + length <= MAX_COMMAND_BYTES);
-    let end = begin + length.ok_or_else(|| protocol_error(wrong))?;
-    match bytes.get(end..end + LINE_END.len()) {
-        None => Ok(None),
-        Some(LINE_END) => Ok(Some(begin..end)),
-        Some(_) => Err(protocol_error(wrong)),
-    }
+    Ok(Some(begin..begin + length.ok_or_else(|| protocol_error(INVALID_LENGTH))?))
 }
 
 /// The number in a line such as `$5\r\n` at this position, and where the next line begins. `None` if the line is
@@ -213,6 +244,20 @@ mod tests {
         received.bytes.extend_from_slice(b"\r\nb\r\nPING\r\n");
         assert_eq!(received.next(), Ok(Some(["MGET".into(), "a".into(), "b".into()].into())));
         assert_eq!(received.next(), Ok(Some(["PING".into()].into())));
+    }
+
+    #[tokio::test]
+    async fn a_large_word_is_copied_only_if_it_would_keep_a_much_larger_buffer() {
+        let command = [b"*1\r\n$100000\r\n", &[b'v'; 100_000][..], b"\r\n"].concat();
+        for (commands, is_copied) in [(1, false), (10, true)] {
+            let (sent, mut received) = (command.repeat(commands), ReceiveBuffer::default());
+            let mut io = &sent[..];
+            while received.read(&mut io).await.unwrap() {}
+            let buffer = received.bytes.as_ptr_range();
+            let words = received.next().unwrap().unwrap();
+            assert_eq!(words[0], vec![b'v'; 100_000]);
+            assert_eq!(buffer.contains(&detach(&words[0]).as_ptr()), !is_copied, "{commands} commands");
+        }
     }
 
     /// Catches: a length that is not checked before its bytes are waited for.

@@ -4,7 +4,7 @@ use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Either;
 use groupcache_member::ports::deadlines;
@@ -19,15 +19,12 @@ use crate::redis::client::Client;
 use crate::redis::commands::{Action, Command, RunTransaction};
 use crate::redis::input::Input;
 use crate::redis::keys::{EVERYTHING, Keys};
+use crate::redis::output::Output;
 use crate::redis::queue::{Started, lacked_memory};
 use crate::redis::reply::Reply;
 use crate::redis::request::Words;
 use crate::redis::suspensions::DisconnectCheck;
 use crate::redis::work::Work;
-
-/// Replies are coalesced and flushed at this size. The buffer kept for later replies may be twice as large.
-const FLUSH_BYTES: usize = 64 << 10;
-const MAX_KEPT_BYTES: usize = 2 * FLUSH_BYTES;
 
 /// A client's connection.
 pub(super) struct Session<I> {
@@ -41,7 +38,7 @@ pub(super) struct Session<I> {
     /// The number in the queue of the last message about tracked keys.
     last_message: Option<u64>,
     /// Replies that are not written yet.
-    replies: BytesMut,
+    replies: Output,
     output: WriteHalf<I>,
 }
 
@@ -57,7 +54,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             postponed: None,
             end: None,
             last_message: None,
-            replies: BytesMut::new(),
+            replies: Output::default(),
             output,
         }
     }
@@ -282,7 +279,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         }
         reply.write(self.client.version, &mut self.replies);
         drop((reply, buffers));
-        if self.replies.len() >= FLUSH_BYTES || permit.is_some() {
+        if self.replies.is_full() || permit.is_some() {
             self.write(permit).await?;
         }
         Ok(())
@@ -293,16 +290,20 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             return Ok(());
         }
         let permits = permit.into_iter().collect();
-        let written = self.connection.unsent.write(&mut self.output, &self.replies, permits);
+        let (unsent, replies, output) = (&self.connection.unsent, &self.replies, &mut self.output);
+        let written = async {
+            if replies.has_large_values() {
+                unsent.write_vectored(output, &mut replies.slices(), permits).await
+            } else {
+                unsent.write(output, &replies.text, permits).await
+            }
+        };
         if let Err(error) = self.work.meanwhile(written).await?
             && !self.work.wants_no_replies().await?
         {
             return Err(error);
         }
         self.replies.clear();
-        if self.replies.capacity() > MAX_KEPT_BYTES {
-            self.replies = BytesMut::new();
-        }
         Ok(())
     }
 }

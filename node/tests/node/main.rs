@@ -38,6 +38,7 @@ mod owner_headers;
 mod proxy;
 mod redis;
 mod redis_commands;
+mod redis_load;
 mod redis_shared;
 mod redis_watch;
 mod same_name;

@@ -20,6 +20,7 @@ use crate::redis::commands::updates::set_if;
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
 use crate::redis::reply::Reply;
+use crate::redis::request::detach;
 
 /// Maximum number of keys of a MSET that are Set at the same time.
 const CONCURRENT_SETS: usize = 64;
@@ -175,8 +176,7 @@ async fn store(call: &Call, name: &Bytes, value: &Bytes, ttl: Option<Duration>) 
         return Ok(Reply::OK.into());
     }
     let (group, key) = call.split_key(name)?;
-    // Copied, because slices would keep all of the received input in memory.
-    let (key, value) = (Bytes::copy_from_slice(&key), Bytes::copy_from_slice(value));
+    let (key, value) = (detach(&key), detach(value));
     call.calls().set(&group, key, value, ttl, None, deadlines::deadline(None)).await?;
     Ok(Reply::OK.into())
 }

@@ -1,6 +1,6 @@
 //! Writes responses to a connection without hyper, in chunks, so that a client that does not read is detected.
 
-use std::io;
+use std::io::{self, IoSlice};
 
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
@@ -23,6 +23,24 @@ impl UnsentResponses {
         for chunk in answers.chunks(CHUNK_BYTES) {
             io.write_all(chunk).await?;
             *progress.last_progress.lock() = Instant::now();
+        }
+        io.flush().await
+    }
+
+    /// Like [`Self::write`], for a large response in several parts, which are not copied.
+    pub async fn write_vectored(
+        &self,
+        io: &mut (impl AsyncWrite + Unpin),
+        mut parts: &mut [IoSlice<'_>],
+        permits: Vec<SendPermit>,
+    ) -> io::Result<()> {
+        let progress = self.start_sending(permits);
+        while !parts.is_empty() {
+            match io.write_vectored(parts).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => IoSlice::advance_slices(&mut parts, written),
+            }
+            progress.touch();
         }
         io.flush().await
     }
