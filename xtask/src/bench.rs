@@ -13,8 +13,19 @@ use groupcache_local_kubernetes::tools::{self, cargo, go_bench, host};
 const PAGE: &str = "docs/performance.md";
 
 /// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
-const ROWS: [&str; 10] =
-    ["hit", "memory", "wire", "languages", "many", "shared", "traces", "owner", "cluster", "changes"];
+const ROWS: [&str; 11] = [
+    "hit",
+    "memory",
+    "wire",
+    "languages",
+    "many",
+    "large",
+    "shared",
+    "traces",
+    "owner",
+    "cluster",
+    "changes",
+];
 
 /// The options of `cargo xtask bench`.
 #[derive(Args)]

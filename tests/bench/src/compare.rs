@@ -36,6 +36,8 @@ pub enum Row {
     Languages,
     /// Batched Gets.
     Many,
+    /// Gets of large values at the Redis port.
+    Large,
     /// Callers that share a connection to the Redis port.
     Shared,
     /// The overhead of tracing.

@@ -58,13 +58,14 @@ impl Connections {
         targets: impl IntoIterator<Item = (SocketAddr, Arc<[Request]>)>,
     ) -> anyhow::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let buffer = BUFFER + if let Protocol::RedisLarge { bytes } = protocol { bytes } else { 0 };
         let connect = async |(at, (address, requests)): (usize, (SocketAddr, Arc<[Request]>))| {
             let stream =
                 TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
             stream.set_nodelay(true)?;
             // Each connection starts at another request, so that they do not get the same keys at the same time.
             let next = at * requests.len() / 64;
-            anyhow::Ok(Connection { stream, protocol, requests, next, buffer: vec![0; BUFFER] })
+            anyhow::Ok(Connection { stream, protocol, requests, next, buffer: vec![0; buffer] })
         };
         let connections = runtime.block_on(try_join_all(targets.into_iter().enumerate().map(connect)))?;
         Ok(Connections { runtime, connections })

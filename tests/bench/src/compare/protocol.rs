@@ -16,6 +16,8 @@ pub(super) enum Protocol {
     Http(&'static str),
     /// The Redis protocol.
     Redis,
+    /// The Redis protocol, with values of this size; see [`large_value_byte`].
+    RedisLarge { bytes: usize },
     /// Writes over the Redis protocol, with one-line replies. With `waits`, each is followed by a `WAIT` for one
     /// replica.
     RedisWrites { waits: bool },
@@ -37,7 +39,9 @@ impl Protocol {
                 Protocol::Http(path) => {
                     format!("GET {path}{} HTTP/1.1\r\nHost: localhost\r\n\r\n", keys::name(index))
                 }
-                Protocol::Redis | Protocol::RedisWrites { .. } => command(&["GET", &redis_key(index)]),
+                Protocol::Redis | Protocol::RedisLarge { .. } | Protocol::RedisWrites { .. } => {
+                    command(&["GET", &redis_key(index)])
+                }
                 Protocol::Memcached => format!("get {}\r\n", keys::name(index)),
             }
         };
@@ -55,6 +59,10 @@ impl Protocol {
     pub(super) fn set(self, index: usize) -> anyhow::Result<(Vec<u8>, &'static [u8])> {
         let (head, response): (String, &[u8]) = match self {
             Protocol::Http(_) => bail!("HTTP servers load their values, and do not store any"),
+            Protocol::RedisLarge { bytes } => {
+                let value = String::from_utf8(vec![large_value_byte(index); bytes])?;
+                return Ok((command(&["SET", &redis_key(index), &value]).into_bytes(), b"+OK\r\n"));
+            }
             Protocol::Redis | Protocol::RedisWrites { .. } => {
                 let key = redis_key(index);
                 let head =
@@ -73,7 +81,7 @@ impl Protocol {
     pub(super) fn value(self, arrived: &[u8]) -> anyhow::Result<Option<(Range<usize>, usize)>> {
         match self {
             Protocol::Http(_) => http(arrived),
-            Protocol::Redis => redis(arrived),
+            Protocol::Redis | Protocol::RedisLarge { .. } => redis(arrived),
             Protocol::RedisWrites { waits } => redis_write(arrived, waits),
             Protocol::Memcached => memcached(arrived),
         }
@@ -83,9 +91,19 @@ impl Protocol {
     pub(super) fn is_right(self, value: &[u8], index: usize) -> bool {
         match self {
             Protocol::RedisWrites { .. } => value == b"+OK" || value.starts_with(b":") || value == b"$-1",
+            // Only a sample, because the client shares the cores with the server.
+            Protocol::RedisLarge { bytes } => {
+                value.len() == bytes
+                    && value.iter().step_by(4096).all(|byte| *byte == large_value_byte(index))
+            }
             _ => keys::is_value_of(value, index),
         }
     }
+}
+
+/// The letter that the large value of a key consists of.
+fn large_value_byte(index: usize) -> u8 {
+    b'a' + (index % 26) as u8
 }
 
 /// A Redis command.

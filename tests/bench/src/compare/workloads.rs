@@ -14,6 +14,7 @@ use crate::driver::hits::Store;
 use crate::keys;
 
 mod languages;
+mod large;
 mod owner;
 mod shared;
 mod traces;
@@ -51,6 +52,7 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Wire => wire::gets(bench, done),
         Row::Languages => languages::measure(bench, done),
         Row::Many => wire::many(bench).map(done),
+        Row::Large => large::measure(bench, done),
         Row::Shared => shared::measure(bench).map(done),
         Row::Traces => traces::measure(bench).map(done),
         Row::Owner => owner::gets(bench, done),
