@@ -144,9 +144,13 @@ impl Removal {
         Ok(())
     }
 
-    async fn wait_for_permit(&mut self) -> Result<(), RemoveError> {
-        if self.permit.is_none() {
-            let permits = self.group.remove_permits.clone();
+    /// Waits until this node may run another Remove. Returns whether it had to wait.
+    pub(super) async fn wait_for_permit(&mut self) -> Result<bool, RemoveError> {
+        let permits = &self.group.remove_permits;
+        self.permit = self.permit.take().or_else(|| permits.clone().try_acquire_owned().ok());
+        let must_wait = self.permit.is_none();
+        if must_wait {
+            let permits = permits.clone();
             let Ok(Ok(permit)) = timeout_at(self.deadline, permits.acquire_owned()).await else {
                 let most = max_concurrent(self.group.is_key_value());
                 let reason = format!("{most} Removes are already running on this node; retry later");
@@ -154,7 +158,7 @@ impl Removal {
             };
             self.permit = Some(permit);
         }
-        Ok(())
+        Ok(must_wait)
     }
 
     /// Runs the Remove, and restarts it while there is time if its second round fails. A Remove that starts later gives

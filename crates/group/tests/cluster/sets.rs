@@ -1,18 +1,23 @@
 //! Sets: the owner stores the new value, unless a Remove or another write may be newer.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::join_all;
+use futures::poll;
 use groupcache_group::clock::Clock;
 use groupcache_group::group::{Origin, SetError, Settings, Source as AnswerSource};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::peer::NoPeers;
+use groupcache_group::value::Key;
 use groupcache_group::view::View;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, advance, sleep};
 
-use crate::network::{Cluster, GROUP, default_deadline, key, settings};
+use crate::callers::long_deadline;
+use crate::network::{Cluster, GROUP, Message, default_deadline, key, settings};
 use crate::source::{Source, counter};
 
 fn value(counter: u64) -> Bytes {
@@ -121,4 +126,32 @@ async fn a_raised_value_limit_applies_to_the_existing_cache() {
     let key = key("k");
     cluster.group(0).set(key.clone(), vec![7; 1 << 20].into(), None, None, default_deadline()).await.unwrap();
     assert_eq!(cluster.get(0, &key).await.unwrap().source, AnswerSource::Main);
+}
+
+/// The clock jumps between the calls and their purges, as on a host that is short of CPU time.
+#[tokio::test(start_paused = true)]
+async fn a_delayed_set_on_a_single_node_is_stored_unless_another_write_came_first() {
+    let cluster = Cluster::start(1).await;
+    let (group, keys) = (cluster.group(0), [key("kept"), key("removed")]);
+    let set = |key: &Key| Box::pin(group.set(key.clone(), value(7), None, None, long_deadline()));
+    let mut sets = pin!(join_all(keys.iter().map(set)));
+    assert!(poll!(&mut sets).is_pending());
+    group.remove_here(vec![keys[1].clone()]);
+    advance(settings().purge_timeout * 2).await;
+    assert_eq!(sets.await, [Ok(()), Ok(())]);
+    assert_eq!(counter(&cluster.get(0, &keys[0]).await.unwrap()), 7);
+    assert_eq!(counter(&cluster.get(0, &keys[1]).await.unwrap()), 0);
+}
+
+/// A node runs 1,024 Sets at a time, and each takes up to half a window here.
+#[tokio::test(start_paused = true)]
+async fn sets_that_wait_behind_others_for_longer_than_a_window_are_stored() {
+    let cluster = Cluster::start(2).await;
+    cluster.network.delay_up_to(Message::Purge, 500);
+    let (group, started) = (cluster.group(0), Instant::now());
+    let keys = cluster.keys_owned_by(&[1], 6_400);
+    let sets = keys.iter().map(|key| group.set(key.clone(), value(7), None, None, long_deadline()));
+    assert_eq!(join_all(sets).await.into_iter().find(Result::is_err), None);
+    assert!(started.elapsed() > settings().purge_timeout);
+    assert!(cluster.get_many(1, &keys).await.iter().all(|answer| counter(answer.as_ref().unwrap()) == 7));
 }
