@@ -52,8 +52,8 @@ const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// The peer gets a deadline that is earlier by this much, so that its response arrives in time.
 const MARGIN: Duration = Duration::from_millis(5);
 
-/// Maximum concurrent calls to one node. The cluster port's limit is higher, so no call queues unnoticed inside a
-/// connection.
+/// Maximum concurrent fetches on one stream, and other calls to one node. The cluster port's limit is higher, so no
+/// call queues unnoticed inside a connection.
 const MAX_CONCURRENT_CALLS: usize = 1000;
 
 /// Maximum concurrent purges and stores to one node. They have a separate limit, because slow fetches can exhaust the

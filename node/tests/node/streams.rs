@@ -349,9 +349,9 @@ async fn a_large_value_that_is_not_cached_is_loaded_once_for_each_fetch() {
     assert_eq!(source.loads_of("huge"), 2);
 }
 
-/// Fails if purges count towards the limit for fetches, or wait behind them at the other node.
+/// Fails if other calls count towards the limit for fetches, or wait behind them at the other node.
 #[tokio::test]
-async fn purges_and_heartbeats_do_not_wait_behind_a_thousand_slow_fetches() {
+async fn other_calls_do_not_wait_behind_a_thousand_slow_fetches() {
     let source = Source::start().await;
     let (cluster, a) = start_node(&source).await;
     let peers = peers(long_idle_timeout());
@@ -363,14 +363,15 @@ async fn purges_and_heartbeats_do_not_wait_behind_a_thousand_slow_fetches() {
         .collect();
     let stats = || cluster.nodes[0].groups().get("users").unwrap().stats();
     source.wait_for_slow_loads(1).await;
-    while stats().peer_gets < 1000 {
+    while stats().peer_gets < 1100 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    let purge_and_heartbeat = async {
+    let other_calls = async {
+        assert_eq!(fetched_value(peers.ask(&a, fetch_request("k")).await), "k");
         peers.ask(&a, purge_request("k")).await.unwrap();
         peers.ask(&a, call(HeartbeatRequest)).await.unwrap();
     };
-    timeout(Duration::from_secs(10), purge_and_heartbeat).await.expect("they wait behind the fetches");
+    timeout(Duration::from_secs(10), other_calls).await.expect("they wait behind the fetches");
     assert!(fetches.iter().all(|fetch| !fetch.is_finished()));
     source.release_slow_loads(1);
     for fetch in fetches {

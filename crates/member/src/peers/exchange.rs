@@ -1,4 +1,4 @@
-//! The two streams to a peer: one for small calls, and one for calls that must not queue behind others.
+//! The streams to a peer: one for small calls, one for calls that must not queue behind others, and spare ones.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,15 +7,19 @@ use groupcache_group::peer::PeerError;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_request::Call;
 use groupcache_proto::cluster::exchange_response::Answer;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::peers::IdleTimeout;
 use crate::peers::breaker::Breaker;
 use crate::peers::lane::{Connector, Lane};
+use crate::peers::{IdleTimeout, MAX_CONCURRENT_CALLS, acquire};
 use crate::ports::dialing::Dialer;
 use crate::wire::peer_error;
+
+/// Enough spare streams for the fetches of a full load queue of the default length.
+const SPARE_LANES: usize = 4;
 
 /// Calls over streams.
 #[derive(Debug)]
@@ -24,6 +28,11 @@ pub(super) struct Exchange {
     small: Lane,
     /// For heartbeats and purges only.
     urgent: Lane,
+    /// For fetches while `small` is full of fetches that wait in the peer's load queue. Hits and other groups
+    /// would otherwise wait behind them. Each is opened when it is first needed.
+    spare: [Lane; SPARE_LANES],
+    /// Limits the fetches on `small`, and on each spare stream.
+    fetch_permits: [Arc<Semaphore>; 1 + SPARE_LANES],
     next: AtomicU64,
 }
 
@@ -41,16 +50,17 @@ impl Exchange {
         // Connect eagerly: a thousand calls may arrive together, and a peer that is slow to respond counts as
         // unresponsive.
         small.prepare();
-        Exchange { small, urgent: lane(), next: AtomicU64::new(1) }
+        Exchange {
+            small,
+            urgent: lane(),
+            spare: std::array::from_fn(|_| lane()),
+            fetch_permits: std::array::from_fn(|_| Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS))),
+            next: AtomicU64::new(1),
+        }
     }
 
-    /// Makes a call over a stream. Without `idle_timeout` only the deadline ends the wait.
-    pub(super) async fn ask(
-        &self,
-        call: Call,
-        idle_timeout: Option<IdleTimeout>,
-        deadline: Instant,
-    ) -> Result<Answer, PeerError> {
+    /// Makes any call but a fetch over a stream. Only the deadline ends the wait.
+    pub(super) async fn ask(&self, call: Call, deadline: Instant) -> Result<Answer, PeerError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let lane = match call {
             Call::Beat(_) | Call::Purge(_) => {
@@ -59,8 +69,39 @@ impl Exchange {
             }
             _ => &self.small,
         };
-        lane.call(id, call, idle_timeout, deadline).await
+        lane.call(id, call, None, deadline).await
     }
+
+    /// Waits until a stream has room for a fetch. Prefers the first, so that calls are batched.
+    pub(super) async fn reserve_fetch(&self, deadline: Instant) -> Result<FetchSlot, PeerError> {
+        let with_room = self.fetch_permits.iter().position(|permits| permits.available_permits() > 0);
+        let lane = with_room.unwrap_or_default();
+        Ok(FetchSlot { lane, _permit: acquire(&self.fetch_permits[lane], deadline).await? })
+    }
+
+    /// Makes a fetch over the stream of its slot.
+    pub(super) async fn fetch(
+        &self,
+        slot: &FetchSlot,
+        call: Call,
+        idle_timeout: IdleTimeout,
+        deadline: Instant,
+    ) -> Result<Answer, PeerError> {
+        let id = self.next.fetch_add(1, Ordering::Relaxed);
+        let (lane, first) = match slot.lane.checked_sub(1) {
+            None => (&self.small, idle_timeout.first),
+            // The connection may have to be opened first, so allow the longer timeout.
+            Some(spare) => (&self.spare[spare], idle_timeout.next),
+        };
+        lane.call(id, call, Some(IdleTimeout { first, ..idle_timeout }), deadline).await
+    }
+}
+
+/// Room for one fetch on a stream, until it is dropped.
+pub(super) struct FetchSlot {
+    /// An index of [`Exchange::fetch_permits`].
+    lane: usize,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The error for a response of an unexpected type: either a failure that the peer reports, or an invalid response.

@@ -38,12 +38,13 @@ impl TonicPeers {
     }
 
     async fn fetch_over(&self, to: &Target, request: &FetchRequest) -> Result<Fetched, PeerError> {
-        let _permit = acquire(&to.link.call_permits, to.deadline).await?;
+        let slot = to.link.exchange.reserve_fetch(to.deadline).await?;
         let message: wire::FetchRequest = self.message(to, MARGIN, request);
-        match to.link.exchange.ask(message.into_call(), Some(self.idle_timeout), to.deadline).await? {
+        match to.link.exchange.fetch(&slot, message.into_call(), self.idle_timeout, to.deadline).await? {
             StreamAnswer::Fetch(answer) => fetched(answer, self.clock.now())
                 .ok_or_else(|| PeerError::Refused("empty response to a fetch".into())),
             StreamAnswer::Large(wire::Large { ticket, hit }) => {
+                let _permit = acquire(&to.link.call_permits, to.deadline).await?;
                 // The connection may have to be opened first, so allow the longer timeout.
                 let idle_timeout = Instant::now() + self.idle_timeout.next;
                 let message = wire::FetchRequest { ticket, ..self.message(to, MARGIN, request) };

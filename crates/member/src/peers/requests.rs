@@ -113,7 +113,7 @@ impl TonicPeers {
     ) -> Result<Reply, PeerError> {
         if value_bytes <= LARGE_BYTES {
             let message: M = self.message(to, MARGIN, request);
-            match to.link.exchange.ask(message.into_call(), None, to.deadline).await? {
+            match to.link.exchange.ask(message.into_call(), to.deadline).await? {
                 Answer::Large(_) => {}
                 answer => {
                     return self.read_answer::<M>(to, M::unwrap_answer(answer).map_err(unexpected_answer)?);
