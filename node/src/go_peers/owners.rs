@@ -70,7 +70,8 @@ impl NodesAndGoProcesses {
         self.count("get", outcome)
     }
 
-    /// Fetches several keys, up to the first one that fails; the caller asks again for the rest.
+    /// Fetches several keys, up to the first one that fails; the caller asks again for the rest. Keys are started only
+    /// in the first quarter of the time: later ones would get so little of it that the process would seem dead.
     async fn fetch_many_from_process(
         &self,
         url: &str,
@@ -79,8 +80,9 @@ impl NodesAndGoProcesses {
         deadline: Instant,
     ) -> Result<Vec<FetchOutcome>, PeerError> {
         let mut outcomes = Vec::with_capacity(keys.len());
-        let fetches =
-            keys.into_iter().map(async |key| self.fetch_from_process(url, group, &key, deadline).await);
+        let last_start = Instant::now() + deadline.saturating_duration_since(Instant::now()) / 4;
+        let keys = keys.into_iter().enumerate().take_while(|(at, _)| *at == 0 || Instant::now() < last_start);
+        let fetches = keys.map(async |(_, key)| self.fetch_from_process(url, group, &key, deadline).await);
         let mut fetches = stream::iter(fetches).buffered(PARALLEL_REQUESTS);
         while let Some(outcome) = fetches.next().await {
             match outcome {
