@@ -76,7 +76,7 @@ spec:
       timeoutMilliseconds: 800
       retry: { maxAttempts: 2 }
       # At most 5 x 32 concurrent loads reach the loader. The queue timeout is shorter than the callers' timeout.
-      concurrency: { maxInFlightPerNode: 32, maxQueued: 512, queueTimeoutMilliseconds: 200 }
+      concurrency: { maxInFlightPerNode: 32 }
       circuitBreaker: { failurePercent: 50, windowSeconds: 10, openSeconds: 5 }
     - name: features
       http:

@@ -17,9 +17,10 @@
 
 use std::collections::HashMap;
 use std::future::poll_fn;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
+use std::time::Duration;
 
 use futures::task::AtomicWaker;
 use groupcache_store::value::Key;
@@ -65,6 +66,9 @@ struct Flight<T> {
     run: AtomicWaker,
     /// The span of the load or fetch, to which the Gets that have joined refer.
     span: OnceLock<SpanLink>,
+    /// The latest deadline of the Gets that have joined, in nanoseconds after `started`.
+    deadline: AtomicU64,
+    started: Instant,
     /// The fields from here on change only under the shard's lock.
     waiters: AtomicUsize,
     sent: AtomicBool,
@@ -148,7 +152,7 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
             generation: start.generation.to_number(),
             purged: start.last_purge.to_number(),
             shared: !flight.until_sent,
-            started: Instant::now(),
+            started: flight.started,
         };
         let waiter = self.waiter(flight.clone(), false);
         let leader = FlightLeader { flights: self.clone(), flight, predecessor_result, outcome, flying };
@@ -211,6 +215,8 @@ impl<T> Flight<T> {
             result,
             run: AtomicWaker::new(),
             span: OnceLock::new(),
+            deadline: AtomicU64::new(0),
+            started: Instant::now(),
             waiters: AtomicUsize::new(1),
             sent: AtomicBool::new(false),
             runs_to_end: AtomicBool::new(false),
@@ -262,6 +268,11 @@ impl<T: Clone + Send + Sync + 'static> FlightLeader<T> {
     /// True if Gets may join the flight even after it was sent.
     pub(crate) fn is_joinable_when_sent(&self) -> bool {
         !self.flight.until_sent
+    }
+
+    /// The latest deadline of the flight's Gets; see [`Waiter::extend_deadline`].
+    pub(crate) fn deadline(&self) -> Instant {
+        self.flight.started + Duration::from_nanos(self.flight.deadline.load(Ordering::Relaxed))
     }
 
     /// Tells the simulation which flight's load begins now.

@@ -34,6 +34,7 @@ use crate::stats::{Count, Counters};
 use crate::sync::Mutex;
 use crate::view::{Place, View};
 
+mod admission;
 pub(crate) mod answer;
 mod calls;
 mod counting;
@@ -323,7 +324,7 @@ impl Group {
             return (Ok(answer), end);
         }
         simulation::set_leader_deadline(deadline);
-        match self.join_flights([key], origin).pop() {
+        match self.join_flights([key], origin, deadline).pop() {
             Some(pending) => self.wait(pending, deadline).await,
             None => unreachable!("there is one result for each key"),
         }
@@ -337,6 +338,7 @@ impl Group {
         self: &Arc<Self>,
         keys: impl IntoIterator<Item = Key>,
         origin: Origin,
+        deadline: Instant,
     ) -> Vec<PendingGet> {
         // The generations are read before the view: see `load_conditions`.
         let (requests, state) = (self.key_requests(keys), self.state.load_full());
@@ -357,6 +359,7 @@ impl Group {
                 self.join_or_start_fetch(request, serves)
             };
             let (waiter, miss) = joined.map_err(|error| self.answer_rejected(request, origin, error))?;
+            waiter.extend_deadline(deadline);
             if mine { &mut loads } else { &mut fetches }.extend(miss);
             Ok(waiter)
         };

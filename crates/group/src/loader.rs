@@ -27,10 +27,21 @@ pub trait Loader: Send + Sync + 'static {
 
     /// Admission control: waits until the load may be sent. Until then the load is cancelled with its last waiter,
     /// without reaching the source. Only loaders that limit their concurrency need to implement this. The future is
-    /// dropped at `request.deadline`.
+    /// dropped when no Get waits any more: by `request.deadline`, unless a Get with a later deadline joins.
     fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
         let _ = request;
         Box::pin(std::future::ready(Ok(Admission::free())))
+    }
+
+    /// Like [`Loader::admit`], for a queue that rejects loads that would end too late. The group calls only this
+    /// method, which calls `admit` by default.
+    fn admit_by_deadline<'a>(
+        &'a self,
+        request: &'a LoadRequest,
+        deadline: LatestDeadline<'a>,
+    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
+        let _ = deadline;
+        self.admit(request)
     }
 
     /// Loads a key from the source. The future is dropped at `request.deadline`.
@@ -85,9 +96,13 @@ pub trait Loader: Send + Sync + 'static {
 /// The gRPC status code UNIMPLEMENTED.
 const UNIMPLEMENTED: i32 = 12;
 
+/// Returns the latest deadline of the Gets that wait for a load. It moves later when other Gets join.
+pub type LatestDeadline<'a> = &'a (dyn Fn() -> Instant + Sync);
+
 /// A permit to send a load, held until the load ends.
 pub struct Admission {
     _place: Option<Box<dyn Send>>,
+    pub(crate) extra_time: Duration,
 }
 
 impl std::fmt::Debug for Admission {
@@ -100,13 +115,20 @@ impl Admission {
     /// For loaders without a limit.
     #[must_use]
     pub fn free() -> Self {
-        Admission { _place: None }
+        Admission { _place: None, extra_time: Duration::ZERO }
     }
 
     /// Holds `place`, such as a semaphore permit, until the load ends.
     #[must_use]
     pub fn holding(place: impl Send + 'static) -> Self {
-        Admission { _place: Some(Box::new(place)) }
+        Admission { _place: Some(Box::new(place)), extra_time: Duration::ZERO }
+    }
+
+    /// Gives the load this much time beyond the group's load timeout. For a loader that enforces a timeout itself, and
+    /// does not count the time that the load waits for local resources.
+    #[must_use]
+    pub fn with_extra_time(self, extra_time: Duration) -> Self {
+        Admission { extra_time, ..self }
     }
 }
 

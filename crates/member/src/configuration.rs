@@ -81,8 +81,8 @@ pub struct LoaderSettings {
     pub max_in_flight: usize,
     /// Maximum number of queued loads per group.
     pub max_queued: usize,
-    /// Maximum time that a load waits in the queue.
-    pub queue_timeout: Duration,
+    /// Maximum time that a load waits in the queue; `None`: as long as its Gets wait.
+    pub queue_timeout: Option<Duration>,
     /// Maximum number of attempts per load, including the first; all within the timeout.
     pub max_attempts: u32,
     /// When the circuit breaker stops loads.
@@ -185,8 +185,8 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
             return Some((Settings { purge_timeout, ..Settings::of(group) }, None));
         }
         let loader = loaders.get(&settings.loader_of(group)?.name)?.clone()?;
-        // A load may first wait in the queue.
-        let load_timeout = loader.timeout + loader.queue_timeout;
+        // Refreshes and fetches from Go processes get this time, including their wait in a queue.
+        let load_timeout = loader.timeout + loader.queue_timeout.unwrap_or_default();
         Some((Settings { load_timeout, purge_timeout, ..Settings::of(group) }, Some(loader)))
     });
     let fleet = configuration::fleet(&settings);
@@ -241,7 +241,7 @@ impl LoaderSettings {
             timeout: milliseconds(loader.timeout_milliseconds),
             max_in_flight: concurrency.max_in_flight_per_node.unsigned_abs() as usize,
             max_queued: concurrency.max_queued.unsigned_abs() as usize,
-            queue_timeout: milliseconds(concurrency.queue_timeout_milliseconds),
+            queue_timeout: concurrency.queue_timeout_milliseconds.map(milliseconds),
             max_attempts: loader.retry.max_attempts.unsigned_abs(),
             breaker: BreakerSettings {
                 failure_percent: breaker.failure_percent.unsigned_abs(),

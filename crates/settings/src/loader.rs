@@ -73,7 +73,7 @@ pub struct Loader {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials: Option<Credentials>,
 
-    /// Timeout of a load in milliseconds, including all retries.
+    /// Timeout of a load in milliseconds, including all retries. It starts when the load leaves the queue.
     #[serde(default = "default_timeout_milliseconds")]
     #[schemars(range(min = 10, max = 60_000))]
     pub timeout_milliseconds: i32,
@@ -129,12 +129,14 @@ impl Loader {
         let Concurrency { max_in_flight_per_node, max_queued, queue_timeout_milliseconds } = self.concurrency;
         errors.require_range(path, "concurrency.maxInFlightPerNode", max_in_flight_per_node, (1, i32::MAX));
         errors.require_range(path, "concurrency.maxQueued", max_queued, (1, i32::MAX));
-        errors.require_range(
-            path,
-            "concurrency.queueTimeoutMilliseconds",
-            queue_timeout_milliseconds,
-            (1, max_milliseconds),
-        );
+        if let Some(timeout) = queue_timeout_milliseconds {
+            errors.require_range(
+                path,
+                "concurrency.queueTimeoutMilliseconds",
+                timeout,
+                (1, max_milliseconds),
+            );
+        }
         errors.require_range(path, "retry.maxAttempts", self.retry.max_attempts, (1, MAX_ATTEMPTS));
         let breaker = &self.circuit_breaker;
         errors.require_range(path, "circuitBreaker.failurePercent", breaker.failure_percent, (1, 100));
@@ -297,15 +299,17 @@ pub struct Concurrency {
     #[schemars(range(min = 1, max = 100_000))]
     pub max_queued: i32,
 
-    /// Maximum time that a load waits in the queue before it fails, in milliseconds.
+    /// Maximum time that a load waits in the queue before it fails, in milliseconds. If unset, a load waits as long as
+    /// the deadline of one of its callers allows.
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 60_000))]
-    pub queue_timeout_milliseconds: i32,
+    pub queue_timeout_milliseconds: Option<i32>,
 }
 
 // Not derived: the defaults are part of the CRD, and zeros would be below its own minimum.
 impl Default for Concurrency {
     fn default() -> Self {
-        Concurrency { max_in_flight_per_node: 64, max_queued: 256, queue_timeout_milliseconds: 250 }
+        Concurrency { max_in_flight_per_node: 64, max_queued: 4096, queue_timeout_milliseconds: None }
     }
 }
 

@@ -9,8 +9,8 @@
 //! * `credentials`: how the node authenticates to a loader.
 //! * `resolver` resolves a loader's name and rejects forbidden addresses; `dialer` connects with TCP and TLS.
 //! * `source`: the trait that all three kinds implement. Each [`failure`] is classified for the circuit breaker.
-//! * [`guard`] wraps a loader for one group with a timeout, concurrency limits, `retry` and a [`breaker`]. [`health`]
-//!   is derived from the results.
+//! * [`guard`] wraps a loader for one group with a timeout, a `queue`, `retry` and a [`breaker`]. [`health`] is derived
+//!   from the results. `stopwatch` pauses the timeout while a load waits for this node's own resources.
 //! * [`budget`]: the memory budget for responses; `metered` applies it to gRPC.
 
 use std::collections::HashMap;
@@ -58,10 +58,12 @@ pub mod http;
 mod metered;
 pub mod metrics;
 pub mod pool;
+mod queue;
 pub mod resolver;
 mod retry;
 pub(crate) mod source;
 mod sql;
+mod stopwatch;
 
 /// The User-Agent header of requests to loaders.
 pub const AGENT: &str = concat!("groupcache-node/", env!("CARGO_PKG_VERSION"));

@@ -112,7 +112,7 @@ fn check_configuration(wire: &cluster::Configuration) -> bool {
         assert!(group.purge_timeout <= MAX_PURGE_TIMEOUT && group.purge_timeout <= checked.staleness_bound);
         let Some(loader) = loader else { continue };
         assert!(loader.max_in_flight > 0 && !loader.timeout.is_zero());
-        assert_eq!(group.load_timeout, loader.timeout + loader.queue_timeout);
+        assert_eq!(group.load_timeout, loader.timeout + loader.queue_timeout.unwrap_or_default());
     }
     let AccessPolicy::Rules(rules) = &checked.access else { return true };
     assert!(rules.len() <= MAX_TOKENS);

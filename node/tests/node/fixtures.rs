@@ -43,7 +43,7 @@ pub(crate) fn settings(kind: LoaderKind) -> LoaderSettings {
         timeout: Duration::from_secs(20),
         max_in_flight: 64,
         max_queued: 64,
-        queue_timeout: Duration::from_secs(20),
+        queue_timeout: None,
         max_attempts: 1,
         breaker,
     }

@@ -275,6 +275,21 @@ async fn large_values_that_together_exceed_the_memory_are_all_loaded() {
     }
 }
 
+/// Fails if the wait for memory, which happens inside the gRPC client, counts toward the loader's timeout.
+#[tokio::test]
+async fn a_response_may_wait_for_memory_for_longer_than_the_timeout() {
+    let hasty =
+        LoaderSettings { timeout: Duration::from_secs(3), ..settings(Source::default().start().await) };
+    let budget = MemoryBudget::new(2 * MIB as u64);
+    let all = Loaders::new(budget.clone(), LoadMetrics::default(), Secrets::new(PathBuf::new()));
+    let loader = &all.make(&[("users".into(), CACHE_LIMITS, hasty)])[0];
+    let held = [budget.group().reserve(MIB as u64).await, budget.group().reserve(MIB as u64).await];
+    let mut load = std::pin::pin!(load(loader, "users", key(&MIB)));
+    assert!(timeout(Duration::from_secs(4), &mut load).await.is_err(), "it has no memory");
+    drop(held);
+    load.await.unwrap();
+}
+
 /// Starts an HTTP loader that announces a value of 1 MiB but never sends it.
 async fn start_stalling_loader(request_count: Arc<Mutex<usize>>) -> LoaderKind {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

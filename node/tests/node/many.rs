@@ -228,3 +228,16 @@ async fn a_slow_key_fails_alone_at_the_deadline_of_a_get_many() {
     assert_eq!(get_many(&cluster.nodes[0], std::slice::from_ref(&slow)).await.concat(), slow);
     assert_eq!(source.loads_of(&slow), 1, "the load was finished and kept");
 }
+
+/// The loader has no LoadMany, so at first batches are loaded key by key.
+#[tokio::test]
+async fn a_get_many_of_more_cold_keys_than_the_loader_takes_at_once_loses_none() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(3, users(source.address)).await;
+    let keys: Vec<String> = (0..1_000).map(|n| format!("slow-{n}")).collect();
+    let release = async {
+        source.wait_for_slow_loads(100).await;
+        source.release_slow_loads(keys.len() * 2);
+    };
+    assert_eq!(tokio::join!(get_many(&cluster.nodes[0], &keys), release).0, keys);
+}

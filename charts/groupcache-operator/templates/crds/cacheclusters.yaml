@@ -701,8 +701,7 @@ spec:
                     concurrency:
                       default:
                         maxInFlightPerNode: 64
-                        maxQueued: 256
-                        queueTimeoutMilliseconds: 250
+                        maxQueued: 4096
                       description: Limits on concurrent and queued loads, per node and group.
                       properties:
                         maxInFlightPerNode:
@@ -713,18 +712,20 @@ spec:
                           minimum: 1.0
                           type: integer
                         maxQueued:
-                          default: 256
+                          default: 4096
                           description: Maximum number of loads waiting in the queue. Further loads fail immediately.
                           format: int32
                           maximum: 100000.0
                           minimum: 1.0
                           type: integer
                         queueTimeoutMilliseconds:
-                          default: 250
-                          description: Maximum time that a load waits in the queue before it fails, in milliseconds.
+                          description: |-
+                            Maximum time that a load waits in the queue before it fails, in milliseconds. If unset, a load waits as long as
+                            the deadline of one of its callers allows.
                           format: int32
                           maximum: 60000.0
                           minimum: 1.0
+                          nullable: true
                           type: integer
                       type: object
                     credentials:
@@ -930,7 +931,7 @@ spec:
                         rule: self.query.contains('$1')
                     timeoutMilliseconds:
                       default: 1000
-                      description: Timeout of a load in milliseconds, including all retries.
+                      description: Timeout of a load in milliseconds, including all retries. It starts when the load leaves the queue.
                       format: int32
                       maximum: 60000.0
                       minimum: 10.0

@@ -95,7 +95,10 @@ pub(super) fn loader(loader: &Loader) -> cluster::Loader {
         timeout_ms: u64::from(loader.timeout_milliseconds.unsigned_abs()),
         max_in_flight: loader.concurrency.max_in_flight_per_node.unsigned_abs(),
         max_queued: loader.concurrency.max_queued.unsigned_abs(),
-        queue_timeout_ms: u64::from(loader.concurrency.queue_timeout_milliseconds.unsigned_abs()),
+        queue_timeout_ms: loader
+            .concurrency
+            .queue_timeout_milliseconds
+            .map_or(0, |ms| u64::from(ms.unsigned_abs())),
         max_attempts: loader.retry.max_attempts.unsigned_abs(),
         circuit_breaker: Some(cluster::CircuitBreaker {
             failure_percent: loader.circuit_breaker.failure_percent.unsigned_abs(),

@@ -34,6 +34,13 @@ pub(crate) struct Waiter<T: Clone + Send + Sync + 'static> {
 }
 
 impl<T: Clone + Send + Sync + 'static> Waiter<T> {
+    /// Tells the flight that its result is of use until `deadline`. The Get that starts a flight calls this before the
+    /// flight runs.
+    pub(crate) fn extend_deadline(&self, deadline: Instant) {
+        let nanos = deadline.saturating_duration_since(self.flight.started).as_nanos();
+        self.flight.deadline.fetch_max(u64::try_from(nanos).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
     /// Waits for the flight's result until `deadline`.
     pub(crate) async fn wait(mut self, deadline: Instant) -> Result<T, WaitError> {
         let result = match timeout_at(deadline, self.result.wait_for(Option::is_some)).await {

@@ -1,4 +1,7 @@
 //! Fetches from peers: asks the key's owner, then its second owner, and only then loads the key locally.
+//!
+//! A fetch may wait in the owner's load queue for as long as its Gets wait. The ring may change in that time, so each
+//! later step begins with the current view.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -12,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::expiry::after;
 use crate::flight::{JoinPolicy, WaitError, Waiter, spawn_flights, start_span, while_active};
+use crate::group::fetch::call_time::CallTime;
 use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
 use crate::group::state::GroupState;
 use crate::group::{CacheKind, FlightResult, GetError, Group, Origin, Served, Source};
@@ -19,6 +23,8 @@ use crate::peer::{FetchManyRequest, FetchOutcome, FetchRequest, PeerError};
 use crate::rules;
 use crate::stats::Count;
 use crate::view::{Place, View};
+
+mod call_time;
 
 /// Time for a fetch beyond the owner's load timeout, so that the owner's error about a slow loader still arrives.
 pub(super) const FETCH_MARGIN: Duration = Duration::from_millis(200);
@@ -38,6 +44,7 @@ pub(super) struct FetchContext {
     ttl: [Option<Duration>; 2],
     /// True for refreshes: they bring newer copies of cached entries, and ask the owner alone.
     pub(super) refresh: bool,
+    /// The earliest deadline of a call, and the time after which the view counts as outdated.
     deadline: Instant,
 }
 
@@ -48,6 +55,16 @@ impl FetchContext {
         let ttl = [state.settings.ttl, state.settings.negative_ttl];
         let replicated = state.settings.is_replicated();
         FetchContext { view, serves, replicated, ttl, refresh: false, deadline }
+    }
+
+    /// The context for the same flights with the current view, from now on.
+    fn renewed(&self, state: &GroupState) -> Self {
+        let view = state.view.as_ref().unwrap_or(&self.view).clone();
+        FetchContext { refresh: self.refresh, ..FetchContext::new(state, view, self.serves) }
+    }
+
+    fn is_outdated(&self) -> bool {
+        self.deadline <= Instant::now()
     }
 
     /// Applies the group's own TTL to a fetched entry, and decides whether it may be cached. An owner that is a node
@@ -112,6 +129,13 @@ impl Group {
         }
     }
 
+    /// Starts over with the keys' current owners.
+    fn fetch_again(self: &Arc<Self>, misses: Vec<Miss>, context: &FetchContext) {
+        if !misses.is_empty() {
+            self.spawn_fetches(misses, &context.renewed(&self.state.load()));
+        }
+    }
+
     /// Asks the common owner of these keys, then the second owners of the keys that it did not answer, and loads the
     /// rest.
     async fn fetch(self: Arc<Self>, misses: Vec<Miss>, context: FetchContext) {
@@ -124,13 +148,25 @@ impl Group {
         }
         // Boxed, because most fetches end before this, and each of them is a task that is moved as a whole when it
         // starts.
-        span.around(Box::pin(self.fetch_from_second_owners(unanswered, &context))).await;
+        match owner {
+            Some(_) => span.around(Box::pin(self.fetch_from_second_owners(unanswered, &context))).await,
+            // This node has become the owner since the flights started.
+            None => span.around(Box::pin(self.load_instead(unanswered, &context))).await,
+        }
     }
 
     /// Asks the second owners, and loads what they do not answer.
     async fn fetch_from_second_owners(self: &Arc<Self>, misses: Vec<Miss>, context: &FetchContext) {
+        let renewed = context.is_outdated().then(|| context.renewed(&self.state.load()));
+        if renewed.as_ref().is_some_and(|renewed| renewed.view.version() != context.view.version()) {
+            return self.fetch_again(misses, context);
+        }
+        let context = renewed.as_ref().unwrap_or(context);
         let by_second_owner = context.group_by_owner(misses, 1).into_iter().map(async |(second, misses)| {
             let unanswered = self.fetch_from(second, 1, misses, context).await;
+            if second.is_some() && context.is_outdated() {
+                return self.fetch_again(unanswered, context);
+            }
             self.load_instead(unanswered, context).await;
         });
         join_all(by_second_owner).await;
@@ -139,7 +175,7 @@ impl Group {
     /// Asks an owner until it has answered each key or failed. Returns the misses for which the next owner has to be
     /// asked: all of them if `owner` is `None`.
     async fn fetch_from(
-        &self,
+        self: &Arc<Self>,
         owner: Option<&Member>,
         rank: usize,
         mut misses: Vec<Miss>,
@@ -152,32 +188,47 @@ impl Group {
             if misses.is_empty() {
                 break;
             }
-            let outcomes = timeout_at(context.deadline, self.call_owner(owner, &misses, context));
+            let time = CallTime::of_call(owner, &misses, context.deadline);
+            let outcomes = timeout_at(time.deadline, self.call_owner(owner, &misses, context, time.deadline));
             // The call is dropped with the last waiter, so that the owner can stop its load.
             let Some(outcomes) = while_active(flights(&misses), pin!(outcomes)).await else { break };
+            let mut again = Vec::new();
             match outcomes.unwrap_or(Err(PeerError::DeadlineExceeded)) {
                 Ok(outcomes) => {
                     let rest = misses.split_off(outcomes.len());
                     for (miss, outcome) in std::mem::replace(&mut misses, rest).into_iter().zip(outcomes) {
                         match self.accept_outcome(rank, &miss.request, context, outcome) {
-                            Some(result) => self.finish_miss(miss, result),
+                            Some(result) => again.extend(self.finish_fetch(miss, result, time)),
                             None => unanswered.push(miss),
                         }
                     }
+                    // A Go process needs a whole load timeout for each call.
+                    if context.is_outdated() || owner.is_go_process() {
+                        again.append(&mut misses);
+                    }
                 }
                 Err(PeerError::DeadlineExceeded) => {
-                    misses
-                        .drain(..)
-                        .for_each(|miss| self.finish_miss(miss, Err(GetError::DeadlineExceeded.into())));
+                    let late = || Err(GetError::DeadlineExceeded.into());
+                    again.extend(misses.drain(..).filter_map(|miss| self.finish_fetch(miss, late(), time)));
                 }
                 Err(error @ (PeerError::Unreachable(_) | PeerError::Refused(_))) => {
                     tracing::debug!(group = %self.name, owner = owner.name, %error, "the owner did not answer");
                     unanswered.append(&mut misses);
                 }
             }
+            self.fetch_again(again, context);
         }
         self.counters.add_many(Count::FetchFailures, unanswered.len() as u64);
         unanswered
+    }
+
+    /// Ends a miss, or returns it if the call failed for lack of time and a Get with more time has joined.
+    fn finish_fetch(&self, miss: Miss, result: FlightResult, time: CallTime) -> Option<Miss> {
+        if result.as_ref().is_err_and(|failed| time.is_worth_repeating(&failed.error, miss.deadline())) {
+            return Some(miss);
+        }
+        self.finish_miss(miss, result);
+        None
     }
 
     /// Calls the owner. It returns outcomes for the first keys, at least one.
@@ -186,8 +237,9 @@ impl Group {
         owner: &Member,
         misses: &[Miss],
         context: &FetchContext,
+        deadline: Instant,
     ) -> Result<Vec<FetchOutcome>, PeerError> {
-        let (version, deadline) = (context.view.version(), context.deadline);
+        let version = context.view.version();
         if let [alone] = misses {
             let call = self.call_to_peer(version, deadline, FetchRequest { key: alone.request.key.clone() });
             return Ok(vec![self.peers.ask(owner, call).await?.answer]);
@@ -255,23 +307,23 @@ impl Group {
     async fn load_instead(self: &Arc<Self>, misses: Vec<Miss>, context: &FetchContext) {
         let requests = self.key_requests(misses.iter().map(|miss| miss.request.key.clone()));
         let (state, mut loads) = (self.state.load_full(), Vec::new());
-        let start_load = |request| {
+        let start_load = |(request, fetch): (&KeyRequest, &Miss)| {
             let (waiter, miss) = self.join_or_start_load(request, &state, Origin::Client, None)?;
+            let time = CallTime::until(fetch.deadline().max(context.deadline));
+            waiter.extend_deadline(time.deadline);
             loads.extend(miss);
-            Ok(waiter)
+            Ok((waiter, time))
         };
-        let waiters: Vec<Result<_, GetError>> = requests.iter().map(start_load).collect();
+        let waiters: Vec<Result<_, GetError>> = requests.iter().zip(&misses).map(start_load).collect();
         self.spawn_loads(loads);
         let ends = misses.into_iter().zip(waiters).map(async |(miss, waiter)| {
-            let result = match waiter {
-                Ok(waiter) => {
-                    while_active([&miss.flight].into_iter(), self.wait_for_load(waiter, context.deadline))
-                        .await
-                }
-                Err(error) => Some(Err(error.into())),
+            let (waiter, time) = match waiter {
+                Ok(waiting) => waiting,
+                Err(error) => return self.finish_miss(miss, Err(error.into())),
             };
-            if let Some(result) = result {
-                self.finish_miss(miss, result);
+            let load = self.wait_for_load(waiter, time.deadline);
+            if let Some(result) = while_active([&miss.flight].into_iter(), load).await {
+                self.fetch_again(Vec::from_iter(self.finish_fetch(miss, result, time)), context);
             }
         });
         join_all(ends).await;

@@ -15,6 +15,7 @@ use crate::expiry::{NON_OWNER_TTL, after, expiry_time};
 use crate::explanation::NotCached;
 use crate::flight::{JoinPolicy, spawn_flights, start_span, while_active};
 use crate::generation::PurgeState;
+use crate::group::admission::admit;
 use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
 use crate::group::revalidation::Revalidation;
 use crate::group::state::GroupState;
@@ -113,21 +114,9 @@ impl Group {
         };
         let timeout = settings.load_timeout;
         let span = start_span("load", &self.name, flights(&misses));
-        let admission = async {
-            for miss in &misses {
-                miss.flight.wait_for_predecessor().await;
-            }
-            let deadline = after(Instant::now(), timeout);
-            let key = misses[0].request.key.clone();
-            let request = LoadRequest { group: self.name.clone(), key, deadline };
-            (
-                call_with_deadline(timeout, deadline, &*loader, async { loader.admit(&request).await }).await,
-                deadline,
-            )
-        };
+        let admission = catch_panic(&*loader, admit(&self.name, &*loader, &misses, timeout));
         // The source is not asked for keys for which no Get waits any more.
-        let Some((admission, deadline)) = span.around(while_active(flights(&misses), pin!(admission))).await
-        else {
+        let Some(admission) = span.around(while_active(flights(&misses), pin!(admission))).await else {
             return;
         };
         let admission = match admission {
@@ -143,6 +132,8 @@ impl Group {
         if misses.is_empty() {
             return;
         }
+        let timeout = timeout.saturating_add(admission.extra_time);
+        let deadline = after(Instant::now(), timeout);
         let sent: Vec<LoadConditions> =
             misses.iter().map(|miss| self.load_conditions(&miss.request, misses.len() == 1)).collect();
         let answers = call_with_deadline(
@@ -329,14 +320,19 @@ async fn call_with_deadline<T, E: From<LoadError>>(
     loader: &dyn Loader,
     result: impl Future<Output = Result<T, E>>,
 ) -> Result<T, E> {
-    match timeout_at(deadline, AssertUnwindSafe(result).catch_unwind()).await {
-        Err(_) => {
-            let message = format!("{}: no answer within {timeout:?}", loader.name()).into();
-            Err(LoadError::Failed { code: DEADLINE_EXCEEDED, message }.into())
-        }
-        Ok(Err(_)) => {
-            Err(LoadError::internal(format!("{}: the loader panicked; see its log", loader.name())).into())
-        }
-        Ok(Ok(result)) => result,
-    }
+    timeout_at(deadline, catch_panic(loader, result)).await.unwrap_or_else(|_| {
+        let message = format!("{}: no answer within {timeout:?}", loader.name()).into();
+        Err(LoadError::Failed { code: DEADLINE_EXCEEDED, message }.into())
+    })
+}
+
+/// Turns a panic of the loader into an error.
+fn catch_panic<T, E: From<LoadError>>(
+    loader: &dyn Loader,
+    result: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = Result<T, E>> {
+    let panicked = || LoadError::internal(format!("{}: the loader panicked; see its log", loader.name()));
+    AssertUnwindSafe(result)
+        .catch_unwind()
+        .map(move |result| result.unwrap_or_else(|_| Err(panicked().into())))
 }

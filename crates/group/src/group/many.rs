@@ -172,7 +172,7 @@ impl Group {
         discard_all(batch_keys.split_off(batch.len()));
         misses.truncate(batch_keys.iter().filter(|key| matches!(key, BatchKey::Missing(_))).count());
         let late = deadline <= Instant::now();
-        let pending = if late { Vec::new() } else { self.join_flights(misses, origin) };
+        let pending = if late { Vec::new() } else { self.join_flights(misses, origin, deadline) };
         let flights = places_by_flight(&batch_keys).into_iter().zip(pending);
         let flights = flights.map(|(places, pending)| (places, self.wait(pending, deadline)));
         let flight_results = batch.collect_results(flights.collect()).await;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::Instant;
 
+use crate::expiry::after;
 use crate::flight::{FlightLeader, Flights, JoinPolicy, TooManyFlights, WaitError, Waiter};
 use crate::generation::PurgeState;
 use crate::group::stale::FoundEntry;
@@ -33,6 +34,16 @@ pub(super) struct Miss {
     pub(super) flight: FlightLeader<FlightResult>,
     /// The cached entry, which may be answered if the flight fails.
     pub(super) stale: Option<FoundEntry>,
+    /// Set if that entry may replace an error: then the Gets do not wait in a queue beyond this time.
+    pub(super) wait_limit: Option<Instant>,
+}
+
+impl Miss {
+    /// Until when a result is of use. A Get that joins may move it later.
+    pub(super) fn deadline(&self) -> Instant {
+        let deadline = self.flight.deadline();
+        self.wait_limit.map_or(deadline, |limit| limit.min(deadline))
+    }
 }
 
 /// A Get that waits for a flight; and the miss, if the Get has started the flight.
@@ -41,6 +52,11 @@ pub(super) type JoinedFlight = (Waiter<FlightResult>, Option<Miss>);
 /// The flights of these misses.
 pub(super) fn flights(misses: &[Miss]) -> impl ExactSizeIterator<Item = &FlightLeader<FlightResult>> {
     misses.iter().map(|miss| &miss.flight)
+}
+
+/// The latest of the deadlines of these misses.
+pub(super) fn latest_deadline(misses: &[Miss]) -> Instant {
+    misses.iter().map(Miss::deadline).max().unwrap_or_else(Instant::now)
 }
 
 impl Group {
@@ -77,7 +93,11 @@ impl Group {
             flight.finish(Ok(answer));
             return Ok((waiter, None));
         }
-        Ok((waiter, Some(Miss { request: request.clone(), flight, stale: found })))
+        let wait_limit = found.as_ref().and_then(|found| {
+            let settings = self.settings();
+            found.may_replace_error(&settings, now).then(|| after(Instant::now(), settings.load_timeout))
+        });
+        Ok((waiter, Some(Miss { request: request.clone(), flight, stale: found, wait_limit })))
     }
 
     /// Waits for a Get's flight until the Get's own deadline. Also returns how the Get is counted.
@@ -121,7 +141,7 @@ impl Group {
     }
 
     /// Ends a miss. All Gets that wait for its flight get the result, or a stale entry in place of a failure.
-    pub(super) fn finish_miss(&self, Miss { request, flight, stale }: Miss, result: FlightResult) {
+    pub(super) fn finish_miss(&self, Miss { request, flight, stale, .. }: Miss, result: FlightResult) {
         let now = || self.leases.clock().now();
         flight.finish(result.or_else(|error| {
             if !error.status.is_about_key {

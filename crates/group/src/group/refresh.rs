@@ -46,7 +46,8 @@ impl Group {
         };
         let mine = self.view().is_some_and(|view| is_mine(&view, key));
         let pause = if mine { SOURCE_RETRY_PAUSE } else { OWNER_RETRY_PAUSE };
-        let Some(waiter) = self.start_refresh(key, found, mine, now) else {
+        let deadline = after(Instant::now(), time);
+        let Some(waiter) = self.start_refresh(key, found, mine, now, deadline) else {
             self.postpone_refresh(found, pause, now);
             return;
         };
@@ -57,7 +58,7 @@ impl Group {
         }
         let (group, found) = (self.clone(), found.clone());
         tokio::spawn(async move {
-            let result = waiter.wait(after(Instant::now(), time)).await;
+            let result = waiter.wait(deadline).await;
             let failed = match &result {
                 // A stale answer of the owner is not a failure: the owner is refreshing the entry itself.
                 Ok(Ok(answer)) => mine && answer.source == Source::Stale,
@@ -86,6 +87,7 @@ impl Group {
         found: &FoundEntry,
         mine: bool,
         now: Instant,
+        deadline: Instant,
     ) -> Option<Waiter<FlightResult>> {
         // The generation is read before the view: see `load_conditions`.
         let request = self.key_requests([key.clone()]).pop()?;
@@ -94,6 +96,7 @@ impl Group {
         let older = Some(found.entry.freshness.loaded().instant());
         if mine {
             let (waiter, miss) = self.join_or_start_load(&request, &state, Origin::Client, older).ok()?;
+            waiter.extend_deadline(deadline);
             // Previous owners are not asked, because their copies may be older than this node's own.
             miss.into_iter().for_each(|miss| spawn_flights(self.clone().load(vec![miss])));
             return Some(waiter);

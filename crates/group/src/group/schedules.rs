@@ -67,7 +67,7 @@ impl World {
 
     /// A Get whose caller cancels, perhaps before anything is sent.
     fn leave(&self) {
-        let pending = self.group.join_flights([key()], Origin::Client);
+        let pending = self.group.join_flights([key()], Origin::Client, self.soon);
         thread::yield_now();
         drop(pending);
     }

@@ -54,7 +54,7 @@ pub struct Settings {
     pub max_key_bytes: usize,
     /// The largest value that is cached.
     pub max_value_bytes: usize,
-    /// The timeout of a load.
+    /// The timeout of a load, from when the loader has admitted it.
     pub load_timeout: Duration,
     /// How long a purge may take, and how long it keeps a key's window open.
     pub purge_timeout: Duration,

@@ -31,10 +31,10 @@ fn zeros_of_the_first_release_become_the_documented_defaults() {
     let (group, loader) = served(group("users"), loader("users"));
     assert_eq!((group.max_key_bytes, group.max_value_bytes), (1024, 1 << 20));
     assert_eq!((group.ttl, group.negative_ttl), (None, None));
-    assert_eq!((loader.max_in_flight, loader.max_queued, loader.max_attempts), (64, 256, 1));
+    assert_eq!((loader.max_in_flight, loader.max_queued, loader.max_attempts), (64, 4096, 1));
     let (window, open) = (Duration::from_secs(10), Duration::from_secs(5));
     assert_eq!(loader.breaker, BreakerSettings { failure_percent: 50, window, open });
-    assert_eq!(group.load_timeout, Duration::from_millis(1250));
+    assert_eq!(group.load_timeout, Duration::from_secs(1));
     assert!(matches!(&loader.kind, LoaderKind::Grpc { target, .. } if target == "users:9000"));
     assert_eq!(loader.tls, None);
 }

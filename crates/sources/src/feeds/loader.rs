@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_group::loader::{
-    Admission, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+    Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer,
+    SourceError,
 };
 use groupcache_group::metadata::Metadata;
 
@@ -41,6 +42,14 @@ impl Loader for TtlCappingLoader {
 
     fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
         self.loader.admit(request)
+    }
+
+    fn admit_by_deadline<'a>(
+        &'a self,
+        request: &'a LoadRequest,
+        deadline: LatestDeadline<'a>,
+    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
+        self.loader.admit_by_deadline(request, deadline)
     }
 
     fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {

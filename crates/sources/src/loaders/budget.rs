@@ -15,6 +15,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use crate::loaders::stopwatch::own_wait;
+
 /// A reservation is limited to the budget divided by this. Otherwise a large response could wait forever if the budget
 /// is small.
 const MAX_SHARE_DIVISOR: u64 = 2;
@@ -92,7 +94,7 @@ impl MemoryBudget {
 
 impl GroupBudget {
     /// Reserves `bytes`, waiting if necessary. A group's loads are served in FIFO order. The caller must not already
-    /// hold a reservation.
+    /// hold a reservation. The wait does not count toward the loader's timeout.
     pub async fn reserve(&self, bytes: u64) -> Reservation {
         let bytes = bytes.min((self.shared.total / MAX_SHARE_DIVISOR).max(1));
         let receiver = {
@@ -109,7 +111,7 @@ impl GroupBudget {
         let _serve = ServeOnDrop(&self.shared);
         let receiver = receiver;
         // The sender of a waiting load is never dropped unused.
-        receiver.await.unwrap_or_else(|_| self.reserved(0))
+        own_wait(receiver).await.unwrap_or_else(|_| self.reserved(0))
     }
 
     fn reserved(&self, bytes: u64) -> Reservation {

@@ -32,6 +32,7 @@ use crate::loaders::failure::{
 use crate::loaders::metered::{MeteredConnection, TooLarge};
 use crate::loaders::resolver::Resolver;
 use crate::loaders::source::{KeyResults, Source};
+use crate::loaders::stopwatch::Stopwatch;
 
 /// Space in a message for everything but the values.
 const FRAMING_BYTES: usize = 64 << 10;
@@ -195,15 +196,16 @@ impl GrpcLoader {
         let reads = connection.reads();
         let metered =
             MeteredConnection::new(connection.calls.clone(), self.budget.clone(), MAX_RESPONSE_BYTES);
-        let result = timeout_at(deadline, send(metered, &self.origin, head, message, deadline)).await;
+        let call = send(metered, &self.origin, head, message, deadline);
+        let result = Stopwatch::current().timeout_at(deadline, || true, call).await;
         let is_unresponsive = connection.reads() == reads;
         let status = match result {
-            Ok(Ok(response)) => {
+            Some(Ok(response)) => {
                 connection.note_response();
                 return Ok(response);
             }
-            Ok(Err(status)) => status,
-            Err(_) => {
+            Some(Err(status)) => status,
+            None => {
                 // Either the key is slow or the loader is frozen. A new connection will tell.
                 if is_unresponsive {
                     self.connections.retire(&connection);

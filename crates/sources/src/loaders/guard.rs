@@ -3,27 +3,28 @@
 //! Each group has its own guard (a bulkhead), so that a slow or failing loader affects only that group. A load takes
 //! these steps:
 //!
-//! * [`Guard::admit`](Loader::admit) checks the breaker, and waits in a short queue for a permit.
+//! * [`Guard::admit`](Loader::admit) checks the breaker, and waits in the queue for a permit.
 //! * [`Guard::load`](Loader::load) checks the breaker again, because it may have opened in the meantime, and propagates
-//!   the deadline minus a margin.
+//!   the deadline minus a margin. The timeout starts now, and is paused while the load waits for this node's memory.
 //! * Transient failures are retried, within the timeout and the retry budget.
 //! * The breaker records the result. A batch counts as one load.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use groupcache_group::loader::{
-    Admission, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+    Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer,
+    SourceError,
 };
 use groupcache_group::metadata::Metadata;
 use groupcache_group::trace::{self, KeyValue, Span, SpanKind};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::LoaderSettings;
 use groupcache_proto::inspect::LastRequest;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::loaders::batch_limit::UNTRIED_KEYS;
 use crate::loaders::breaker::{Breaker, BreakerOpen, Circuit, Ticket, Verdict};
@@ -32,10 +33,12 @@ use crate::loaders::failure::{
 };
 use crate::loaders::health::{Health, LoadHistory};
 use crate::loaders::metrics::{GroupLoadMetrics, LoadMetrics};
+use crate::loaders::queue::{LoadQueue, Rejection};
 use crate::loaders::retry::{RetryBudget, backoff, is_retryable};
 use crate::loaders::source::{
     KeyResults, PlainLoader, Source, load_many_without_metadata, load_without_metadata,
 };
+use crate::loaders::stopwatch::Stopwatch;
 
 /// With less time left, a load is not sent: the response could not arrive in time.
 const MIN_TIME: Duration = Duration::from_millis(1);
@@ -47,15 +50,18 @@ const MARGIN_DIVISOR: u32 = 10;
 /// Upper limit of that margin: enough for a response within a cluster.
 const MAX_MARGIN: Duration = Duration::from_millis(10);
 
+/// How long a load that was admitted may wait for this node's own resources: as long as any caller waits.
+const MAX_OWN_WAIT: Duration = Duration::from_secs(30);
+
 /// A loader wrapper that enforces the concurrency limit and the timeout.
 pub struct Guard {
     source: Box<dyn Source>,
     group: Arc<str>,
-    permits: Arc<Semaphore>,
-    queue: Semaphore,
-    max_in_flight: usize,
+    queue: LoadQueue,
     timeout: Duration,
-    queue_timeout: Duration,
+    /// True if the last call timed out. Waits for this node's resources then count toward the timeout: it is the
+    /// source's own calls that hold them.
+    is_stalled: AtomicBool,
     max_attempts: u32,
     retry_budget: RetryBudget,
     breaker: Breaker,
@@ -92,11 +98,9 @@ impl Guard {
         Guard {
             source,
             group: Arc::clone(group),
-            permits: Arc::new(Semaphore::new(settings.max_in_flight)),
-            queue: Semaphore::new(settings.max_queued),
-            max_in_flight: settings.max_in_flight,
+            queue: LoadQueue::new(settings),
             timeout: settings.timeout,
-            queue_timeout: settings.queue_timeout,
+            is_stalled: AtomicBool::new(false),
             max_attempts: settings.max_attempts,
             retry_budget: RetryBudget::new(),
             breaker: Breaker::new(settings.breaker, name),
@@ -108,7 +112,7 @@ impl Guard {
     /// The number of loads in flight.
     #[must_use]
     pub fn in_flight(&self) -> u64 {
-        self.max_in_flight.saturating_sub(self.permits.available_permits()) as u64
+        self.queue.in_flight() as u64
     }
 
     /// The state of the circuit breaker.
@@ -129,9 +133,12 @@ impl Guard {
     }
 
     /// Records the result of a load.
-    fn finish(&self, ticket: Ticket<'_>, failure: Option<&Failure>) {
+    fn finish(&self, ticket: Ticket<'_>, failure: Option<&Failure>, start: Instant) {
         let verdict = failure.map_or(Verdict::Answered, |failure| failure.verdict);
         ticket.finish(verdict);
+        if matches!(verdict, Verdict::Answered | Verdict::Rejected) {
+            self.queue.record(start.elapsed());
+        }
         self.history.record(verdict, failure.map(|failure| &failure.error));
     }
 
@@ -145,29 +152,26 @@ impl Guard {
         histogram.observe(start.elapsed().as_secs_f64());
     }
 
-    async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, LoadError> {
-        if let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() {
-            return Ok(permit);
-        }
-        let _span = Span::internal("queue");
-        let Ok(_queued) = self.queue.try_acquire() else {
-            return Err(self.overloaded("its queue is full"));
-        };
-        let permit = timeout(self.queue_timeout, Arc::clone(&self.permits).acquire_owned()).await;
-        // The semaphore is never closed.
-        permit
-            .ok()
-            .and_then(Result::ok)
-            .ok_or_else(|| self.overloaded("the load timed out in the load queue"))
+    /// Checks the breaker, and waits in the queue.
+    async fn enqueue(&self, deadline: LatestDeadline<'_>) -> Result<Admission, LoadError> {
+        // Before queueing, so that no queue builds up for a source that is down.
+        self.breaker.check().map_err(|open| self.breaker_open(open))?;
+        let start = Instant::now();
+        let permit = self.queue.acquire(deadline).await;
+        self.metrics.queue_wait.observe(start.elapsed().as_secs_f64());
+        let permit = permit.map_err(|rejection: Rejection| self.overloaded(rejection.reason()))?;
+        Ok(Admission::holding(permit).with_extra_time(MAX_OWN_WAIT))
     }
 
+    /// The error for a load that this node has shed. Counts it.
     fn overloaded(&self, reason: &str) -> LoadError {
-        let (name, group, most) = (self.source.name(), &self.group, self.max_in_flight);
+        self.metrics.shed.inc();
+        let (name, group, loads) = (self.source.name(), &self.group, self.queue.in_flight());
         LoadError::Overloaded {
             message: Arc::from(format!(
-                "loader {name}: {most} loads of group {group} are in flight and {reason}; try again later"
+                "loader {name}: {loads} loads of group {group} are in flight and {reason}; try again later"
             )),
-            retry_after: self.queue_timeout.max(Duration::from_millis(1)),
+            retry_after: self.queue.retry_after(),
         }
     }
 
@@ -186,26 +190,25 @@ impl Guard {
         failure(self.source.name(), UNAVAILABLE, reason).error
     }
 
-    /// Starts a load if the breaker is closed and there is time for it. Returns the deadline, too.
-    fn start(&self, requested: Instant) -> Result<(Ticket<'_>, Instant), LoadError> {
-        let now = Instant::now();
-        let deadline = requested.min(now + self.timeout);
-        if deadline.saturating_duration_since(now) < MIN_TIME {
+    /// Starts a load if the breaker is closed and there is time for it.
+    fn start(&self, limit: Instant) -> Result<Ticket<'_>, LoadError> {
+        if limit.saturating_duration_since(Instant::now()) < MIN_TIME {
             return Err(failure(self.source.name(), DEADLINE_EXCEEDED, "no time was left to call it").error);
         }
-        let ticket = self.breaker.start_load().map_err(|open| self.breaker_open(open))?;
-        Ok((ticket, deadline))
+        self.breaker.start_load().map_err(|open| self.breaker_open(open))
     }
 
-    /// Calls the loader until it succeeds, or a retry is pointless or not allowed.
+    /// Calls the loader until it succeeds, or a retry is pointless or not allowed. The timeout starts now; waits for
+    /// this node can extend it up to `limit`.
     async fn call_with_retries<'a, T>(
         &'a self,
-        deadline: Instant,
+        limit: Instant,
         call: impl Fn(Instant) -> BoxFuture<'a, Result<T, Failure>>,
     ) -> Result<T, Failure> {
+        let deadline = limit.min(Instant::now() + self.timeout);
         self.retry_budget.deposit();
         for attempts in 1.. {
-            let failure = match self.call_once(attempts, deadline, &call).await {
+            let failure = match self.call_once(attempts, (deadline, limit), &call).await {
                 Err(failure) if is_retryable(&failure.error) && failure.status.retry_after.is_none() => {
                     failure
                 }
@@ -225,18 +228,30 @@ impl Guard {
     async fn call_once<'a, T>(
         &'a self,
         attempt: u32,
-        deadline: Instant,
+        (deadline, limit): (Instant, Instant),
         call: impl Fn(Instant) -> BoxFuture<'a, Result<T, Failure>>,
     ) -> Result<T, Failure> {
         let left = deadline.saturating_duration_since(Instant::now());
         if left < MIN_TIME {
             return Err(self.timeout_failure());
         }
-        let margin = (left / MARGIN_DIVISOR).min(MAX_MARGIN);
+        let propagated = deadline - (left / MARGIN_DIVISOR).min(MAX_MARGIN);
         let span = Span::start(SpanKind::Client, || format!("loader {}", self.source.name()));
         span.note(|| [KeyValue::new("groupcache.attempt", i64::from(attempt))]);
-        let result = span.around(timeout_at(deadline, call(deadline - margin))).await;
-        let result = result.unwrap_or_else(|_| Err(self.timeout_failure()));
+        let (stopwatch, may_extend) = (Stopwatch::default(), || !self.is_stalled.load(Ordering::Relaxed));
+        let call = stopwatch.timeout_at(deadline, may_extend, stopwatch.measure(call(propagated)));
+        let result = span.around(timeout_at(limit, call)).await;
+        // The source may give up at the deadline that it was told, while this node keeps it waiting.
+        let is_own_fault = (propagated..propagated + stopwatch.waited()).contains(&Instant::now());
+        let shed = || Err(self.overloaded("this node had no memory or connection for it in time").into());
+        let result = match result {
+            Ok(Some(Err(failure))) if failure.verdict == Verdict::Failed && is_own_fault => shed(),
+            Ok(result) => result.unwrap_or_else(|| Err(self.timeout_failure())),
+            Err(_) => shed(),
+        };
+        let is_timeout =
+            matches!(result, Err(Failure { error: LoadError::Failed { code: DEADLINE_EXCEEDED, .. }, .. }));
+        self.is_stalled.store(is_timeout, Ordering::Relaxed);
         result.inspect_err(|failure| span.fail(&failure.error))
     }
 
@@ -245,10 +260,10 @@ impl Guard {
         failure(self.source.name(), DEADLINE_EXCEEDED, reason)
     }
 
-    async fn load_batch(&self, request: LoadManyRequest, deadline: Instant) -> Result<KeyResults, Failure> {
+    async fn load_batch(&self, request: LoadManyRequest) -> Result<KeyResults, Failure> {
         if self.source.max_keys() > 1 {
             let call = |deadline| self.source.load_many(LoadManyRequest { deadline, ..request.clone() });
-            match self.call_with_retries(deadline, call).await {
+            match self.call_with_retries(request.deadline, call).await {
                 // The loader does not support batches, or the response is too large. Load the keys individually.
                 Err(Failure {
                     error: LoadError::Failed { code: UNIMPLEMENTED | OUT_OF_RANGE, .. }, ..
@@ -256,19 +271,18 @@ impl Guard {
                 result => return result,
             }
         }
-        Ok(self.load_one_by_one(request, deadline).await)
+        Ok(self.load_one_by_one(request).await)
     }
 
     /// Loads the keys with individual calls. They run concurrently while permits are available, but only a few at a
-    /// time, so that one caller cannot flood the source.
+    /// time, so that one caller cannot flood the source. Each has its own timeout, unless the source is stalled.
     async fn load_one_by_one(
         &self,
-        LoadManyRequest { group, keys, .. }: LoadManyRequest,
-        deadline: Instant,
+        LoadManyRequest { group, keys, deadline }: LoadManyRequest,
     ) -> KeyResults {
-        let free_permit = || Arc::clone(&self.permits).try_acquire_owned().ok();
+        let shared = deadline.min(Instant::now() + self.timeout);
         let more = keys.len().min(UNTRIED_KEYS).saturating_sub(1);
-        let permits: Vec<_> = std::iter::from_fn(free_permit).take(more).collect();
+        let permits: Vec<_> = std::iter::from_fn(|| self.queue.try_acquire()).take(more).collect();
         let loads = keys.into_iter().map(|key| {
             let group = Arc::clone(&group);
             let call = move |deadline| {
@@ -277,7 +291,10 @@ impl Guard {
                     Metadata::NONE,
                 )
             };
-            self.call_with_retries(deadline, call)
+            self.call_with_retries(
+                if self.is_stalled.load(Ordering::Relaxed) { shared } else { deadline },
+                call,
+            )
         });
         stream::iter(loads).buffered(1 + permits.len()).collect().await
     }
@@ -288,17 +305,16 @@ impl Loader for Guard {
         self.source.name()
     }
 
-    fn admit<'a>(&'a self, _: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        Box::pin(async move {
-            // Before queueing, so that no queue builds up for a source that is down.
-            self.breaker.check().map_err(|open| self.breaker_open(open))?;
-            let start = Instant::now();
-            let permit = self.acquire_permit().await;
-            self.metrics.queue_wait.observe(start.elapsed().as_secs_f64());
-            permit.map(Admission::holding).inspect_err(|_| {
-                self.metrics.shed.inc();
-            })
-        })
+    fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
+        Box::pin(async { self.enqueue(&|| request.deadline).await })
+    }
+
+    fn admit_by_deadline<'a>(
+        &'a self,
+        _: &'a LoadRequest,
+        deadline: LatestDeadline<'a>,
+    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
+        Box::pin(self.enqueue(deadline))
     }
 
     fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
@@ -311,12 +327,12 @@ impl Loader for Guard {
         cached: Metadata,
     ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
         Box::pin(async move {
-            let (ticket, deadline) = self.start(request.deadline)?;
+            let ticket = self.start(request.deadline)?;
             let start = Instant::now();
             let call =
                 |deadline| self.source.load(LoadRequest { deadline, ..request.clone() }, cached.clone());
-            let result = self.call_with_retries(deadline, call).await;
-            self.finish(ticket, result.as_ref().err());
+            let result = self.call_with_retries(request.deadline, call).await;
+            self.finish(ticket, result.as_ref().err(), start);
             self.observe_duration(Some(&result), start);
             result.map_err(SourceError::from)
         })
@@ -338,11 +354,11 @@ impl Loader for Guard {
         request: LoadManyRequest,
     ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
         Box::pin(async move {
-            let (ticket, deadline) = self.start(request.deadline)?;
+            let ticket = self.start(request.deadline)?;
             let start = Instant::now();
-            let batch = self.load_batch(request, deadline).await;
+            let batch = self.load_batch(request).await;
             let results = batch.as_deref().unwrap_or_default();
-            self.finish(ticket, batch.as_ref().map_or_else(Some, |results| common_failure(results)));
+            self.finish(ticket, batch.as_ref().map_or_else(Some, |results| common_failure(results)), start);
             self.observe_duration(results.iter().find(|result| result.is_ok()).or(results.first()), start);
             let results = batch.map_err(SourceError::from)?;
             Ok(results.into_iter().map(|result| result.map_err(SourceError::from)).collect())

@@ -17,6 +17,7 @@ use crate::loaders::failure::{
     FAILED_PRECONDITION, Failure, INVALID_ARGUMENT, OUT_OF_RANGE, UNAVAILABLE, UNKNOWN, failure,
 };
 use crate::loaders::source::{KeyResults, Source};
+use crate::loaders::stopwatch::own_wait;
 
 /// The size limit of a query result. Memory is reserved before the size is known, so this is a size that few results
 /// exceed. A larger value is read with a second query.
@@ -65,7 +66,7 @@ impl SqlLoader {
 
     async fn ask(&self, keys: &[&[u8]], max_bytes: usize) -> Result<Vec<RowResult>, Error> {
         let _reserved = self.budget.reserve(max_bytes as u64).await;
-        let turn = self.database.reserve().await;
+        let turn = own_wait(self.database.reserve()).await;
         self.database.load(turn, &self.query, keys, max_bytes).await
     }
 

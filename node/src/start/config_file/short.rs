@@ -186,7 +186,7 @@ mod tests {
         .unwrap();
         let (group, loader) = (&read.groups[0], &read.loaders[0]);
         assert_eq!((group.max_bytes.whole(), group.ttl_seconds), (Some(64 << 20), Some(300.into())));
-        assert_eq!((loader.timeout_milliseconds, loader.concurrency.max_queued), (750, 256));
+        assert_eq!((loader.timeout_milliseconds, loader.concurrency.max_queued), (750, 4096));
         let invalidation = &read.invalidation;
         assert_eq!(
             (invalidation.staleness_bound_seconds.millis(), invalidation.purge_timeout_milliseconds),

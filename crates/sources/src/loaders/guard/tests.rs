@@ -24,7 +24,7 @@ pub(crate) fn settings(max_in_flight: usize, max_queued: usize, max_attempts: u3
         timeout: Duration::from_secs(1),
         max_in_flight,
         max_queued,
-        queue_timeout: Duration::from_millis(250),
+        queue_timeout: Some(Duration::from_millis(250)),
         max_attempts,
         breaker: BreakerSettings {
             failure_percent: 50,
@@ -43,7 +43,7 @@ fn guard_of_hanging_loader(max_in_flight: usize, max_queued: usize) -> Arc<Guard
     guard_around(hanging, &settings(max_in_flight, max_queued, 1))
 }
 
-fn request(key: &str) -> LoadRequest {
+pub(crate) fn request(key: &str) -> LoadRequest {
     let key = Key::new(key.to_owned(), 10).unwrap();
     LoadRequest { group: "g".into(), key, deadline: Instant::now() + Duration::from_secs(60) }
 }

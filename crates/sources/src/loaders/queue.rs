@@ -1,0 +1,173 @@
+//! The concurrency limit of one loader and group, and the queue in front of it.
+//!
+//! A load waits for as long as a Get waits for it. It is rejected early if, at the recent speed of the source, it would
+//! end after the last of their deadlines: under overload a queue would otherwise serve only callers that have left.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use groupcache_group::loader::LatestDeadline;
+use groupcache_group::trace::Span;
+use groupcache_member::configuration::LoaderSettings;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, timeout};
+
+/// The number of recent loads that the moving average of their durations mostly consists of.
+const AVERAGED_LOADS: u32 = 16;
+
+/// The average is used after this many loads, or after as many as can be in flight.
+const MIN_LOADS: usize = 8;
+
+/// While others wait, a load is sent only if it has this multiple of the average duration left. With less, about half
+/// of the loads of an overloaded source would end too late.
+const HEADROOM: f64 = 1.25;
+
+/// The limits of the delay that rejected callers are told.
+const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+
+/// Why a load was not admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rejection {
+    /// `maxQueued` loads are waiting.
+    Full,
+    /// It has waited for `queueTimeoutMilliseconds`.
+    TimedOut,
+    /// It would end after the deadlines of its Gets.
+    TooLate,
+}
+
+impl Rejection {
+    pub(crate) fn reason(self) -> &'static str {
+        match self {
+            Rejection::Full => "its queue is full",
+            Rejection::TimedOut => "the load timed out in the load queue",
+            Rejection::TooLate => "its queue is too long for the deadline",
+        }
+    }
+}
+
+/// Admits loads in the order of their arrival.
+#[derive(Debug)]
+pub(crate) struct LoadQueue {
+    permits: Arc<Semaphore>,
+    max_in_flight: usize,
+    queued: AtomicUsize,
+    max_queued: usize,
+    timeout: Option<Duration>,
+    /// Receivers are woken only when it becomes known.
+    speed: watch::Sender<Speed>,
+}
+
+/// The moving average of the durations of answered loads.
+#[derive(Clone, Copy, Debug, Default)]
+struct Speed {
+    loads: u32,
+    average: Duration,
+    is_known: bool,
+}
+
+/// Counts a load as queued until it is dropped.
+struct Queued<'a>(&'a AtomicUsize);
+
+impl Drop for Queued<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl LoadQueue {
+    pub(crate) fn new(settings: &LoaderSettings) -> Self {
+        LoadQueue {
+            permits: Arc::new(Semaphore::new(settings.max_in_flight)),
+            max_in_flight: settings.max_in_flight,
+            queued: AtomicUsize::new(0),
+            max_queued: settings.max_queued,
+            timeout: settings.queue_timeout,
+            speed: watch::Sender::default(),
+        }
+    }
+
+    pub(crate) fn in_flight(&self) -> usize {
+        self.max_in_flight.saturating_sub(self.permits.available_permits())
+    }
+
+    /// A permit to send a load, if one is free. It never overtakes a queued load.
+    pub(crate) fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.permits).try_acquire_owned().ok()
+    }
+
+    /// Waits for a permit to send a load. The caller drops the future when no Get waits any more.
+    pub(crate) async fn acquire(
+        &self,
+        deadline: LatestDeadline<'_>,
+    ) -> Result<OwnedSemaphorePermit, Rejection> {
+        if let Some(permit) = self.try_acquire() {
+            return Ok(permit);
+        }
+        let _span = Span::internal("queue");
+        let (ahead, queued) = (self.queued.fetch_add(1, Ordering::Relaxed), Queued(&self.queued));
+        if ahead >= self.max_queued {
+            return Err(Rejection::Full);
+        }
+        let wait = async {
+            tokio::select! {
+                biased;
+                // The semaphore is never closed.
+                Ok(permit) = Arc::clone(&self.permits).acquire_owned() => Ok(permit),
+                () = self.until_too_late(ahead, deadline) => Err(Rejection::TooLate),
+            }
+        };
+        let permit = match self.timeout {
+            Some(limit) => timeout(limit, wait).await.map_err(|_| Rejection::TimedOut)??,
+            None => wait.await?,
+        };
+        drop(queued);
+        let is_too_late = |average: Duration| Instant::now() + average.mul_f64(HEADROOM) > deadline();
+        if self.queued.load(Ordering::Relaxed) > 0 && self.average().is_some_and(is_too_late) {
+            return Err(Rejection::TooLate);
+        }
+        Ok(permit)
+    }
+
+    /// Returns if a load that is queued now, behind `ahead` others, would end too late. At a cold start that is decided
+    /// when the first loads have ended.
+    async fn until_too_late(&self, ahead: usize, deadline: LatestDeadline<'_>) {
+        let arrived = Instant::now();
+        let average =
+            self.speed.subscribe().wait_for(|speed| speed.is_known).await.map(|speed| speed.average);
+        if !average.is_ok_and(|average| arrived + self.time_for(ahead + 1, average) + average > deadline()) {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Records how long an answered load took. Failures say nothing about the speed of a source that has recovered.
+    pub(crate) fn record(&self, took: Duration) {
+        self.speed.send_if_modified(|speed| {
+            speed.loads = (speed.loads + 1).min(AVERAGED_LOADS);
+            speed.average = (speed.average * (speed.loads - 1) + took) / speed.loads;
+            let is_known = speed.loads as usize >= MIN_LOADS.min(self.max_in_flight);
+            std::mem::replace(&mut speed.is_known, is_known) != is_known
+        });
+    }
+
+    /// When a rejected caller should try again: after the loads that are queued now.
+    pub(crate) fn retry_after(&self) -> Duration {
+        let queued = self.queued.load(Ordering::Relaxed);
+        let drained = self.time_for(queued, self.average().unwrap_or_default());
+        self.timeout.unwrap_or(drained.clamp(RETRY_AFTER.0, RETRY_AFTER.1))
+    }
+
+    fn average(&self) -> Option<Duration> {
+        let speed = *self.speed.borrow();
+        speed.is_known.then_some(speed.average)
+    }
+
+    /// The time in which this many permits become free.
+    fn time_for(&self, permits: usize, average: Duration) -> Duration {
+        average.mul_f64(permits as f64 / self.max_in_flight as f64)
+    }
+}
+
+#[cfg(test)]
+mod tests;
