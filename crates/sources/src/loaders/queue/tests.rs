@@ -190,7 +190,8 @@ async fn at_a_cold_start_loads_are_rejected_as_soon_as_the_speed_is_known() {
     let cluster = Cluster::start(1, &default_limits()).await;
     let results = join_all(cluster.keys(0..2_000).iter().map(|key| cluster.get(0, key, SECOND * 2))).await;
     assert!(results[..250].iter().all(|(result, _)| result.is_ok()));
-    assert!(results[400..].iter().all(|got| is_rejected(got) && got.1 < SECOND / 2));
+    // The first loads to end are the fastest. At their speed, 64 permits serve 427 loads in 2 s.
+    assert!(results[430..].iter().all(|got| is_rejected(got) && got.1 < SECOND / 2));
 }
 
 /// The first Get starts the flight before the speed is known, and has too little time for it.
