@@ -131,13 +131,40 @@ impl Server {
     /// # Errors
     /// If it does not stop or does not start.
     pub fn restart(&mut self) -> Result<()> {
+        self.stop()?;
+        self.launch()
+    }
+
+    /// Restarts the server, and copies its files meanwhile, like a snapshot of its volume.
+    ///
+    /// # Errors
+    /// If it does not stop or does not start, or the copy fails.
+    pub fn take_snapshot(&mut self) -> Result<()> {
+        self.stop()?;
+        output(Command::new("cp").args(["-a", "data", "snapshot"]).current_dir(self.folder.path()))?;
+        self.launch()
+    }
+
+    /// Restarts the server with the files of [`Server::take_snapshot`], which include its replication slots.
+    ///
+    /// # Errors
+    /// If there is no snapshot, or the server does not start.
+    pub fn restore_snapshot(&mut self) -> Result<()> {
+        self.crash();
+        let [data, snapshot] = ["data", "snapshot"].map(|name| self.folder.path().join(name));
+        fs::remove_dir_all(&data)?;
+        fs::rename(snapshot, data)?;
+        self.launch()
+    }
+
+    fn stop(&mut self) -> Result<()> {
         let (process, began) = (self.process.as_mut().context("PostgreSQL does not run")?, Instant::now());
         kill_process(Pid::from_child(process), Signal::INT)?;
         while process.try_wait()?.is_none() {
             ensure!(began.elapsed() < LIMIT, "PostgreSQL does not stop");
             sleep(PAUSE);
         }
-        self.launch()
+        Ok(())
     }
 
     /// Stops all server processes immediately, without closing connections gracefully.
