@@ -54,10 +54,11 @@ impl NodeProgram {
     pub(crate) fn new(config: &Config) -> anyhow::Result<Self> {
         let (metrics, share) = (Metrics::default(), config.member.memory.in_flight_share());
         let (load_budget, secrets) = (MemoryBudget::new(share), Secrets::new(config.secret_dir.clone()));
+        let loaders = Loaders::new(load_budget.clone(), metrics.loads.clone(), secrets.clone());
         Ok(NodeProgram {
             own_groups: config.own_groups.clone(),
-            loaders: Loaders::new(load_budget.clone(), metrics.loads.clone(), secrets.clone()),
-            feeds: Feeds::new(secrets.clone(), config.feed_slots_stay, metrics.feeds.clone()),
+            feeds: Feeds::new(loaders.databases(), config.feed_slots_stay, metrics.feeds.clone()),
+            loaders,
             secrets,
             load_budget,
             incoming: Incoming::new(share),
@@ -92,7 +93,7 @@ impl Program for NodeProgram {
         self.access.forbid_flush(configuration.flush_forbidden);
         self.go.update(configuration.go_peers, view);
         self.redis_group.set(configuration.redis);
-        self.feeds.configure(configuration.change_feeds, view);
+        self.feeds.configure(configuration.change_feeds, &configuration.groups, view);
         if let Some(own_groups) = &self.own_groups {
             return own_groups.0.to_vec();
         }

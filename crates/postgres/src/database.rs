@@ -140,6 +140,12 @@ impl Database {
         Identity::of(lease.connection()).await
     }
 
+    /// The servers that new connections have reached since the last call.
+    #[must_use]
+    pub fn take_reached(&self) -> Vec<Identity> {
+        self.pool.take_reached()
+    }
+
     /// Makes later loads use new connections, because the address may lead to another server now.
     pub fn reconnect(&self) {
         self.pool.retire_all();

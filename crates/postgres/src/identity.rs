@@ -5,7 +5,8 @@ use crate::error::Error;
 
 /// The name of a WAL file starts with the timeline. The control file has it only after the next checkpoint.
 const QUERY: &str = "select system_identifier, case when not pg_is_in_recovery() \
-    then substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) end from pg_control_system()";
+    then substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8) end, \
+    (extract(epoch from pg_postmaster_start_time()) * 1000000)::int8 from pg_control_system()";
 
 /// A database system and its role in replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +17,8 @@ pub struct Identity {
     pub timeline: Option<u32>,
     /// True for a standby.
     pub in_recovery: bool,
+    /// When the server started, in microseconds. Only this tells a copy of a volume from its original.
+    pub started: i64,
 }
 
 impl Identity {
@@ -31,6 +34,7 @@ impl Identity {
             system: row.try_get(0)?,
             timeline: timeline.and_then(|digits| u32::from_str_radix(digits, 16).ok()),
             in_recovery: timeline.is_none(),
+            started: row.try_get(2)?,
         })
     }
 }

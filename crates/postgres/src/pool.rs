@@ -22,6 +22,9 @@ const MAX_AGE: Duration = Duration::from_secs(600);
 /// The timeout for connecting and authenticating.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How many servers are remembered for a feed. Any two show that one is not the feed's.
+const MAX_REACHED: usize = 8;
+
 /// The connections to a server.
 #[derive(Debug)]
 pub(crate) struct Pool {
@@ -39,6 +42,8 @@ struct State {
     generation: u64,
     /// The server that this generation has reached.
     identity: Option<Identity>,
+    /// The servers that connections have reached since a feed last asked.
+    reached: Vec<Identity>,
 }
 
 #[derive(Debug)]
@@ -106,6 +111,10 @@ impl Pool {
         })
     }
 
+    pub(crate) fn take_reached(&self) -> Vec<Identity> {
+        std::mem::take(&mut self.state.lock().reached)
+    }
+
     /// Closes the idle connections now, and the others after their current statement.
     pub(crate) fn retire_all(&self) {
         self.state.lock().retire_all();
@@ -115,6 +124,9 @@ impl Pool {
 impl State {
     /// Notes which server a new connection has reached, and returns its generation.
     fn reached(&mut self, identity: Identity) -> u64 {
+        if self.reached.len() < MAX_REACHED && !self.reached.contains(&identity) {
+            self.reached.push(identity);
+        }
         if self.identity.replace(identity).is_some_and(|former| former != identity) {
             self.retire_all();
         }

@@ -7,6 +7,7 @@
 //! * `reading`: turns transactions into Removes, then confirms them to the database.
 //! * `removing`: issues the Removes and Flushes. `early_flush` flushes for large transactions before all their rows
 //!   arrive.
+//! * `fingerprints`: flushes groups after what the WAL stream lacks, such as a migration or a restore.
 //! * `state`: whether a feed is caught up, for loaders, metrics and the operator.
 //! * `loader`: shortens TTLs while a feed is not caught up.
 
@@ -14,27 +15,34 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use arc_swap::ArcSwap;
+use groupcache_group::group::Settings;
 use groupcache_group::groups::Groups;
 use groupcache_group::loader::Loader;
 use groupcache_group::view::View;
-use groupcache_member::configuration::Database;
+use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
 use groupcache_member::membership::FIXED_CLUSTER_UID;
+use groupcache_postgres::database::Database as Pool;
+use groupcache_postgres::feed::fingerprint::GroupQuery;
 use groupcache_postgres::feed::setup::SLOT_PREFIX;
+use groupcache_postgres::feed::sources::Sources;
 use groupcache_postgres::server::Server;
 use groupcache_proto::cluster::FeedState;
 use groupcache_ring::hash::xxh64;
 use groupcache_settings::change_feed::ChangeFeed;
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
+use crate::feeds::fingerprints::Seen;
 use crate::feeds::loader::TtlCappingLoader;
 use crate::feeds::metrics::FeedMetrics;
 use crate::feeds::state::FeedHealth;
 use crate::loaders::databases::Databases;
-use crate::secrets::Secrets;
 
 mod early_flush;
+mod fingerprints;
 mod following;
 mod loader;
 pub mod metrics;
@@ -58,6 +66,9 @@ struct Feed {
     database: Database,
     server: Box<dyn Server>,
     settings: ChangeFeed,
+    loads: ArcSwap<Loads>,
+    sources: ArcSwap<Sources>,
+    seen: Arc<Mutex<Seen>>,
     /// The prefix of this cluster's slot names for this database.
     own_slots: String,
     /// The slot name, which is derived from the settings. A feed with different tables has missed their changes and
@@ -68,14 +79,36 @@ struct Feed {
     /// True if the database cannot resume from the slot's position, for example because the publication did not exist
     /// at that point.
     cannot_continue: AtomicBool,
-    /// True if this node has flushed the groups since it last saw the slot.
-    is_flushed: AtomicBool,
     state: FeedHealth,
+}
+
+/// How the feed's groups load from its database.
+#[derive(Debug, Default)]
+struct Loads {
+    queries: Vec<GroupQuery>,
+    /// `None` if there are no queries.
+    pool: Option<Pool>,
+    /// True if all of these groups expect their source to lag.
+    allow_lag: bool,
 }
 
 impl Feed {
     fn concerns(&self, group: &str) -> bool {
         self.settings.tables.iter().any(|table| table.groups.iter().any(|name| name == group))
+    }
+
+    fn note_loads(&self, groups: &[(Settings, Option<LoaderSettings>)], databases: &Databases) {
+        let mut loads = Loads { allow_lag: true, ..Loads::default() };
+        for (group, loader) in groups.iter().filter(|(group, _)| self.concerns(&group.name)) {
+            if let Some(LoaderSettings { kind: LoaderKind::Sql { database, query }, .. }) = loader
+                && *database == self.database
+            {
+                loads.queries.push((Arc::clone(&group.name), Arc::clone(query)));
+                loads.pool = Some(databases.get(database));
+                loads.allow_lag &= !group.source_lag.is_zero();
+            }
+        }
+        self.loads.store(Arc::new(loads));
     }
 
     fn report(&self) -> FeedState {
@@ -85,21 +118,30 @@ impl Feed {
 }
 
 impl Feeds {
-    /// Creates an empty set. `secrets` provides the database credentials. If `slots_stay` is false, slots are
-    /// temporary.
-    pub fn new(secrets: Secrets, slots_stay: bool, metrics: FeedMetrics) -> Self {
-        Feeds { databases: Databases::new(secrets), slots_stay, metrics, in_use: watch::Sender::default() }
+    /// Creates an empty set. `databases` are those of the loaders. If `slots_stay` is false, slots are temporary.
+    pub fn new(databases: Databases, slots_stay: bool, metrics: FeedMetrics) -> Self {
+        Feeds { databases, slots_stay, metrics, in_use: watch::Sender::default() }
     }
 
     /// Applies a configuration. Unchanged feeds keep running.
-    pub fn configure(&self, wanted: Vec<(Database, ChangeFeed)>, view: &View) {
+    pub fn configure(
+        &self,
+        wanted: Vec<(Database, ChangeFeed)>,
+        groups: &[(Settings, Option<LoaderSettings>)],
+        view: &View,
+    ) {
         let former = self.in_use.borrow().clone();
         let feed = |(database, settings): (Database, ChangeFeed)| {
             let new = self.feed(database, settings, view);
-            let same = former.iter().find(|feed| feed.slot == new.slot && feed.database == new.database);
-            same.cloned().unwrap_or_else(|| Arc::new(new))
+            match former.iter().find(|feed| feed.slot == new.slot) {
+                Some(same) if same.database == new.database => Arc::clone(same),
+                // A new address may lead to a server with another history.
+                Some(moved) => Arc::new(Feed { seen: Arc::clone(&moved.seen), ..new }),
+                None => Arc::new(new),
+            }
         };
         let feeds: Vec<Arc<Feed>> = wanted.into_iter().map(feed).collect();
+        feeds.iter().for_each(|feed| feed.note_loads(groups, &self.databases));
         for removed in former.iter().filter(|feed| !feeds.iter().any(|new| new.own_slots == feed.own_slots)) {
             self.metrics.end(&[&removed.database.name]);
         }
@@ -128,11 +170,13 @@ impl Feeds {
             database,
             server,
             settings,
+            loads: ArcSwap::default(),
+            sources: ArcSwap::default(),
+            seen: Arc::new(Mutex::new(Seen::new())),
             own_slots,
             slot,
             slot_stays: self.slots_stay,
             cannot_continue: AtomicBool::new(false),
-            is_flushed: AtomicBool::new(false),
             state,
         }
     }

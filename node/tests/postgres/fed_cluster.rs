@@ -4,14 +4,17 @@ use std::time::Duration;
 
 use groupcache_control::configuration::to_wire;
 use groupcache_node::start::config::Config;
+use groupcache_proto::cache::GetRequest;
 use groupcache_proto::cluster::Configuration;
+use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
+use groupcache_proto::inspect::{FeedStatus, StatusRequest};
 use groupcache_ring::Version;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
-use crate::postgres_server::{Postgres, logins};
-use crate::support::{Cluster, Source, apply, client, get, metric, snapshot, text};
+use crate::postgres_server::{Postgres, logins, until};
+use crate::support::{Cluster, Source, apply, channel, client, config, get, metric, snapshot, start, text};
 
 /// How long a test waits for a condition.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -19,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// A cluster with a change feed, whose values do not expire.
 pub(crate) struct FedCluster {
     pub(crate) cluster: Cluster,
-    _logins: TempDir,
+    logins: TempDir,
 }
 
 /// The settings of a cluster: the group `users` with this loader, and tables of the publication `cache`.
@@ -64,24 +67,30 @@ impl FedCluster {
         let (logins, configuration) = (logins(), configuration(settings));
         let secret_dir = logins.path().to_owned();
         let change = |config| Config { secret_dir: secret_dir.clone(), ..config };
-        FedCluster { cluster: Cluster::start_with(count, configuration, change).await, _logins: logins }
+        FedCluster { cluster: Cluster::start_with(count, configuration, change).await, logins }
     }
 
     /// The value of a key at a node; an empty text if there is none.
     pub(crate) async fn value(&self, node: usize, key: &str) -> String {
-        let answer =
-            client(&self.cluster.nodes[node]).await.get(get(key.to_owned())).await.unwrap().into_inner();
+        self.value_in(node, "users", key).await.unwrap()
+    }
+
+    /// The same in any group, or why the Get failed.
+    pub(crate) async fn value_in(&self, node: usize, group: &str, key: &str) -> Result<String, String> {
+        let request = GetRequest { group: group.into(), ..get(key.to_owned()) };
+        let answer = client(&self.cluster.nodes[node]).await.get(request).await;
+        let answer = answer.map_err(|status| status.to_string())?.into_inner();
         if matches!(answer.outcome, Some(groupcache_proto::cache::get_response::Outcome::NotFound(_))) {
-            return String::new();
+            return Ok(String::new());
         }
-        text(&answer)
+        Ok(text(&answer))
     }
 
     /// Waits until all nodes have this value.
     pub(crate) async fn wait_for(&self, key: &str, expected: &str) {
         for node in 0..self.cluster.nodes.len() {
             let waiting = async {
-                while self.value(node, key).await != expected {
+                while self.value_in(node, "users", key).await.as_deref() != Ok(expected) {
                     sleep(Duration::from_millis(2)).await;
                 }
             };
@@ -99,6 +108,52 @@ impl FedCluster {
         let version = Version::new(1, sequence);
         let snapshot = snapshot(version, self.cluster.members(), configuration(settings));
         assert_eq!(apply(&self.cluster.nodes[0], snapshot).await.faults, Vec::<String>::new());
+    }
+
+    /// Kills a node, and returns its name.
+    pub(crate) async fn kill(&mut self, node: usize) -> String {
+        let node = self.cluster.nodes.remove(node);
+        let name = node.membership().me().name.to_string();
+        node.kill().await;
+        name
+    }
+
+    /// Starts a node, and makes it a member with a snapshot of this sequence number.
+    pub(crate) async fn add(&mut self, name: &str, sequence: u64) {
+        let config = Config { secret_dir: self.logins.path().to_owned(), ..config(name) };
+        self.cluster.nodes.push(start(config).await);
+        for node in &self.cluster.nodes {
+            let snapshot = self.cluster.snapshot(Version::new(1, sequence));
+            assert_eq!(apply(node, snapshot).await.faults, Vec::<String>::new());
+        }
+        self.cluster.wait_until_serving().await;
+    }
+
+    /// What `groupcachectl check` learns about the feed from a node.
+    async fn status(&self, node: usize) -> FeedStatus {
+        let mut inspect = InspectServiceClient::new(channel(self.cluster.nodes[node].data).await);
+        inspect.status(StatusRequest {}).await.unwrap().into_inner().groups.remove(0).feeds.remove(0)
+    }
+
+    /// Waits until each node has been caught up.
+    pub(crate) async fn wait_until_caught_up(&self) {
+        for node in 0..self.cluster.nodes.len() {
+            until(async || {
+                let status = self.status(node).await;
+                if status.whole { Ok(()) } else { Err(format!("node {node}: {status:?}")) }
+            })
+            .await;
+        }
+    }
+
+    /// Waits until the first node is behind because of a finding with this text, and returns the finding.
+    pub(crate) async fn wait_for_finding(&self, text: &str) -> String {
+        until(async || {
+            let status = self.status(0).await;
+            let found = status.findings.iter().find(|finding| !status.whole && finding.contains(text));
+            found.cloned().ok_or_else(|| format!("{text} is not in {status:?}"))
+        })
+        .await
     }
 
     /// What a node tells the operator about the feed.

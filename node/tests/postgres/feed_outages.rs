@@ -8,9 +8,8 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::fed_cluster::{FedCluster, settings, sql};
-use crate::feed_setup::Local;
 use crate::feeds::{NAMES, USERS, by_id};
-use crate::postgres_server::Postgres;
+use crate::postgres_server::{Local, Postgres};
 
 const SLOT: &str = "select slot_name from pg_replication_slots where slot_name like 'groupcache%'";
 
@@ -35,8 +34,9 @@ async fn another_node_takes_over_when_the_reader_dies_or_freezes() {
     for key in ["1", "2"] {
         fed.wait_for(key, &format!("name {key}")).await;
     }
+    server.run("update users set name = 'new' where id = 3");
     let mut reader = 0;
-    while fed.metric(reader, "groupcache_feed_flushes_total").await == 0 {
+    while fed.metric(reader, "groupcache_feed_keys_total").await == 0 {
         reader = (reader + 1) % 3;
     }
     fed.cluster.nodes.remove(reader).kill().await;
@@ -112,8 +112,10 @@ async fn without_a_publication_values_are_kept_for_seconds_and_the_node_says_wha
             sleep(Duration::from_millis(50)).await;
         }
     };
-    wait_for_advice("changes of users are not published: run: create publication cache for table users")
-        .await;
+    wait_for_advice(
+        "changes of users are not published: run: create publication cache for table public.users",
+    )
+    .await;
     server.run("create publication cache for table users");
     fed.wait_for_metric(0, "groupcache_feed_whole", 1).await;
 
@@ -122,7 +124,10 @@ async fn without_a_publication_values_are_kept_for_seconds_and_the_node_says_wha
     server.run("alter publication cache drop table users");
     server.run("update users set name = 'new' where id = 2");
     fed.wait_for("2", "new").await;
-    wait_for_advice("changes of users are not published: run: alter publication cache add table users").await;
+    wait_for_advice(
+        "changes of users are not published: run: alter publication cache add table public.users",
+    )
+    .await;
 }
 
 /// Catches: slots that nothing reads any more, and that fill the disk of the database.

@@ -1,14 +1,13 @@
 //! Commits in a real PostgreSQL server invalidate their keys on every node.
 
-use std::process::Command;
 use std::sync::Arc;
 
 use groupcache_postgres::feed::observer::Observer;
 use serde_json::json;
 
 use crate::fed_cluster::{FedCluster, service, settings, sql};
-use crate::feed_setup::Local;
-use crate::postgres_server::Postgres;
+use crate::movable_address::MovableAddress;
+use crate::postgres_server::{Local, Postgres};
 use crate::support::Source;
 
 pub(crate) const USERS: &str = "create table users (id int primary key, name text);
@@ -16,6 +15,8 @@ pub(crate) const USERS: &str = "create table users (id int primary key, name tex
     create publication cache for table users;";
 
 pub(crate) const NAMES: &str = "select id as key, name from users where id = any($1)";
+
+const SENDER: &str = "select pid from pg_stat_replication";
 
 /// The table of [`USERS`], whose rows are the values of the group.
 pub(crate) fn by_id() -> serde_json::Value {
@@ -155,27 +156,30 @@ async fn a_large_transaction_empties_its_groups_and_one_that_is_rolled_back_none
     let server = Postgres::start(&format!("{USERS} create table other (n int);"));
     let fed = FedCluster::start(1, &settings(&server, &sql(NAMES), &by_id())).await;
     let flushes = "groupcache_feed_flushes_total";
-    fed.wait_for_metric(0, flushes, 1).await;
+    let before = fed.metric(0, flushes).await;
     fed.wait_for("1", "name 1").await;
     server.run("begin; insert into users select n, '' from generate_series(2001, 130000) n; rollback");
     server.run("insert into other select * from generate_series(1, 100000)");
     server.run("update users set name = 'new' where id <= 900");
     fed.wait_for("1", "new").await;
-    assert_eq!(fed.metric(0, flushes).await, 1);
+    assert_eq!(fed.metric(0, flushes).await, before);
     server.run("insert into users select n, '' from generate_series(2001, 130000) n; update users set name = 'newest' where id = 1");
     fed.wait_for("1", "newest").await;
     // The value can be seen before the Flush is counted.
-    fed.wait_for_metric(0, flushes, 2).await;
-    assert_eq!(fed.metric(0, flushes).await, 2);
+    fed.wait_for_metric(0, flushes, before + 1).await;
+    assert_eq!(fed.metric(0, flushes).await, before + 1);
 }
 
 /// Catches: rows that stay old for as long as the server needs to send a large transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_groups_of_a_large_transaction_are_emptied_before_its_commit_has_arrived() {
     let server = Arc::new(Postgres::start(&format!("{USERS} create table go (id int);")));
-    let fed = FedCluster::start(1, &settings(&server, &sql(NAMES), &by_id())).await;
+    let address = MovableAddress::to(server.process.client.address).await;
+    let mut settings = settings(&server, &sql(NAMES), &by_id());
+    settings["databases"][0]["address"] = json!(address.address);
+    let fed = FedCluster::start(1, &settings).await;
     fed.wait_for("1", "name 1").await;
-    let writer = Arc::clone(&server);
+    let (writer, sender) = (Arc::clone(&server), server.run(SENDER));
     let writer = tokio::task::spawn_blocking(move || {
         writer.run(
             "begin; update users set name = 'new' where id = 1;
@@ -183,27 +187,19 @@ async fn the_groups_of_a_large_transaction_are_emptied_before_its_commit_has_arr
              do $$ begin while not exists (select from go) loop perform pg_sleep(0.01); end loop; end $$; commit",
         )
     });
-    // Only an idle sender may be frozen: a busy one could hold locks or unsent rows.
-    let sender = "select pid from pg_stat_replication join pg_stat_activity using (pid)
-        where sent_lsn > pg_current_wal_insert_lsn() - 100000 and wait_event ilike 'WalSenderWaitForWal'
+    let has_the_rows =
+        "select count(*) from pg_stat_replication where write_lsn > pg_current_wal_insert_lsn() - 100000
         and exists (select from pg_locks where locktype = 'advisory')";
-    let sender = loop {
-        if let Ok(pid) = server.run(sender).parse::<u32>() {
-            break pid;
-        }
-    };
-    let signal = |name| {
-        assert!(
-            Command::new("sh").arg("-c").arg(format!("kill -{name} {sender}")).status().unwrap().success()
-        );
-    };
-    signal("STOP");
+    server.wait_for(has_the_rows, "1").await;
+    // A reader that reconnects does not get the rows of a running transaction again. Then it must get the commit.
+    if server.run(SENDER) == sender {
+        address.hold_replication();
+    }
     server.run("insert into go values (1)");
     writer.await.unwrap();
     fed.wait_for("1", "new").await;
     server.run("update users set name = 'newer' where id = 1");
     fed.wait_for("1", "newer").await;
-    signal("CONT");
 
     let observer = Observer::open(&Local::new(&server, "postgres")).await.unwrap();
     for (end, has_committed) in [("commit", true), ("rollback", false)] {

@@ -5,11 +5,13 @@
 
 mod fed_cluster;
 mod feed_outages;
-mod feed_setup;
+mod feed_random;
+mod feed_servers;
 mod feeds;
 #[expect(dead_code, reason = "the node's other tests use the rest")]
 #[path = "../node/fixtures.rs"]
 mod fixtures;
+mod movable_address;
 mod postgres_server;
 mod queries;
 #[expect(dead_code, reason = "the node's other tests use the rest")]

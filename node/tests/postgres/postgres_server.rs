@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use groupcache_group::loader::{LoadError, LoadManyRequest, LoadRequest, Loader};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
+use groupcache_postgres::server::{self, Login, Tls};
+use groupcache_postgres::socket::ConnectionLimit;
 use groupcache_postgres_server::client::Client;
 use groupcache_postgres_server::server::{Options, Server};
 use groupcache_sources::loaders::Loaders;
@@ -17,6 +20,7 @@ use groupcache_sources::loaders::metrics::LoadMetrics;
 use groupcache_sources::secrets::Secrets;
 use groupcache_tls::expected::ServerRequirements;
 use tempfile::TempDir;
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::fixtures::{CACHE_LIMITS, free_port, settings};
@@ -29,6 +33,18 @@ pub(crate) const NAME: &str = "database.example";
 
 /// With so little memory, the server sends transactions of some hundred rows while they run.
 const SETTINGS: &str = "logical_decoding_work_mem = 64kB\nssl = on\nlog_statement = all";
+
+/// Repeats a check until it succeeds. Its errors describe the current state.
+pub(crate) async fn until<T>(mut check: impl AsyncFnMut() -> Result<T, String>) -> T {
+    let began = Instant::now();
+    loop {
+        match check().await {
+            Ok(value) => return value,
+            Err(state) => assert!(began.elapsed() < Duration::from_secs(90), "{state}"),
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
 
 /// A database server with a certificate, which ends when this is dropped.
 pub(crate) struct Postgres {
@@ -55,6 +71,21 @@ impl Postgres {
         self.process.client.run(statements).unwrap()
     }
 
+    /// Waits until a query has this result.
+    pub(crate) async fn wait_for(&self, query: &str, expected: &str) {
+        until(async || {
+            let rows = self.run(query);
+            if rows == expected { Ok(()) } else { Err(format!("{query}: {rows}, not {expected}")) }
+        })
+        .await;
+    }
+
+    /// Starts a standby of this server.
+    pub(crate) fn standby(&self) -> Self {
+        let process = self.process.start_standby(free_port(), &Options::default()).unwrap();
+        Postgres { process, certificate: self.certificate.clone() }
+    }
+
     /// How many queries of loaders the server has executed.
     pub(crate) fn queries(&self) -> usize {
         let log = fs::read_to_string(&self.process.log).unwrap();
@@ -77,6 +108,42 @@ impl Postgres {
     pub(crate) fn secured(&self, authority: &str, name: &str) -> Database {
         let tls = ServerRequirements::parse(Some(authority), Some(name), "").unwrap();
         Database { tls: Some(tls), ..self.database() }
+    }
+}
+
+/// A local server, with a login.
+#[derive(Debug)]
+pub(crate) struct Local {
+    address: String,
+    user: String,
+    limit: ConnectionLimit,
+}
+
+impl Local {
+    pub(crate) fn new(server: &Postgres, user: &str) -> Self {
+        Local {
+            address: server.process.client.address.to_string(),
+            user: user.to_owned(),
+            limit: ConnectionLimit::new(8),
+        }
+    }
+}
+
+impl server::Server for Local {
+    fn dial(&self) -> BoxFuture<'_, Result<TcpStream, String>> {
+        Box::pin(async { TcpStream::connect(&self.address).await.map_err(|error| error.to_string()) })
+    }
+
+    fn login(&self) -> Result<Login, String> {
+        Ok(Login { user: self.user.clone(), password: PASSWORD.into(), database: "postgres".to_owned() })
+    }
+
+    fn tls(&self) -> Result<Option<Tls>, String> {
+        Ok(None)
+    }
+
+    fn limit(&self) -> &ConnectionLimit {
+        &self.limit
     }
 }
 

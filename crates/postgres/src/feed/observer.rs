@@ -8,7 +8,9 @@ use tokio_postgres::types::{ToSql, Type};
 
 use crate::connection::{Connection, Limits};
 use crate::error::Error;
+use crate::feed::session::may_be_standby;
 use crate::feed::{UNFINISHED, with_timeout};
+use crate::identity::Identity;
 use crate::server::Server;
 
 /// The polling interval of [`Observer::running_ended`].
@@ -25,21 +27,39 @@ pub struct Observer {
 
 /// The state of a replication slot. Positions are LSNs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts of the server")]
 pub struct SlotState {
     /// True if a reader can continue at its position.
     pub exists: bool,
     /// True if a process is reading or creating it.
     pub is_in_use: bool,
+    /// The oldest WAL that it needs. Unlike `confirmed`, this is always saved, and never goes back in a restart.
+    pub restart: u64,
     /// All changes before this position have been invalidated.
     pub confirmed: u64,
-    /// The current end of the WAL.
+    /// The end of the WAL on disk, which is as far as a reader can get.
     pub written: u64,
+    /// The end of the WAL in memory, which includes asynchronous commits.
+    pub inserted: u64,
     /// True for a failover slot, which is synchronized to standbys so that a reader can resume there.
     pub fails_over: bool,
     /// Whether it should be a failover slot, or `None` before PostgreSQL 17, which has none. This requires synchronous
     /// replication. Otherwise a failover can lose commits whose rows are cached, and no change would invalidate them,
     /// so the slot must be lost too in order to trigger a flush.
     pub may_fail_over: Option<bool>,
+    /// True if the server would accept the reader as a synchronous standby.
+    pub may_be_standby: bool,
+}
+
+/// A server between its start and its stop. Positions are LSNs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Run {
+    /// Which server it is.
+    pub identity: Identity,
+    /// The end of the WAL that it replayed, if it started after a crash or was promoted.
+    pub recovered_to: Option<u64>,
+    /// The position of the last shutdown. The next checkpoint overwrites it.
+    pub shut_down_at: Option<u64>,
 }
 
 /// A transaction snapshot, which determines the transactions visible to queries.
@@ -58,7 +78,39 @@ impl Observer {
     /// # Errors
     /// Fails if the server is unreachable or rejects the login.
     pub async fn open(server: &dyn Server) -> Result<Self, Error> {
-        Ok(Observer { connection: with_timeout(Connection::open(server)).await? })
+        let observer = Observer { connection: with_timeout(Connection::open(server)).await? };
+        // The planner overestimates recursive queries of the catalog, and would spend a second compiling them.
+        observer.query("select set_config('jit', 'off', false)", &[]).await?;
+        Ok(observer)
+    }
+
+    /// Identifies the server.
+    ///
+    /// # Errors
+    /// Fails if the server does not respond or does not tell.
+    pub async fn identity(&self) -> Result<Identity, Error> {
+        with_timeout(Identity::of(&self.connection)).await
+    }
+
+    /// Tells how the server has started.
+    ///
+    /// # Errors
+    /// Fails if the server does not respond or does not tell.
+    pub async fn run(&self) -> Result<Run, Error> {
+        // Only the checkpoint of a shutdown is its own redo point.
+        let query = "select (pg_last_wal_replay_lsn() - '0/0')::int8, \
+            case when checkpoint_lsn = redo_lsn then (redo_lsn - '0/0')::int8 end from pg_control_checkpoint()";
+        let row = self.row(query, &[]).await?;
+        let position = |column| row.try_get::<_, Option<i64>>(column).map(|at| at.map(i64::unsigned_abs));
+        Ok(Run { recovered_to: position(0)?, shut_down_at: position(1)?, identity: self.identity().await? })
+    }
+
+    /// Makes the server write out the end of its WAL, by committing an empty transaction.
+    ///
+    /// # Errors
+    /// Fails if the server does not respond.
+    pub async fn flush_wal(&self) -> Result<(), Error> {
+        self.query("select pg_current_xact_id()::text", &[]).await.map(drop)
     }
 
     /// The state of a slot.
@@ -72,7 +124,9 @@ impl Observer {
             coalesce((to_jsonb(slot)->>'failover')::bool, false), \
             case when current_setting('server_version_num')::int >= 170000 \
             then current_setting('synchronous_standby_names') <> '' \
-            and current_setting('synchronous_commit') not in ('off', 'local') end \
+            and current_setting('synchronous_commit') not in ('off', 'local') end, \
+            coalesce(restart_lsn - '0/0', 0)::int8, current_setting('synchronous_standby_names'), \
+            case when not pg_is_in_recovery() then (pg_current_wal_insert_lsn() - '0/0')::int8 end \
             from (select) here left join pg_replication_slots slot on slot_name::text = any($1)";
         let unfinished = format!("{name}{UNFINISHED}");
         let rows = self.query(query, &[name, &unfinished]).await?;
@@ -81,10 +135,13 @@ impl Observer {
             let position = |column| row.try_get::<_, Option<i64>>(column);
             let Some(written) = position(4)? else { return Err(Error::Query(REPLICA.to_owned())) };
             (state.written, state.may_fail_over) = (written.unsigned_abs(), row.try_get(6)?);
+            state.inserted = position(9)?.unwrap_or_default().unsigned_abs();
+            state.may_be_standby = may_be_standby(row.try_get(8)?);
             let Some(found) = row.try_get::<_, Option<&str>>(0)? else { continue };
             state.is_in_use |= row.try_get::<_, bool>(1)?;
             if found == name && !row.try_get::<_, bool>(2)? {
                 (state.exists, state.confirmed) = (true, position(3)?.unwrap_or_default().unsigned_abs());
+                state.restart = position(7)?.unwrap_or_default().unsigned_abs();
                 state.fails_over = row.try_get(5)?;
             }
         }
@@ -142,6 +199,12 @@ impl Observer {
             Err(Error::Query(_) | Error::Unavailable(_)) => Ok(()),
             result => result.map(drop),
         }
+    }
+
+    /// Like [`Observer::query`], for a query with one row.
+    pub(crate) async fn row(&self, query: &str, texts: &[&str]) -> Result<Row, Error> {
+        let row = self.query(query, texts).await?.pop();
+        row.ok_or_else(|| Error::Query("the catalog changed while it was read".to_owned()))
     }
 
     /// Runs a query whose only parameter is a text array.

@@ -31,8 +31,6 @@ pub(crate) enum Output {
 #[derive(Debug)]
 pub(crate) struct Relation {
     pub(crate) id: u32,
-    pub(crate) schema: Bytes,
-    pub(crate) name: Bytes,
     pub(crate) columns: Vec<Column>,
 }
 
@@ -121,7 +119,7 @@ pub(crate) fn relation_of_row(mut message: Bytes, in_stream: bool) -> Result<u32
 }
 
 fn relation(body: &mut Bytes) -> Result<Relation, TryGetError> {
-    let (id, schema, name) = (body.try_get_u32()?, text(body)?, text(body)?);
+    let (id, _schema, _name) = (body.try_get_u32()?, text(body)?, text(body)?);
     skip(body, 1)?;
     let count = body.try_get_u16()?;
     let mut column = || {
@@ -131,7 +129,7 @@ fn relation(body: &mut Bytes) -> Result<Relation, TryGetError> {
         Ok(Column { name, kind, is_identity })
     };
     let columns = (0..count).map(|_| column()).collect::<Result<_, _>>()?;
-    Ok(Relation { id, schema, name, columns })
+    Ok(Relation { id, columns })
 }
 
 fn row(body: &mut Bytes) -> Result<Row, TryGetError> {

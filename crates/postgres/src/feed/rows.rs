@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_settings::change_feed::{KeyPart, Table};
+use groupcache_settings::change_feed::KeyPart;
 
 use crate::feed::changes::Changes;
 use crate::feed::pgoutput::{Relation, Row, RowChange, Value};
+use crate::feed::sources::Source;
 
 /// The OIDs of types whose output format differs from their `::text` cast.
 const BOOLEAN: u32 = 16;
@@ -51,16 +52,12 @@ enum Found {
 
 impl Dependents {
     /// The dependents of a table.
-    pub(crate) fn of(relation: &Relation, tables: &[Table]) -> Self {
-        let is_it = |table: &&Table| {
-            let (schema, name) = table.schema_and_name();
-            relation.schema == schema && relation.name == name
-        };
-        let dependent = |table: &Table| Dependent {
+    pub(super) fn of(relation: &Relation, sources: &[Source]) -> Self {
+        let dependent = |Source { table, has_old_keys }: &Source| Dependent {
             groups: table.groups.iter().map(|group| Arc::from(group.as_str())).collect(),
-            key: table.key_parts().and_then(|parts| Key::new(parts, relation)),
+            key: table.key_parts().and_then(|parts| Key::new(parts, relation, *has_old_keys)),
         };
-        Dependents(tables.iter().filter(is_it).map(dependent).collect())
+        Dependents(sources.iter().map(dependent).collect())
     }
 
     /// Adds the entries of a changed row.
@@ -90,7 +87,7 @@ impl Dependents {
 }
 
 impl Key {
-    fn new(parts: Vec<KeyPart>, relation: &Relation) -> Option<Self> {
+    fn new(parts: Vec<KeyPart>, relation: &Relation, has_old_keys: Option<bool>) -> Option<Self> {
         let mut is_in_old_rows = true;
         let mut part = |part| match part {
             KeyPart::Text(text) => Some(Part::Text(text)),
@@ -102,7 +99,7 @@ impl Key {
             }
         };
         let parts = parts.into_iter().map(&mut part).collect::<Option<_>>()?;
-        Some(Key { parts, is_in_old_rows })
+        Some(Key { parts, is_in_old_rows: has_old_keys.unwrap_or(is_in_old_rows) })
     }
 
     /// The keys of the old and of the new row.
@@ -162,6 +159,8 @@ fn extend_with_text(key: &mut Vec<u8>, value: &[u8], kind: u32) {
 
 #[cfg(test)]
 mod tests {
+    use groupcache_settings::change_feed::Table;
+
     use super::*;
     use crate::feed::changes::Outdated;
     use crate::feed::pgoutput::Column;
@@ -174,7 +173,7 @@ mod tests {
             is_identity: identity.contains(name),
         };
         let columns = ["a", "b", "c"].map(column).into();
-        let relation = Relation { id: 1, schema: "public".into(), name: "t".into(), columns };
+        let relation = Relation { id: 1, columns };
         let table = Table { name: "t".into(), groups: vec!["g".into()], key: Some(key.to_owned()) };
         let value = |text: &str| match text {
             "-" => Value::Null,
@@ -183,7 +182,8 @@ mod tests {
         };
         let row = |text: &str| (!text.is_empty()).then(|| text.split(' ').map(value).collect::<Row>());
         let (mut changes, [old, new]) = (Changes::default(), rows.map(row));
-        Dependents::of(&relation, &[table]).add_row(&RowChange { is_new, old, new }, &mut changes);
+        let source = Source { table: Arc::new(table), has_old_keys: None };
+        Dependents::of(&relation, &[source]).add_row(&RowChange { is_new, old, new }, &mut changes);
         let mut keys: Vec<String> = match changes.into_groups().next() {
             Some((_, Outdated::Keys(keys))) => {
                 keys.into_iter().map(|key| String::from_utf8(key.into()).unwrap()).collect()

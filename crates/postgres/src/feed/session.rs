@@ -20,8 +20,12 @@ const READ_BYTES: usize = 64 << 10;
 /// How often the confirmed position is reported to the server. This also serves as a keepalive.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Without a keepalive for this long, the server releases the slot to another reader.
-const WAL_SENDER_TIMEOUT: &str = "-c wal_sender_timeout=5s";
+/// Without a keepalive for this long, the server releases the slot to another reader. While it waits for other
+/// transactions in order to create a slot, it would not notice that the connection has closed.
+const OPTIONS: &str = "-c wal_sender_timeout=5s -c client_connection_check_interval=1s";
+
+/// The name by which `synchronous_standby_names` would select this connection.
+const APPLICATION: &str = "groupcache-node";
 
 /// The SQLSTATE for insufficient privilege.
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
@@ -70,9 +74,8 @@ impl Session {
             ("database", login.database.as_str()),
             ("replication", "database"),
             ("client_encoding", "UTF8"),
-            // Must not match a standby's name, or commits could wait for this connection.
-            ("application_name", "groupcache-node"),
-            ("options", WAL_SENDER_TIMEOUT),
+            ("application_name", APPLICATION),
+            ("options", OPTIONS),
         ];
         frontend::startup_message(parameters, &mut session.output).map_err(broken)?;
         session.log_in(&login).await?;
@@ -135,9 +138,15 @@ impl Session {
         Ok(())
     }
 
-    /// Allows the server to discard the WAL before this position.
+    /// Records that everything before this position has been processed.
     pub(crate) fn confirm(&mut self, position: u64) {
         self.confirmed = self.confirmed.max(position);
+    }
+
+    /// Allows the server to discard the confirmed WAL before `limit`.
+    pub(crate) fn advance_slot(&mut self, limit: u64) {
+        self.add_positions(0, self.confirmed.min(limit));
+        self.add_status();
     }
 
     pub(crate) fn confirmed(&self) -> u64 {
@@ -181,11 +190,17 @@ impl Session {
 
     fn add_status(&mut self) {
         self.status_due = Instant::now() + STATUS_INTERVAL;
+        // Without a flushed position, the server never chooses this connection as a synchronous standby. A server that
+        // shuts down waits for the written position instead.
+        self.add_positions(self.confirmed, 0);
+    }
+
+    fn add_positions(&mut self, written: u64, flushed: u64) {
         self.output.put_u8(b'd');
         self.output.put_u32(4 + 1 + 4 * 8 + 1);
         self.output.put_u8(b'r');
-        // Written, flushed and applied up to here; the time, which the server does not need; no answer is needed.
-        for number in [self.confirmed, self.confirmed, self.confirmed, 0] {
+        // No applied position and no time, which the server does not need; no answer is needed.
+        for number in [written, flushed, 0, 0] {
             self.output.put_u64(number);
         }
         self.output.put_u8(0);
@@ -234,6 +249,12 @@ impl Session {
     }
 }
 
+/// True if this value of `synchronous_standby_names` matches a replication connection of a node.
+pub(super) fn may_be_standby(names: &str) -> bool {
+    let mut names = names.split(|letter: char| letter.is_whitespace() || "(),\"".contains(letter));
+    names.any(|name| name == "*" || name.eq_ignore_ascii_case(APPLICATION))
+}
+
 /// Parses an ErrorResponse, whose fields each start with a type letter and end with a NUL.
 fn server_error(fields: &[u8], user: &str) -> Error {
     let field = |letter: u8| {
@@ -243,8 +264,9 @@ fn server_error(fields: &[u8], user: &str) -> Error {
     let (severity, code) = (field(b'V'), field(b'C'));
     let error = Error::from(Failure::of(&code, &field(b'M'), severity != "ERROR"));
     if code == INSUFFICIENT_PRIVILEGE && !user.is_empty() {
+        let user = user.replace('"', "\"\"");
         return Error::Unavailable(format!(
-            "{error}; run: alter role \"{user}\" replication. Managed services differ, for example: grant rds_replication to \"{user}\""
+            "{error}; a managed service has a role such as rds_replication to grant, elsewhere run: alter role \"{user}\" replication"
         ));
     }
     error

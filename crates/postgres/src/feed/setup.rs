@@ -1,202 +1,142 @@
-//! Checks that the server publishes all changes to the tables, and suggests SQL statements if it does not.
+//! Inspects a server for a feed: whether it publishes all changes, what to run if not, and what the groups depend on.
 
-use groupcache_settings::change_feed::{ChangeFeed, KeyPart, Table};
+use groupcache_settings::change_feed::ChangeFeed;
 use tokio_postgres::Row;
 
 use crate::error::Error;
+use crate::feed::fingerprint::{Fingerprint, GroupQuery};
 use crate::feed::observer::Observer;
+use crate::feed::relations::{Kind, Relations, WITH_SCHEMAS};
+use crate::feed::repair::Publication;
+use crate::feed::session::may_be_standby;
+use crate::feed::sources::Sources;
+pub use crate::feed::table_setup::Findings;
+use crate::feed::table_setup::TableSetup;
 
 /// The prefix of all slot names.
 pub const SLOT_PREFIX: &str = "groupcache_";
 
-/// The problems found in a server's settings.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Findings {
-    /// Errors: some changes are not published.
-    pub faults: Vec<String>,
-    /// Warnings: all changes are published, but something else needs attention.
-    pub advice: Vec<String>,
-}
+/// A new slot is the copy of a temporary one, so both exist for a moment.
+const SLOTS_TO_START: i32 = 2;
 
 /// Queries the server and publication settings, and the inactive slots that retain at least 64 MiB of WAL.
-const SERVER: &str = "select current_setting('wal_level'), current_setting('synchronous_standby_names'), \
-    current_setting('max_slot_wal_keep_size'), p.pubinsert and p.pubupdate and p.pubdelete and p.pubtruncate, \
-    array(select slot_name::text from pg_replication_slots where not active and starts_with(slot_name, ($1)[2]) \
-    and not starts_with(slot_name, ($1)[3]) and pg_current_wal_lsn() - restart_lsn > 67108864) \
-    from (select) here left join pg_publication p on p.pubname = ($1)[1]";
+const SERVER: &str = "select current_setting('server_version_num')::int as version,
+    current_setting('wal_level') as level, current_setting('synchronous_standby_names') as standbys,
+    current_setting('max_slot_wal_keep_size') as keep_size,
+    current_setting('max_replication_slots')::int as max_slots,
+    (select count(*)::int from pg_replication_slots where not starts_with(slot_name, ($1)[3])) as other_slots,
+    exists(select from pg_replication_slots where starts_with(slot_name, ($1)[3]) and wal_status <> 'lost') as has_slot,
+    array(select slot_name::text from pg_replication_slots where not active and starts_with(slot_name, ($1)[2])
+        and not starts_with(slot_name, ($1)[3]) and pg_current_wal_lsn() - restart_lsn > 67108864) as abandoned,
+    quote_ident(($1)[1]) as quoted, p.pubinsert and p.pubupdate and p.pubdelete and p.pubtruncate as has_all_kinds,
+    coalesce(to_jsonb(p)->>'pubgencols' = 's', false) as has_generated, concat(p.oid, ' ', p.xmin) as stamp
+    from (select) here left join pg_publication p on p.pubname = ($1)[1]::name";
 
-/// Queries a table's kind, whether it is published, its columns, its published columns (empty means all), its replica
-/// identity, whether it has a row filter, and the columns unusable in keys because their text form is ambiguous:
-/// domains over `bool`, `inet` and `bpchar`.
-const TABLE: &str = "select c.relkind::text, p.pubname is not null, c.columns, \
-    array(select jsonb_array_elements_text(to_jsonb(p)->'attnames')), \
-    case when c.relreplident = 'f' then c.columns else array(select a.attname::text \
-    from pg_index i join pg_attribute a on a.attrelid = c.oid and a.attnum = any(i.indkey) where i.indrelid = c.oid \
-    and (c.relreplident = 'd' and i.indisprimary or c.relreplident = 'i' and i.indisreplident)) end, \
-    to_jsonb(p)->>'rowfilter' is not null, \
-    array(select a.attname::text from pg_attribute a join pg_type t on t.oid = a.atttypid \
-    where a.attrelid = c.oid and t.typbasetype = any('{bool,inet,bpchar}'::regtype[])) \
-    from (select c.*, n.nspname, array(select attname::text from pg_attribute \
-    where attrelid = c.oid and attnum > 0 and not attisdropped) as columns \
-    from pg_class c join pg_namespace n on n.oid = c.relnamespace \
-    where n.nspname = ($1)[2] and c.relname = ($1)[3]) c \
-    left join pg_publication_tables p on p.pubname = ($1)[1] and p.schemaname = c.nspname and p.tablename = c.relname";
+/// Queries whether a publication includes tables other than those with these OIDs.
+const HAS_OTHER_TABLES: &str = "select puballtables or exists(select from pg_publication_rel
+    where prpubid = p.oid and prrelid <> all(($1)[2:]::oid[])) {schemas} from pg_publication p where pubname = ($1)[1]::name";
+const HAS_SCHEMAS: &str = "or exists(select from pg_publication_namespace where pnpubid = p.oid)";
 
-/// Checks a server against a feed's requirements. `own_slots` is the prefix of this cluster's slot names.
-///
-/// # Errors
-/// Fails if the server does not respond.
-pub async fn check(observer: &Observer, feed: &ChangeFeed, own_slots: &str) -> Result<Findings, Error> {
-    let publication = feed.publication.as_str();
-    let mut findings = Findings::default();
-    let rows = observer.query(SERVER, &[publication, SLOT_PREFIX, own_slots]).await?;
-    let is_published = match rows.first() {
-        Some(row) => check_server(row, publication, &mut findings)?,
-        None => false,
-    };
-    let mut tables: Vec<&Table> = feed.tables.iter().collect();
-    tables.sort_by_key(|table| table.schema_and_name());
-    let mut missing = Vec::new();
-    for entries in tables.chunk_by(|a, b| a.schema_and_name() == b.schema_and_name()) {
-        let (schema, name) = entries[0].schema_and_name();
-        let rows = observer.query(TABLE, &[publication, schema, name]).await?;
-        let name = entries[0].name.as_str();
-        match rows.first() {
-            None => findings.faults.push(format!("there is no table {name}")),
-            Some(row) => {
-                let columns = Columns::read(row)?;
-                if !columns.is_published {
-                    missing.push((name, columns.identity.is_empty(), columns.is_partitioned));
-                }
-                entries.iter().for_each(|table| columns.check(table, publication, &mut findings));
-            }
-        }
-    }
-    findings.faults.extend(unpublished(&missing, publication, is_published));
-    findings.faults.dedup();
-    findings.advice.dedup();
-    Ok(findings)
+/// The result of an inspection.
+#[derive(Debug)]
+pub struct Setup {
+    /// What is wrong.
+    pub findings: Findings,
+    /// What the groups depend on.
+    pub fingerprint: Fingerprint,
+    /// Where the rows of the tables come from.
+    pub sources: Sources,
 }
 
-/// Checks the server's settings. Returns whether there is such a publication.
-fn check_server(row: &Row, publication: &str, findings: &mut Findings) -> Result<bool, Error> {
-    let (level, standbys, limit): (&str, &str, &str) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
-    let Findings { faults, advice } = findings;
+impl Setup {
+    /// Inspects a server without locking any of its tables. `own_slots` is the prefix of this cluster's slot names.
+    ///
+    /// # Errors
+    /// Fails if the server does not respond.
+    pub async fn read(
+        observer: &Observer,
+        feed: &ChangeFeed,
+        own_slots: &str,
+        queries: &[GroupQuery],
+    ) -> Result<Self, Error> {
+        let server = observer.row(SERVER, &[&feed.publication, SLOT_PREFIX, own_slots]).await?;
+        let has_all_kinds: Option<bool> = server.try_get("has_all_kinds")?;
+        let publication = Publication {
+            quoted: server.try_get("quoted")?,
+            exists: has_all_kinds.is_some(),
+            has_generated: server.try_get("has_generated")?,
+            server_version: server.try_get("version")?,
+        };
+        let relations = Relations::read(observer, feed, publication.server_version).await?;
+        let tables = TableSetup { feed, publication: &publication, relations: &relations };
+        let mut findings = check_server(&server)?;
+        if has_all_kinds == Some(false) {
+            findings.faults.push(missing_kinds(observer, &tables).await?);
+        } else {
+            tables.check(&mut findings);
+        }
+        for texts in [&mut findings.faults, &mut findings.advice] {
+            let mut seen = std::collections::HashSet::new();
+            texts.retain(|text| seen.insert(text.clone()));
+        }
+        let fingerprint =
+            Fingerprint::read(observer, feed, server.try_get("stamp")?, &relations, queries).await?;
+        Ok(Setup { findings, fingerprint, sources: Sources::new(feed, &relations) })
+    }
+}
+
+fn check_server(row: &Row) -> Result<Findings, Error> {
+    let (level, standbys): (&str, &str) = (row.try_get("level")?, row.try_get("standbys")?);
+    let (mut faults, mut advice) = (Vec::new(), Vec::new());
     if level != "logical" {
         faults.push(format!(
-            "wal_level is {level}: run: alter system set wal_level = logical, and restart the server"
+            "wal_level is {level}, and changing it takes a restart: run: alter system set wal_level = logical"
         ));
     }
-    if standbys.contains('*') {
-        // Commits would wait for the reader, and the reader for the commits.
+    if may_be_standby(standbys) {
         faults.push(format!(
-            "synchronous_standby_names is {standbys:?}, which makes the reader of the feed a standby: put the names of the standbys in place of *"
+            "synchronous_standby_names is {standbys:?}, which makes the reader of the feed a standby: list only the names of the standbys"
         ));
     }
-    if limit == "-1" {
+    let (max, used): (i32, i32) = (row.try_get("max_slots")?, row.try_get("other_slots")?);
+    if max - used < SLOTS_TO_START && !row.try_get::<_, bool>("has_slot")? {
+        faults.push(format!(
+            "a new feed needs {SLOTS_TO_START} free replication slots, but {used} of {max} are in use, and raising the limit takes a restart: run: alter system set max_replication_slots = {}",
+            used + SLOTS_TO_START
+        ));
+    }
+    if row.try_get::<_, &str>("keep_size")? == "-1" {
         advice.push(
             "WAL that no node reads can fill the disk: run: alter system set max_slot_wal_keep_size = '10GB'; select pg_reload_conf()"
                 .to_owned(),
         );
     }
-    let abandoned: Vec<&str> = row.try_get(4)?;
+    let abandoned: Vec<&str> = row.try_get("abandoned")?;
     advice.extend(abandoned.iter().map(|slot| {
         format!("the slot {slot} has no reader and keeps the log: if its cluster was deleted, run: select pg_drop_replication_slot('{slot}')")
     }));
-    let publishes_all: Option<bool> = row.try_get(3)?;
-    if publishes_all == Some(false) {
-        faults.push(format!(
-            "the publication leaves out some kinds of changes: run: alter publication {publication} set (publish = 'insert, update, delete, truncate')"
-        ));
-    }
-    Ok(publishes_all.is_some())
+    Ok(Findings { faults, advice })
 }
 
-/// Builds the error for tables missing from the publication. Each tuple holds a table's name, whether it lacks a
-/// replica identity, and whether it is partitioned. Publishing a table without an identity would make the database
-/// reject updates and deletes.
-fn unpublished(tables: &[(&str, bool, bool)], publication: &str, is_published: bool) -> Option<String> {
-    if tables.is_empty() {
-        return None;
-    }
-    let names: Vec<&str> = tables.iter().map(|(name, ..)| *name).collect();
-    let names = names.join(", ");
-    let first =
-        tables.iter().filter(|(_, lacks_identity, is_partitioned)| *lacks_identity && !is_partitioned);
-    let first: String =
-        first.map(|(name, ..)| format!("alter table {name} replica identity full; ")).collect();
-    let publish = match (is_published, tables.iter().any(|(.., is_partitioned)| *is_partitioned)) {
-        (true, false) => format!("alter publication {publication} add table {names}"),
-        (true, true) => format!("alter publication {publication} set (publish_via_partition_root = true)"),
-        (false, false) => format!("create publication {publication} for table {names}"),
-        (false, true) => {
-            format!(
-                "create publication {publication} for table {names} with (publish_via_partition_root = true)"
-            )
-        }
+/// The finding for a publication without all kinds of changes. Adding updates affects each of its tables.
+async fn missing_kinds(observer: &Observer, tables: &TableSetup<'_>) -> Result<String, Error> {
+    let TableSetup { feed, publication, relations } = tables;
+    let listed = feed.tables.iter().filter_map(|table| relations.find(table));
+    let known = listed.flat_map(|table| relations.descendants(table));
+    // Future partitions without a primary key count as other tables.
+    let known = known.filter(|table| table.kind != Kind::Partitioned || !table.identity.is_empty());
+    let known: Vec<String> = known.map(|table| table.oid.to_string()).collect();
+    let texts: Vec<&str> = [&feed.publication].into_iter().chain(&known).map(String::as_str).collect();
+    let schemas = if publication.server_version >= WITH_SCHEMAS { HAS_SCHEMAS } else { "" };
+    let advice = if observer.row(&HAS_OTHER_TABLES.replace("{schemas}", schemas), &texts).await?.try_get(0)? {
+        "adding them could make updates of its other tables fail, so name a new publication in changeFeeds"
+            .to_owned()
+    } else {
+        let all = format!(
+            "alter publication {} set (publish = 'insert, update, delete, truncate')",
+            publication.quoted
+        );
+        tables.identify_all().advice(Some(all))
     };
-    Some(format!("changes of {names} are not published: run: {first}{publish}"))
-}
-
-/// The columns of a table.
-struct Columns<'a> {
-    is_partitioned: bool,
-    is_published: bool,
-    all: Vec<&'a str>,
-    /// Empty: all.
-    published: Vec<&'a str>,
-    /// The columns of the replica identity.
-    identity: Vec<&'a str>,
-    /// True if only some rows are published.
-    is_filtered: bool,
-    /// The columns that cannot be used in a key.
-    unfit: Vec<&'a str>,
-}
-
-impl<'a> Columns<'a> {
-    fn read(row: &'a Row) -> Result<Self, Error> {
-        Ok(Columns {
-            is_partitioned: row.try_get::<_, &str>(0)? == "p",
-            is_published: row.try_get(1)?,
-            all: row.try_get(2)?,
-            published: row.try_get(3)?,
-            identity: row.try_get(4)?,
-            is_filtered: row.try_get(5)?,
-            unfit: row.try_get(6)?,
-        })
-    }
-
-    /// Checks one table of the feed's settings.
-    fn check(&self, table: &Table, publication: &str, Findings { faults, advice }: &mut Findings) {
-        let name = &table.name;
-        if self.is_published && self.identity.is_empty() {
-            advice.push(format!(
-                "the database rejects updates and deletes of {name}, because it is published and has no replica identity: run: alter table {name} replica identity full"
-            ));
-        }
-        if self.is_filtered {
-            faults.push(format!(
-                "the publication leaves out some rows of {name}: run: alter publication {publication} drop table {name}; alter publication {publication} add table {name}"
-            ));
-        }
-        for part in table.key_parts().unwrap_or_default() {
-            let KeyPart::Column(column) = part else { continue };
-            let is_in = |columns: &[&str]| columns.contains(&column.as_str());
-            if !is_in(&self.all) {
-                faults.push(format!("{name} has no column {column}, which is in the key"));
-            } else if !self.published.is_empty() && !is_in(&self.published) {
-                faults.push(format!(
-                    "the publication leaves out the column {column} of {name}, which is in the key"
-                ));
-            } else if is_in(&self.unfit) {
-                faults.push(format!(
-                    "the column {column} of {name} has a domain as its type, which a key cannot have: leave the key out, so that each change empties the groups"
-                ));
-            } else if !self.identity.is_empty() && !is_in(&self.identity) {
-                advice.push(format!(
-                    "each update and delete of {name} empties its groups, because the old {column} is not sent: run: alter table {name} replica identity full"
-                ));
-            }
-        }
-    }
+    Ok(format!("the publication leaves out some kinds of changes: {advice}"))
 }

@@ -5,6 +5,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 
+mod feed_advice;
+mod feed_fingerprints;
+mod feed_reader;
+mod feed_support;
 mod limits;
 mod poolers;
 mod support;

@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use groupcache_group::groups::Groups;
 use groupcache_postgres::feed::observer::{Observer, SlotState};
-use groupcache_postgres::feed::setup::{Findings, check};
 use groupcache_postgres::feed::{NewSlot, Reader};
+use groupcache_postgres::identity::Identity;
 use tokio::time::{sleep, timeout};
 
 use crate::feeds::Feed;
+use crate::feeds::fingerprints::{
+    compare_catalog, compare_loads, compare_server, watch_catalog, watch_loads,
+};
 use crate::feeds::reading::read;
 use crate::feeds::removing::flush_groups;
 use crate::feeds::state::{Failures, POLL_INTERVAL, Progress};
@@ -19,8 +22,8 @@ use crate::feeds::state::{Failures, POLL_INTERVAL, Progress};
 /// The backoff after a failure, jittered up to twice this value. Healthy nodes can take over in the meantime.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// How long creating a slot may take before it is reported.
-const SLOW_SLOT_CREATION: Duration = Duration::from_secs(5);
+/// How long creating a slot may take before it is reported, and the groups are flushed in advance.
+const SLOW_SLOT_CREATION: Duration = Duration::from_secs(2);
 
 /// The message that reports it.
 const WAITING_MESSAGE: &str = "the feed starts once all open write transactions have ended; to list them, run: \
@@ -29,35 +32,78 @@ const WAITING_MESSAGE: &str = "the feed starts once all open write transactions 
 /// How many times a node tries to drop the slots of a removed feed. The previous reader may still be shutting down.
 const DROP_ATTEMPTS: usize = 10;
 
+/// Only a member can coordinate a Remove.
+fn is_member(groups: &Groups) -> bool {
+    groups.view().is_some_and(|view| view.my_state().is_some())
+}
+
 impl Feed {
     /// Follows the feed until this task is aborted.
     pub(super) async fn follow(self: Arc<Self>, groups: Arc<Groups>) {
         loop {
-            let Err(Failures(failures)) = self.observe(&groups).await;
-            self.state.set_caught_up(false);
-            self.state.set_findings(failures);
+            match Observer::open(&*self.server).await {
+                Ok(observer) => {
+                    let Err(failures) = self.observe(&observer, &groups).await;
+                    self.fail(failures);
+                    if observer.identity().await.is_ok() {
+                        self.seen.lock().history.note_alive();
+                    }
+                }
+                Err(error) => self.fail(error.into()),
+            }
             sleep(PAUSE.mul_f64(rand::random_range(1.0..2.0))).await;
         }
     }
 
-    /// Monitors the slot, and reads it if no other node does. Returns only on failure.
-    async fn observe(&self, groups: &Arc<Groups>) -> Result<Infallible, Failures> {
-        let observer = Observer::open(&*self.server).await?;
+    fn fail(&self, Failures(failures): Failures) {
+        self.state.set_failures(failures);
+        self.state.set_caught_up(false);
+        self.seen.lock().has_failed = true;
+    }
+
+    /// Follows the feed at the server of one connection. Returns only on failure.
+    async fn observe(&self, observer: &Observer, groups: &Arc<Groups>) -> Result<Infallible, Failures> {
+        let server = compare_server(self, observer).await?;
+        let mut faults = compare_catalog(self, observer, groups).await?;
+        faults.extend(compare_loads(self, server).await);
+        if !faults.is_empty() {
+            if is_member(groups) {
+                // A slot without a reader would keep the WAL.
+                observer.drop_slots(&self.own_slots, "").await?;
+                self.suspend(groups).await?;
+            }
+            return Err(Failures(faults));
+        }
+        // Run concurrently, so that a comparison does not delay invalidations.
+        tokio::select! {
+            failed = self.follow_slot(observer, server, groups) => failed,
+            failed = watch_catalog(self, observer, groups) => failed,
+            failed = watch_loads(self, server) => failed,
+        }
+    }
+
+    /// Monitors the slot, and reads it if no other node does.
+    async fn follow_slot(
+        &self,
+        observer: &Observer,
+        server: Identity,
+        groups: &Arc<Groups>,
+    ) -> Result<Infallible, Failures> {
         let mut progress = Progress::new();
         loop {
-            let slot = self.note_progress(&observer, &mut progress).await?;
-            let is_member = groups.view().is_some_and(|view| view.my_state().is_some());
+            let slot = self.note_progress(observer, &mut progress).await?;
             if slot.is_in_use {
-                self.state.set_findings(Vec::new());
-            } else if is_member {
-                match self.begin(&observer, groups, slot).await {
+                self.state.set_failures(Vec::new());
+            } else if is_member(groups) {
+                match self.begin(observer, groups, slot).await {
                     Ok(reader) => {
                         tracing::info!(
                             database = self.database.name,
                             slot = self.slot,
                             "reading the change feed"
                         );
-                        return read(self, reader, &observer, groups, progress).await;
+                        self.state.set_failures(Vec::new());
+                        return read(self, reader, (observer, server), groups, progress).await;
                     }
                     // Another node may have won the race.
                     Err(failures) if !observer.slot(&self.slot).await?.is_in_use => {
@@ -77,9 +123,13 @@ impl Feed {
         progress: &mut Progress,
     ) -> Result<SlotState, Failures> {
         let slot = observer.slot(&self.slot).await?;
-        self.is_flushed.fetch_and(!slot.exists, Ordering::Relaxed);
-        if let Some(caught_up) = progress.note(slot) {
-            self.state.set_caught_up(caught_up);
+        let mut seen = self.seen.lock();
+        seen.history.note_slot(slot);
+        let is_sound = seen.is_current() && !self.state.has_failures();
+        let caught_up = progress.note(slot).unwrap_or_else(|| self.state.is_caught_up()) && is_sound;
+        self.state.set_caught_up(caught_up);
+        if caught_up {
+            self.state.set_suspended(false);
         }
         Ok(slot)
     }
@@ -89,19 +139,15 @@ impl Feed {
         slot.may_fail_over.filter(|_| self.slot_stays)
     }
 
-    /// Fails if the database does not send all changes.
-    pub(super) async fn check(&self, observer: &Observer) -> Result<(), Failures> {
-        let errors = self.errors(observer).await?;
-        if errors.is_empty() { Ok(()) } else { Err(Failures(errors)) }
-    }
-
-    /// Returns the errors that keep the database from publishing all changes. If there are none, records the warnings.
-    async fn errors(&self, observer: &Observer) -> Result<Vec<String>, Failures> {
-        let Findings { faults: errors, advice } = check(observer, &self.settings, &self.own_slots).await?;
-        if errors.is_empty() {
-            self.state.set_findings(advice);
+    /// Flushes the groups, because changes are missed from now on. Values that are loaded afterwards expire within
+    /// seconds, so once is enough.
+    async fn suspend(&self, groups: &Arc<Groups>) -> Result<(), Failures> {
+        self.state.set_caught_up(false);
+        if !self.state.is_suspended() {
+            flush_groups(self, groups).await?;
+            self.state.set_suspended(true);
         }
-        Ok(errors)
+        Ok(())
     }
 
     /// Starts reading, either from the slot's position or from a new slot.
@@ -111,23 +157,13 @@ impl Feed {
         groups: &Arc<Groups>,
         slot: SlotState,
     ) -> Result<Reader, Failures> {
-        let errors = self.errors(observer).await?;
-        let continues = slot.exists && errors.is_empty() && !self.cannot_continue.load(Ordering::Relaxed);
+        let continues = slot.exists && !self.cannot_continue.load(Ordering::Relaxed);
         // Also drops the slots of former settings.
         observer.drop_slots(&self.own_slots, if continues { &self.slot } else { "" }).await?;
         if continues {
             return Ok(Reader::resume(&*self.server, &self.slot, &self.settings, self.failover(slot)).await?);
         }
-        if errors.is_empty() {
-            return self.begin_with_new_slot(observer, groups, self.failover(slot)).await;
-        }
-        self.state.set_caught_up(false);
-        if !self.is_flushed.load(Ordering::Relaxed) {
-            // Every node does this, because values that it has loaded so far may have long TTLs.
-            flush_groups(self, groups).await?;
-            self.is_flushed.store(true, Ordering::Relaxed);
-        }
-        Err(Failures(errors))
+        self.begin_with_new_slot(observer, groups, self.failover(slot)).await
     }
 
     /// Starts from a new slot. Earlier changes are never sent.
@@ -146,7 +182,8 @@ impl Feed {
             if let Ok(new) = timeout(SLOW_SLOT_CREATION, &mut creating).await {
                 break new?;
             }
-            self.state.set_findings(vec![WAITING_MESSAGE.to_owned()]);
+            self.state.set_failures(vec![WAITING_MESSAGE.to_owned()]);
+            self.suspend(groups).await?;
             // Check that the server is still reachable.
             observer.slot(&self.slot).await?;
         };

@@ -36,7 +36,11 @@ impl From<Error> for Failures {
 pub(super) struct FeedHealth {
     database: String,
     caught_up: AtomicBool,
-    findings: Mutex<Vec<String>>,
+    /// Why it is not caught up, and what needs attention while it is.
+    failures: Mutex<Vec<String>>,
+    advice: Mutex<Vec<String>>,
+    /// True if this node has flushed the groups, and the feed has not been caught up since.
+    is_suspended: AtomicBool,
     caught_up_metric: gauge::Gauge,
     pub(super) keys: Counter,
     pub(super) flushes: Counter,
@@ -47,7 +51,9 @@ impl FeedHealth {
         FeedHealth {
             database: database.to_owned(),
             caught_up: AtomicBool::new(false),
-            findings: Mutex::default(),
+            failures: Mutex::default(),
+            advice: Mutex::default(),
+            is_suspended: AtomicBool::new(false),
             caught_up_metric: metrics.whole.with([database]),
             keys: metrics.keys.with([database]),
             flushes: metrics.flushes.with([database]),
@@ -66,15 +72,35 @@ impl FeedHealth {
         self.caught_up_metric.set(caught_up.into());
     }
 
-    /// The current problems, with suggested fixes.
-    pub(super) fn findings(&self) -> Vec<String> {
-        self.findings.lock().clone()
+    pub(super) fn is_suspended(&self) -> bool {
+        self.is_suspended.load(Ordering::Relaxed)
     }
 
-    /// Replaces the findings. New ones are logged.
-    pub(super) fn set_findings(&self, mut findings: Vec<String>) {
+    pub(super) fn set_suspended(&self, is_suspended: bool) {
+        self.is_suspended.store(is_suspended, Ordering::Relaxed);
+    }
+
+    /// The current problems, with suggested fixes.
+    pub(super) fn findings(&self) -> Vec<String> {
+        if self.is_caught_up() { &self.advice } else { &self.failures }.lock().clone()
+    }
+
+    pub(super) fn has_failures(&self) -> bool {
+        !self.failures.lock().is_empty()
+    }
+
+    pub(super) fn set_failures(&self, failures: Vec<String>) {
+        self.replace(&self.failures, failures);
+    }
+
+    pub(super) fn set_advice(&self, advice: Vec<String>) {
+        self.replace(&self.advice, advice);
+    }
+
+    /// Replaces findings. New ones are logged.
+    fn replace(&self, former: &Mutex<Vec<String>>, mut findings: Vec<String>) {
         findings.truncate(MAX_FINDINGS);
-        let mut former = self.findings.lock();
+        let mut former = former.lock();
         for finding in findings.iter().filter(|finding| !former.contains(finding)) {
             // Log as an error, because most findings require user action.
             tracing::error!(database = self.database, "change feed: {finding}");

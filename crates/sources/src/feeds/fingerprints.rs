@@ -1,0 +1,208 @@
+//! Flushes the groups whose values may have changed without a change in the WAL stream.
+//!
+//! Every node compares the database with what it has itself seen before, and flushes the whole cluster. So nothing has
+//! to be stored or handed over, and it does not matter which node reads the feed, or whether any does.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use groupcache_group::groups::Groups;
+use groupcache_postgres::feed::changes::Outdated;
+use groupcache_postgres::feed::fingerprint::Fingerprint;
+use groupcache_postgres::feed::history::History;
+use groupcache_postgres::feed::observer::Observer;
+use groupcache_postgres::feed::setup::Setup;
+use groupcache_postgres::identity::Identity;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::feeds::Feed;
+use crate::feeds::removing::remove;
+use crate::feeds::state::{Failures, MAX_LAG};
+
+/// How often a node reads the catalog, and asks which server its loads reach.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often the reader checks where the feed's address leads. Each check opens a connection.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// After this many checks of the address have failed in a row, the feed counts as behind.
+const ADDRESS_ATTEMPTS: usize = 3;
+
+/// What a node has seen of a feed's database. It outlasts connections, and changes of the database's settings.
+#[derive(Debug)]
+pub(super) struct Seen {
+    pub(super) history: History,
+    fingerprint: Option<Fingerprint>,
+    /// The servers that loads have reached, and that were not the feed's at the time.
+    strangers: Vec<Identity>,
+    /// The groups that still have to be flushed.
+    outdated: BTreeSet<Arc<str>>,
+    /// The start of the last comparison whose Flushes have succeeded.
+    compared: Option<Instant>,
+    created: Instant,
+    /// True once an attempt to follow the feed has failed.
+    pub(super) has_failed: bool,
+}
+
+impl Seen {
+    pub(super) fn new() -> Self {
+        Seen {
+            history: History::default(),
+            fingerprint: None,
+            strangers: Vec::new(),
+            outdated: BTreeSet::new(),
+            compared: None,
+            created: Instant::now(),
+            has_failed: false,
+        }
+    }
+
+    /// True if everything older than [`MAX_LAG`] has been dealt with.
+    pub(super) fn is_current(&self) -> bool {
+        self.compared.is_some_and(|compared| compared.elapsed() <= MAX_LAG)
+    }
+}
+
+/// Compares the server of a new connection with the previous one. Returns its identity.
+pub(super) async fn compare_server(feed: &Feed, observer: &Observer) -> Result<Identity, Failures> {
+    let (run, slot) = (observer.run().await?, observer.slot(&feed.slot).await?);
+    let (loads, mut seen) = (feed.loads.load(), feed.seen.lock());
+    let former = seen.history.identity();
+    // A node that could not connect for long may have taken over entries from nodes that knew an older state.
+    let was_blind = former.is_none() && seen.has_failed && seen.created.elapsed() > MAX_LAG;
+    let continues = seen.history.continue_with(run, slot);
+    let mut reached = std::mem::take(&mut seen.strangers);
+    if let Some(pool) = &loads.pool {
+        if former.is_some_and(|former| former != run.identity) || !reached.is_empty() {
+            pool.reconnect();
+        }
+        reached.extend(pool.take_reached());
+    }
+    // While a mismatch lasts, values expire within seconds, and one Flush is enough.
+    let has_strayed = !feed.state.is_suspended()
+        && reached
+            .into_iter()
+            .any(|server| Some(server) != former && mismatch(feed, server, run.identity).is_some());
+    if was_blind || !continues || has_strayed {
+        tracing::warn!(
+            database = feed.database.name,
+            "the server may have been replaced or restored; flushing"
+        );
+        seen.outdated.extend(feed.settings.groups().into_iter().map(Arc::from));
+    }
+    Ok(run.identity)
+}
+
+/// Compares the catalog with its last state, and flushes the outdated groups. Returns the faults that keep the database
+/// from publishing all changes.
+pub(super) async fn compare_catalog(
+    feed: &Feed,
+    observer: &Observer,
+    groups: &Arc<Groups>,
+) -> Result<Vec<String>, Failures> {
+    let (began, loads) = (Instant::now(), feed.loads.load_full());
+    let Setup { findings, fingerprint, sources } =
+        Setup::read(observer, &feed.settings, &feed.own_slots, &loads.queries).await?;
+    feed.state.set_advice(findings.advice);
+    // Before the Flush: a transaction that is invalidated by the old sources must be visible by then.
+    if **feed.sources.load() != sources {
+        feed.sources.store(Arc::new(sources));
+    }
+    let outdated = {
+        let seen = &mut *feed.seen.lock();
+        for group in seen.fingerprint.iter().flat_map(|earlier| fingerprint.changed_since(earlier)) {
+            tracing::info!(
+                database = feed.database.name,
+                group = &**group,
+                "the schema has changed; flushing"
+            );
+            seen.outdated.insert(Arc::clone(group));
+        }
+        seen.fingerprint = Some(fingerprint);
+        seen.outdated.iter().map(|group| (Arc::clone(group), Outdated::All)).collect()
+    };
+    remove(feed, groups, outdated).await?;
+    let mut seen = feed.seen.lock();
+    seen.outdated.clear();
+    seen.compared = Some(began);
+    Ok(findings.faults)
+}
+
+/// Compares the catalog regularly. Returns when it has faults.
+pub(super) async fn watch_catalog(
+    feed: &Feed,
+    observer: &Observer,
+    groups: &Arc<Groups>,
+) -> Result<Infallible, Failures> {
+    let mut due = Instant::now() + CHECK_INTERVAL;
+    loop {
+        sleep_until(due).await;
+        due = Instant::now() + CHECK_INTERVAL;
+        let faults = compare_catalog(feed, observer, groups).await?;
+        if !faults.is_empty() {
+            return Err(Failures(faults));
+        }
+    }
+}
+
+/// Returns a fault if loads do not reach the feed's server. Loads that fail or wait cache nothing, and are none.
+pub(super) async fn compare_loads(feed: &Feed, server: Identity) -> Option<String> {
+    let pool = feed.loads.load().pool.clone()?;
+    let now = tokio::time::timeout(CHECK_INTERVAL, pool.identity()).await.ok().and_then(Result::ok);
+    let mut reached = pool.take_reached();
+    reached.extend(now);
+    reached.retain(|reached| mismatch(feed, *reached, server).is_some());
+    let fault = mismatch(feed, *reached.first()?, server);
+    feed.seen.lock().strangers = reached;
+    fault.map(str::to_owned)
+}
+
+/// Compares the server of the loads regularly. Returns when it is not the feed's.
+pub(super) async fn watch_loads(feed: &Feed, server: Identity) -> Result<Infallible, Failures> {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if let Some(fault) = compare_loads(feed, server).await {
+            return Err(Failures(vec![fault]));
+        }
+    }
+}
+
+/// Why the changes of the feed's `server` do not cover the loads from another.
+fn mismatch(feed: &Feed, reached: Identity, server: Identity) -> Option<&'static str> {
+    if reached.in_recovery && reached.system == server.system {
+        let fault = "loads reach a standby, which can return a row after its change was invalidated: set sourceLagSeconds in the feed's groups, or point address to the primary";
+        return (!feed.loads.load().allow_lag).then_some(fault);
+    }
+    (reached != server).then_some(
+        "loads reach another server than the feed: address and feedAddress must lead to the same primary",
+    )
+}
+
+/// Returns when new connections reach another server. The former primary may still run after a switchover, and its
+/// feed would look healthy. The other nodes follow when they find its slot without a reader.
+pub(super) async fn watch_address(feed: &Feed, server: Identity) -> Result<Infallible, Failures> {
+    let mut failures = 0;
+    loop {
+        sleep(ADDRESS_INTERVAL).await;
+        match async { Observer::open(&*feed.server).await?.identity().await }.await {
+            Ok(reached) if reached != server => {
+                return Err(Failures(vec!["the address leads to another server now".to_owned()]));
+            }
+            Ok(_) => {
+                failures = 0;
+                feed.state.set_failures(Vec::new());
+            }
+            Err(error) => {
+                failures += 1;
+                if failures >= ADDRESS_ATTEMPTS {
+                    let doubt = format!(
+                        "the address may lead to another server, because new connections fail: {error}"
+                    );
+                    feed.state.set_failures(vec![doubt]);
+                }
+            }
+        }
+    }
+}
