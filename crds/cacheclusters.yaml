@@ -431,7 +431,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     flush:
-                      description: Whether clients may flush a group.
+                      description: Whether clients may flush a group, over HTTP, gRPC or the Redis port. Defaults to `Allowed`.
                       enum:
                       - Allowed
                       - Forbidden

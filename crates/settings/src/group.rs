@@ -310,7 +310,7 @@ pub enum AbandonedLoads {
     Cancel,
 }
 
-/// Whether clients may flush a group.
+/// Whether clients may flush a group, over HTTP, gRPC or the Redis port. Defaults to `Allowed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Flush {
     /// Every client that may remove keys may also flush the group.
