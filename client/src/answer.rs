@@ -1,5 +1,6 @@
 //! The results of a Get.
 
+use std::ops::Deref;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ pub use groupcache_proto::cache::Source;
 use groupcache_ring::etag::ETag;
 use tonic::Code;
 
-use crate::error::{Failure, GetError};
+use crate::error::{Failure, GetError, LookupError};
 
 /// The result of looking up one key, including metadata for a key that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,42 @@ pub struct Answer {
     pub ttl: Option<Duration>,
     /// The version of the value in the data source, if the loader reports one.
     pub source_version: Option<u64>,
+}
+
+/// An [`Answer`] with the value's content type and the source's status. It dereferences to the answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Lookup {
+    /// The value, or "no such key", with its age and TTL.
+    pub answer: Answer,
+    /// The media type that the loader, or a Set, gave the value.
+    pub content_type: Option<String>,
+    /// The status of an HTTP source if it was not 200 or 404, such as 410 for a key that is gone.
+    pub http_status: Option<u16>,
+}
+
+impl Deref for Lookup {
+    type Target = Answer;
+
+    fn deref(&self) -> &Answer {
+        &self.answer
+    }
+}
+
+impl From<Answer> for Lookup {
+    fn from(answer: Answer) -> Self {
+        Lookup { answer, content_type: None, http_status: None }
+    }
+}
+
+impl Lookup {
+    pub(crate) fn from_wire(mut wire: cache::GetResponse) -> Result<Self, GetError> {
+        Ok(Lookup {
+            content_type: Some(std::mem::take(&mut wire.content_type)).filter(|text| !text.is_empty()),
+            http_status: u16::try_from(wire.http_status).ok().filter(|status| *status != 0),
+            answer: Answer::from_wire(wire)?,
+        })
+    }
 }
 
 /// A cached value and its metadata.
@@ -58,7 +95,7 @@ impl Answer {
             Some(Outcome::FillToken(_)) => {
                 return Err(invalid_answer("unexpected fill token"));
             }
-            None => return Err(invalid_answer("no outcome")),
+            Some(Outcome::NotCached(_)) | None => return Err(invalid_answer("no outcome")),
         };
         Ok(Answer {
             bytes,
@@ -84,12 +121,12 @@ fn copy_if_small(value: Bytes) -> Bytes {
 }
 
 /// Converts the result for one key of a GetMany.
-pub(crate) fn key_result(wire: cache::KeyResult) -> Result<Answer, GetError> {
+pub(crate) fn key_result(wire: cache::KeyResult) -> Result<Lookup, LookupError> {
     use cache::key_result::Result as Wire;
     match wire.result {
-        Some(Wire::Response(response)) => Answer::from_wire(response),
+        Some(Wire::Response(response)) => Ok(Lookup::from_wire(response)?),
         Some(Wire::Failure(failure)) => Err(Failure::from(failure).into()),
-        None => Err(invalid_answer("no result for a key")),
+        None => Err(invalid_answer("no result for a key").into()),
     }
 }
 

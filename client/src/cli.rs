@@ -25,6 +25,7 @@ use std::process::ExitCode;
 use crate::cli::args::{Command, SharedArgs};
 use crate::cli::output::Outcome;
 use crate::cli::screen::without_controls;
+use crate::client::SetOptions;
 
 /// Runs one command.
 ///
@@ -32,7 +33,7 @@ use crate::cli::screen::without_controls;
 /// Fails if the command could not run, or failed without printing its own report.
 pub async fn run(shared: &SharedArgs, command: &Command) -> anyhow::Result<Outcome> {
     match command {
-        Command::Get { group, key } => call::get(shared, group, key).await,
+        Command::Get { group, key, only_if_cached } => call::get(shared, group, key, *only_if_cached).await,
         Command::GetMany { group, keys } => call::get_many(shared, group, keys).await,
         Command::Fill { group, key, ttl, command } => fill::fill(shared, group, key, *ttl, command).await,
         Command::Remove { group, keys, if_match: Some(etag), .. } => {
@@ -44,8 +45,9 @@ pub async fn run(shared: &SharedArgs, command: &Command) -> anyhow::Result<Outco
         Command::Set { of, value, ttl, condition: Some(condition), .. } => {
             update::set_if(shared, of, value.as_deref(), *ttl, condition).await
         }
-        Command::Set { of, value, ttl, source_version, condition: None } => {
-            writes::set(shared, &of.group, &of.key, value.as_deref(), *ttl, *source_version).await
+        Command::Set { of, value, ttl, source_version, content_type, condition: None } => {
+            let options = SetOptions { ttl: *ttl, source_version: *source_version };
+            writes::set(shared, &of.group, &of.key, value.as_deref(), content_type.as_deref(), options).await
         }
         Command::Update(command) => update::run(shared, command).await,
         Command::Flush { group, yes } => writes::flush(shared, group, *yes).await,
@@ -63,6 +65,7 @@ pub fn exit_code(program: &str, shared: &SharedArgs, result: anyhow::Result<Outc
         Ok(Outcome::Failed) => ExitCode::FAILURE,
         Ok(Outcome::NoSuchKey) => ExitCode::from(output::NO_SUCH_KEY),
         Ok(Outcome::ConditionFailed) => ExitCode::from(output::CONDITION_FAILED),
+        Ok(Outcome::NotCached) => ExitCode::from(output::NOT_CACHED),
         Err(error) if is_broken_pipe(&error) => ExitCode::from(output::BROKEN_PIPE),
         Err(error) => {
             // A message may quote a loader.

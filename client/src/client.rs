@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-pub use crate::answer::{Answer, Source, Value};
+pub use crate::answer::{Answer, Lookup, Source, Value};
 use crate::batcher::MAX_ANSWER_BYTES;
 use crate::client::filling::InFlightFills;
 use crate::config::{Builder, MAX_ATTEMPTS};
@@ -205,11 +205,28 @@ impl Client {
         value: impl Into<Bytes>,
         options: SetOptions,
     ) -> Result<(), RemoveError> {
+        self.set_with_content_type(group, key, value, "", options).await
+    }
+
+    /// Like [`set`](Client::set), but also stores the value's media type, which HTTP callers get as `Content-Type`. An
+    /// empty one is none.
+    ///
+    /// # Errors
+    /// See [`RemoveError`].
+    pub async fn set_with_content_type(
+        &self,
+        group: &str,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        content_type: &str,
+        options: SetOptions,
+    ) -> Result<(), RemoveError> {
         let SetOptions { ttl, source_version } = options;
         let ttl_ms = ttl.map(millis);
         let (key, value) = (key.into(), value.into());
         let _write = self.inner.near.as_ref().map(|near| near.start_write(std::slice::from_ref(&key)));
-        let request = cache::SetRequest { group: group.to_owned(), key, value, ttl_ms, source_version };
+        let (group, content_type) = (group.to_owned(), content_type.to_owned());
+        let request = cache::SetRequest { group, key, value, ttl_ms, source_version, content_type };
         let call = |mut client: Service, request| async move { client.set(request).await };
         self.call(self.inner.change_deadline, request, call).await?;
         Ok(())
@@ -286,6 +303,11 @@ impl Client {
                 Ok(answer) => {
                     inner.throttle.record_success();
                     return Ok(answer);
+                }
+                // The node and the source work, so this must not use up the retries of other calls.
+                Err(failure) if failure.source_status().about_key => {
+                    inner.throttle.record_success();
+                    return Err(failure);
                 }
                 Err(failure) => failure,
             };

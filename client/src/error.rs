@@ -1,6 +1,8 @@
 //! Error types. Each variant calls for a different reaction from the caller.
 
-use groupcache_proto::cache::{self, PartialDetail};
+use std::time::Duration;
+
+use groupcache_proto::cache::{self, PartialDetail, SourceStatus};
 use groupcache_proto::reason::{DOMAIN, Reason};
 use prost::Message;
 use thiserror::Error;
@@ -55,6 +57,53 @@ pub enum GetError {
     },
 }
 
+/// A [`GetError`] with what the source said. Errors from the source are [`GetError::Failed`], so its "forbidden" is
+/// never [`GetError::NotAllowed`].
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("{error}")]
+#[non_exhaustive]
+pub struct LookupError {
+    /// Why the key could not be read.
+    pub error: GetError,
+    /// True if the source works, and this is its answer about the key, such as 403 or a redirect. Retrying will not
+    /// help.
+    pub is_about_key: bool,
+    /// The status of an HTTP source.
+    pub http_status: Option<u16>,
+    /// The `Location` of a redirect, as the source sent it.
+    pub location: Option<Box<str>>,
+    /// How long the source or the node has asked callers to wait.
+    pub retry_after: Option<Duration>,
+}
+
+impl From<GetError> for LookupError {
+    fn from(error: GetError) -> Self {
+        LookupError { error, is_about_key: false, http_status: None, location: None, retry_after: None }
+    }
+}
+
+impl From<LookupError> for GetError {
+    fn from(failed: LookupError) -> Self {
+        failed.error
+    }
+}
+
+impl From<Failure> for LookupError {
+    fn from(failure: Failure) -> Self {
+        let SourceStatus { about_key, http_status, location } = failure.source_status();
+        LookupError {
+            is_about_key: about_key,
+            http_status: u16::try_from(http_status).ok().filter(|status| *status != 0),
+            location: Some(location.into_boxed_str()).filter(|location| !location.is_empty()),
+            retry_after: match &failure {
+                Failure::Status(status) => status.get_details_retry_info().and_then(|info| info.retry_delay),
+                _ => None,
+            },
+            error: failure.into(),
+        }
+    }
+}
+
 /// An error from a Remove, Set or Flush.
 ///
 /// A failed invalidation is not rolled back: some nodes may have dropped the old value while others still serve it.
@@ -93,6 +142,13 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// What the source said; empty if the failure does not come from there.
+    pub(crate) fn source_status(&self) -> SourceStatus {
+        let Failure::Status(status) = self else { return SourceStatus::default() };
+        let info = status.get_details_error_info().filter(|info| info.domain == DOMAIN);
+        info.map(|info| SourceStatus::from_metadata(info.metadata)).unwrap_or_default()
+    }
+
     /// True if another node may succeed.
     pub(crate) fn is_unavailable(&self) -> bool {
         match self {
@@ -105,8 +161,12 @@ impl Failure {
 
 impl From<cache::Failure> for Failure {
     fn from(failure: cache::Failure) -> Self {
-        let cache::Failure { code, message, reason } = failure;
-        let details = ErrorDetails::with_error_info(reason, DOMAIN, []);
+        let cache::Failure { code, message, reason, source_status, retry_after_ms } = failure;
+        let metadata = source_status.unwrap_or_default().into_metadata();
+        let mut details = ErrorDetails::with_error_info(reason, DOMAIN, metadata);
+        if let Some(millis) = retry_after_ms {
+            details.set_retry_info(Some(Duration::from_millis(millis)));
+        }
         Failure::Status(Status::with_error_details(Code::from_i32(code), message, details))
     }
 }

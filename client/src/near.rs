@@ -16,7 +16,7 @@ use moka::sync::Cache;
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
-use crate::answer::{Answer, Source};
+use crate::answer::{Answer, Lookup, Source};
 
 /// The largest staleness bound that a cluster can have. No node serves a removed value for longer, so the near cache
 /// should not either.
@@ -54,7 +54,7 @@ pub(crate) struct NearCache {
 
 #[derive(Clone)]
 struct Entry {
-    answer: Answer,
+    lookup: Lookup,
     stored_at: Instant,
     expires_at: Instant,
 }
@@ -83,7 +83,8 @@ impl NearCache {
     pub(crate) fn new(bounds: Bounds) -> Self {
         let max_age = bounds.max_age.min(MAX_AGE);
         let weight = |name: &Vec<u8>, entry: &Entry| {
-            let bytes = entry.answer.bytes.as_ref().map_or(0, Bytes::len);
+            let bytes = entry.lookup.bytes.as_ref().map_or(0, Bytes::len)
+                + entry.lookup.content_type.as_ref().map_or(0, String::len);
             u32::try_from(name.len() + bytes + ENTRY_OVERHEAD).unwrap_or(u32::MAX)
         };
         let entries = Cache::builder().max_capacity(bounds.max_bytes).weigher(weight).time_to_live(max_age);
@@ -103,25 +104,26 @@ impl NearCache {
     ///
     /// # Errors
     /// Returns a [`Miss`], to be passed to [`NearCache::store`] with the node's response.
-    pub(crate) fn look_up(&self, group: &str, key: &[u8]) -> Result<Answer, Miss> {
+    pub(crate) fn look_up(&self, group: &str, key: &[u8]) -> Result<Lookup, Miss> {
         let name = entry_name(group, key);
         // Read the counter before the lookup, to detect a write that completes during it.
         let partition = self.partition(key);
         let write_count = self.write_counts[partition].load(Ordering::Acquire);
         let now = Instant::now();
         match self.entries.get(&name).filter(|entry| now < entry.expires_at) {
-            Some(Entry { mut answer, stored_at, .. }) => {
+            Some(Entry { mut lookup, stored_at, .. }) => {
                 let elapsed = now.duration_since(stored_at);
-                answer.age += elapsed;
-                answer.ttl = answer.ttl.map(|ttl| ttl.saturating_sub(elapsed));
-                Ok(answer)
+                lookup.answer.age += elapsed;
+                lookup.answer.ttl = lookup.ttl.map(|ttl| ttl.saturating_sub(elapsed));
+                Ok(lookup)
             }
             None => Err(Miss { name, partition, write_count }),
         }
     }
 
     /// Caches a result, unless this client has written to the same partition since the miss.
-    pub(crate) fn store(&self, group: &str, miss: &Miss, answer: &Answer) {
+    pub(crate) fn store(&self, group: &str, miss: &Miss, lookup: &Lookup) {
+        let answer = &lookup.answer;
         // Stale results are not cached, nor is "not found" without a TTL.
         let default_ttl = if answer.bytes.is_some() { self.max_age } else { Duration::ZERO };
         let ttl = answer.ttl.unwrap_or(default_ttl).min(self.max_age);
@@ -136,8 +138,8 @@ impl NearCache {
         // Copy the value, because it may be a small slice that would keep a large message in memory.
         let bytes = answer.bytes.as_deref().map(Bytes::copy_from_slice);
         let is_large = bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 >= self.large_bytes);
-        let answer = Answer { bytes, ..answer.clone() };
-        self.entries.insert(miss.name.clone(), Entry { answer, stored_at, expires_at: stored_at + ttl });
+        let lookup = Lookup { answer: Answer { bytes, ..answer.clone() }, ..lookup.clone() };
+        self.entries.insert(miss.name.clone(), Entry { lookup, stored_at, expires_at: stored_at + ttl });
         if is_large {
             self.entries.run_pending_tasks();
         }
@@ -199,12 +201,12 @@ mod tests {
         NearCache::new(Bounds { max_bytes: 1 << 20, max_age: SECOND * 5 })
     }
 
-    fn answer(bytes: Option<&'static str>, ttl: Option<Duration>) -> Answer {
+    fn answer(bytes: Option<&'static str>, ttl: Option<Duration>) -> Lookup {
         let bytes = bytes.map(Bytes::from);
-        Answer { bytes, source: Source::Main, age: SECOND, ttl, source_version: None }
+        Answer { bytes, source: Source::Main, age: SECOND, ttl, source_version: None }.into()
     }
 
-    fn put(near: &NearCache, group: &str, key: &str, answer: &Answer) {
+    fn put(near: &NearCache, group: &str, key: &str, answer: &Lookup) {
         near.store(group, &near.look_up(group, key.as_bytes()).expect_err("it is not there"), answer);
     }
 
@@ -265,10 +267,12 @@ mod tests {
         let near = near();
         let message = Bytes::from(vec![b'v'; 64 << 10]);
         for n in 0..100 {
-            let part = Answer { bytes: Some(message.slice(..32 << 10)), ..answer(None, None) };
+            let part = Answer { bytes: Some(message.slice(..32 << 10)), ..answer(None, None).answer }.into();
             put(&near, "g", &n.to_string(), &part);
-            let kept =
-                near.entries.iter().map(|(_, entry)| entry.answer.bytes.map_or(0, |bytes| bytes.len()));
+            let kept = near
+                .entries
+                .iter()
+                .map(|(_, entry)| entry.lookup.answer.bytes.map_or(0, |bytes| bytes.len()));
             assert!(kept.sum::<usize>() <= 1 << 20);
         }
         assert!(message.is_unique(), "an entry shares the message");

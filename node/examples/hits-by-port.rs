@@ -54,7 +54,7 @@ impl Protocol {
             }
             Protocol::Redis => format!("*2\r\n$3\r\nGET\r\n${}\r\n{KEY}\r\n", KEY.len()).into_bytes(),
             Protocol::Grpc => {
-                let message = GetRequest { group: "users".into(), key: KEY.into(), fill_token_wanted: false };
+                let message = GetRequest { group: "users".into(), key: KEY.into(), ..Default::default() };
                 let message = message.encode_to_vec();
                 let message = [&[0], &u32::try_from(message.len())?.to_be_bytes()[..], &message].concat();
                 let path = b"/groupcache.v1.CacheService/Get";

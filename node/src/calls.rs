@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{Answer, GetError, Group, Origin};
+use groupcache_group::group::{GetError, Group, Origin, Served};
 use groupcache_group::groups::Groups;
 use groupcache_group::value::Key;
 use groupcache_member::cluster::MAX_KEYS;
@@ -26,12 +26,16 @@ mod hit;
 pub mod incoming;
 mod keys;
 mod many;
+pub(crate) mod messages;
+mod new_value;
 pub mod responses;
 mod update;
 
 pub use error::CallError;
 pub(crate) use hit::LargeHit;
 pub(crate) use many::ManyResults;
+pub use new_value::NewValue;
+pub(crate) use new_value::metadata_with;
 
 /// Maximum total size of the values in one GetMany. By default, gRPC clients reject messages over 4 MiB.
 const MAX_MANY_BYTES: usize = (4 << 20) - (256 << 10);
@@ -50,6 +54,8 @@ pub struct CallerCalls<'a> {
     calls: &'a Calls,
     caller: Option<Caller>,
     origin: Origin,
+    /// False if a Get of one key may not call the loader.
+    loads: bool,
 }
 
 impl Calls {
@@ -82,7 +88,7 @@ impl Calls {
     /// Binds the calls to a caller (`None` for a caller without a token).
     #[must_use]
     pub fn of(&self, caller: Option<Caller>) -> CallerCalls<'_> {
-        CallerCalls { calls: self, caller, origin: Origin::Client }
+        CallerCalls { calls: self, caller, origin: Origin::Client, loads: true }
     }
 }
 
@@ -91,6 +97,12 @@ impl CallerCalls<'_> {
     #[must_use]
     pub(crate) fn as_owner(self) -> Self {
         CallerCalls { origin: Origin::Peer, ..self }
+    }
+
+    /// Makes a Get of a key without a fresh entry fail with [`CallError::NotCached`].
+    #[must_use]
+    pub(crate) fn only_if_cached(self) -> Self {
+        CallerCalls { loads: false, ..self }
     }
 
     /// Gets one key and acquires a permit to send the response.
@@ -103,7 +115,7 @@ impl CallerCalls<'_> {
         key: Bytes,
         deadline: Instant,
         unsent: &UnsentResponses,
-    ) -> Result<(Answer, Option<SendPermit>), CallError> {
+    ) -> Result<(Served, Option<SendPermit>), CallError> {
         self.get_with_hit(None, group, key, deadline, unsent).await
     }
 
@@ -118,7 +130,7 @@ impl CallerCalls<'_> {
         key: Bytes,
         deadline: Instant,
         unsent: &UnsentResponses,
-    ) -> Result<(Answer, Option<SendPermit>), CallError> {
+    ) -> Result<(Served, Option<SendPermit>), CallError> {
         let ask = || self.answer(group, key.clone(), deadline);
         let first = match hit {
             Some(LargeHit(answer)) => Ok(answer),
@@ -137,7 +149,13 @@ impl CallerCalls<'_> {
         group: &str,
         key: Bytes,
         deadline: Instant,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<Served, CallError> {
+        if !self.loads {
+            let group = self.readable(group)?;
+            let key = Key::new(key, group.settings().max_key_bytes)?;
+            let look = Box::pin(timeout_at(deadline, group.serve_without_loading(key, deadline)));
+            return call_result(look.await)?.ok_or(CallError::NotCached);
+        }
         // Fast path: a hit needs no task, timer or copy. A miss does not repeat the cache lookup.
         if let Some(answer) = self.cached(group, &key)? {
             return Ok(answer);
@@ -145,18 +163,18 @@ impl CallerCalls<'_> {
         let group = self.group(group)?;
         let key = Key::new(key, group.settings().max_key_bytes)?;
         // Boxed, so that the future of a hit is small: some callers move it several times.
-        let get = Box::pin(timeout_at(deadline, group.get_uncached(key, self.origin, deadline)));
+        let get = Box::pin(timeout_at(deadline, group.serve_uncached(key, self.origin, deadline)));
         // Enforce the deadline even if the group does not.
-        Ok(get.await.unwrap_or(Err(GetError::DeadlineExceeded))?)
+        call_result(get.await)
     }
 
     /// The cached answer for a key.
     ///
     /// # Errors
     /// If the caller may not Get it.
-    pub(crate) fn cached(&self, group: &str, key: &[u8]) -> Result<Option<Answer>, CallError> {
+    pub(crate) fn cached(&self, group: &str, key: &[u8]) -> Result<Option<Served>, CallError> {
         self.allow(Verb::Get, group)?;
-        Ok(self.calls.groups.cached(group, key, self.origin))
+        Ok(self.calls.groups.serve_cached(group, key, self.origin))
     }
 
     /// Invalidates keys on every node. Values loaded later with a source version below `source_version` are not cached.
@@ -199,7 +217,7 @@ impl CallerCalls<'_> {
         if self.calls.access.forbids_flush(&name) { Err(CallError::FlushForbidden(name)) } else { Ok(group) }
     }
 
-    /// Stores a value on the key's owner and invalidates older values on every node. The group's TTL caps `ttl`.
+    /// Stores a value on the key's owner and invalidates older values on every node.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -207,16 +225,14 @@ impl CallerCalls<'_> {
         &self,
         group: &str,
         key: Bytes,
-        value: Bytes,
-        ttl: Option<Duration>,
-        source_version: Option<u64>,
+        NewValue { value, metadata, ttl, source_version }: NewValue,
         deadline: Instant,
     ) -> Result<(), CallError> {
         self.allow(Verb::Set, group)?;
         let group = self.group(group)?;
         let key = Key::new(key, group.settings().max_key_bytes)?;
         check_version(&group, source_version)?;
-        let set = group.set(key, value, ttl, source_version, deadline);
+        let set = group.set_with_metadata(key, value, metadata, ttl, source_version, deadline);
         call_result(timeout_at(with_grace(deadline), set).await)
     }
 
@@ -282,7 +298,7 @@ fn with_grace(deadline: Instant) -> Instant {
     deadline + DEADLINE_GRACE
 }
 
-/// Flattens the result of a write that may have timed out.
+/// Flattens the result of a call that may have timed out.
 fn call_result<T, E: Into<CallError>>(result: Result<Result<T, E>, Elapsed>) -> Result<T, CallError> {
     result.map_or(Err(GetError::DeadlineExceeded.into()), |result| result.map_err(Into::into))
 }

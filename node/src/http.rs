@@ -16,7 +16,7 @@ use crate::calls::responses::truncate;
 use crate::calls::{CallError, Calls};
 use crate::http::key_response::KeyResponse;
 use crate::http::problem::{error_response, problem};
-use crate::http::request::{KeyRequest, Target, parse};
+use crate::http::request::{KeyRequest, Target, is_only_if_cached, parse};
 use crate::owner_headers;
 
 mod conditions;
@@ -46,11 +46,16 @@ pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Re
     let response = match (&method, parse(&request)) {
         (&Method::GET | &Method::HEAD, Ok(KeyRequest { group, target: Target::Key(key), deadline })) => {
             let unsent = Connection::of(request.extensions()).unsent;
+            let caller_calls = if is_only_if_cached(request.headers()) {
+                caller_calls.only_if_cached()
+            } else {
+                caller_calls
+            };
             match caller_calls.get_with_hit(hit, &group, key.clone(), deadline, &unsent).await {
                 Ok((answer, permit)) => {
                     let mut response = KeyResponse::new(&answer, calls.now(), request.headers()).build();
                     response.headers_mut().extend(owner_headers::of(calls.groups(), &key, &answer));
-                    if response.status() == StatusCode::OK {
+                    if response.status().is_success() {
                         AttachedPermits::attach(response.extensions_mut(), permit);
                     }
                     response

@@ -28,9 +28,19 @@ impl Packer {
     }
 
     /// Adds the result for the next key. `value` replaces the outcome in `response`, which is ignored; `None` means
-    /// that the key does not exist.
+    /// that the key does not exist. A response with an `http_status` cannot be packed.
     pub fn add(&mut self, value: Option<&[u8]>, response: &GetResponse) {
-        let Packed { lengths, ttls_ms, ages_ms, sources, source_versions, .. } = &mut self.packed;
+        let Packed { lengths, ttls_ms, ages_ms, sources, source_versions, content_types, types, .. } =
+            &mut self.packed;
+        if !response.content_type.is_empty() {
+            let index =
+                content_types.iter().position(|known| *known == response.content_type).unwrap_or_else(|| {
+                    content_types.push(response.content_type.clone());
+                    content_types.len() - 1
+                });
+            types.resize(lengths.len(), 0);
+            types.push(index as u32 + 1);
+        }
         if let Some(source_version) = response.source_version {
             source_versions.push(PackedVersion { place: lengths.len() as u32, source_version });
         }
@@ -63,12 +73,17 @@ impl Packer {
 impl Packed {
     /// Unpacks the results. An invalid one has no outcome. The values share the message's buffer.
     pub fn unpack(self) -> impl ExactSizeIterator<Item = GetResponse> {
-        let Packed { mut values, lengths, ttls_ms, ages_ms, sources, source_versions } = self;
+        let Packed { mut values, lengths, ttls_ms, ages_ms, sources, source_versions, content_types, types } =
+            self;
         let mut versions = source_versions.into_iter().peekable();
         lengths.into_iter().enumerate().map(move |(place, length)| {
             let value = |column: &[u64]| column.get(place).copied().unwrap_or_default();
             let version = versions.next_if(|version| version.place as usize == place);
+            let content_type =
+                types.get(place).and_then(|index| content_types.get(index.checked_sub(1)? as usize));
             GetResponse {
+                content_type: content_type.cloned().unwrap_or_default(),
+                http_status: 0,
                 outcome: outcome(&mut values, length),
                 ttl_remaining_ms: value(&ttls_ms).checked_sub(1),
                 age_ms: value(&ages_ms),
@@ -92,8 +107,16 @@ mod tests {
     #[test]
     fn unpacked_answers_are_the_same_as_before() {
         let value = |value: &'static str| Some(Outcome::Value(value.into()));
+        let typed = |text: &str| GetResponse {
+            outcome: value("{}"),
+            content_type: text.into(),
+            ..GetResponse::default()
+        };
         let answers = [
             GetResponse { outcome: value("one"), age_ms: 7, ..GetResponse::default() },
+            typed("application/json"),
+            typed("text/html"),
+            typed("application/json"),
             GetResponse { outcome: value(""), ttl_remaining_ms: Some(0), ..GetResponse::default() },
             GetResponse {
                 outcome: Some(Outcome::NotFound(NotFound {})),

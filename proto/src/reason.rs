@@ -1,5 +1,9 @@
 //! Machine-readable error reasons, which distinguish failures that have the same gRPC code.
 
+use std::collections::HashMap;
+
+use crate::cache::SourceStatus;
+
 /// The domain of the reasons in an `ErrorInfo`.
 pub const DOMAIN: &str = "groupcache.dev";
 
@@ -73,6 +77,31 @@ reasons! {
     Deadline = "DEADLINE",
     /// Too many loads are running.
     Overloaded = "OVERLOADED",
+    /// The call may not load, and the key is not cached.
+    NotCached = "NOT_CACHED",
     /// The loader failed. Other nodes would ask the same loader.
     LoaderFailed = "LOADER_FAILED",
+}
+
+impl SourceStatus {
+    /// The fields that are set, as the metadata of an `ErrorInfo`.
+    #[must_use]
+    pub fn into_metadata(self) -> HashMap<String, String> {
+        let fields = [
+            ("about_key", self.about_key.then(|| "true".to_owned())),
+            ("http_status", (self.http_status != 0).then(|| self.http_status.to_string())),
+            ("location", Some(self.location).filter(|location| !location.is_empty())),
+        ];
+        fields.into_iter().filter_map(|(name, text)| Some((name.to_owned(), text?))).collect()
+    }
+
+    /// Reads the metadata of an `ErrorInfo`.
+    #[must_use]
+    pub fn from_metadata(mut metadata: HashMap<String, String>) -> Self {
+        SourceStatus {
+            about_key: metadata.get("about_key").is_some_and(|text| text == "true"),
+            http_status: metadata.get("http_status").and_then(|text| text.parse().ok()).unwrap_or_default(),
+            location: metadata.remove("location").unwrap_or_default(),
+        }
+    }
 }

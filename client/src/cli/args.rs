@@ -23,7 +23,7 @@ use crate::token::Token;
     name = "groupcachectl",
     version,
     after_help = "Exit codes: 0 success, 1 failure, 2 usage error, 3 no such key, 4 condition not met, \
-        141 broken pipe.\n\n\
+        5 not cached, 141 broken pipe.\n\n\
         Examples:\n  \
         groupcachectl --address dns:///quickstart:8080 get unicode U+1F980\n  \
         groupcachectl remove unicode U+1F980 U+0041\n  \
@@ -127,6 +127,9 @@ pub enum Command {
         group: String,
         /// The key, as text.
         key: String,
+        /// Never call the loader. Exit code 5 if the key is not cached.
+        #[arg(long)]
+        only_if_cached: bool,
     },
     /// Print the values of several keys of one group, in one call.
     GetMany {
@@ -180,6 +183,9 @@ pub enum Command {
         /// Version of the value in the data source.
         #[arg(long, conflicts_with = "condition")]
         source_version: Option<u64>,
+        /// Media type of the value, such as application/json. HTTP callers get it as Content-Type.
+        #[arg(long, value_name = "TYPE", conflicts_with = "condition")]
+        content_type: Option<String>,
         /// The condition, if there is one.
         #[command(flatten)]
         condition: Option<ConditionArgs>,

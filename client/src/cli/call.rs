@@ -9,8 +9,8 @@ use serde_json::{Map, Value, json};
 use crate::cli::args::SharedArgs;
 use crate::cli::output::{Outcome, Output, bytes_field, source_name};
 use crate::cli::screen::without_controls;
-use crate::client::{Answer, Client, ETag};
-use crate::error::GetError;
+use crate::client::{Client, ETag, Lookup};
+use crate::error::LookupError;
 
 /// Connects with the shared arguments.
 pub(crate) async fn connect(shared: &SharedArgs) -> anyhow::Result<Client> {
@@ -21,10 +21,31 @@ pub(crate) async fn connect(shared: &SharedArgs) -> anyhow::Result<Client> {
     })
 }
 
-pub(crate) async fn get(shared: &SharedArgs, group: &str, key: &str) -> anyhow::Result<Outcome> {
+pub(crate) async fn get(
+    shared: &SharedArgs,
+    group: &str,
+    key: &str,
+    only_if_cached: bool,
+) -> anyhow::Result<Outcome> {
     let client = connect(shared).await?;
-    let answer = client.answer(group, key.to_owned()).await;
-    let answer = answer.with_context(|| format!("key {key:?} of group {group}"))?;
+    let result = match only_if_cached {
+        true => client.lookup_if_cached(group, key.to_owned()).await.map_err(LookupError::from),
+        false => client.lookup(group, key.to_owned()).await.map(Some),
+    };
+    if let Err(error) = &result
+        && shared.output == Output::Json
+    {
+        let mut map = row(key, &Err(error.clone()));
+        map["group"] = json!(group);
+        writeln!(stdout(), "{map}")?;
+    }
+    let Some(answer) = result.with_context(|| format!("key {key:?} of group {group}"))? else {
+        match shared.output {
+            Output::Json => writeln!(stdout(), "{}", json!({"group": group, "key": key, "cached": false}))?,
+            Output::Text => writeln!(stderr(), "not cached: {key} in group {group}")?,
+        }
+        return Ok(Outcome::NotCached);
+    };
     match shared.output {
         Output::Json => writeln!(stdout(), "{}", Value::Object(as_json(group, key, &answer)))?,
         Output::Text => match &answer.bytes {
@@ -38,23 +59,23 @@ pub(crate) async fn get(shared: &SharedArgs, group: &str, key: &str) -> anyhow::
 pub(crate) async fn get_many(shared: &SharedArgs, group: &str, keys: &[String]) -> anyhow::Result<Outcome> {
     let client = connect(shared).await?;
     let key_bytes = keys.iter().cloned().map(Bytes::from).collect();
-    let results = client.get_many(group, key_bytes).await.with_context(|| format!("group {group}"))?;
+    let results = client.lookup_many(group, key_bytes).await.with_context(|| format!("group {group}"))?;
     let mut outcome = Outcome::Done;
     let mut rows = Vec::new();
     for (key, result) in keys.iter().zip(results) {
-        let bytes = result.map(|value| value.map(|value| value.bytes));
+        let bytes = result.as_ref().map(|lookup| lookup.bytes.as_ref());
         outcome = match &bytes {
             Err(_) => Outcome::Failed,
             Ok(None) if outcome == Outcome::Done => Outcome::NoSuchKey,
             Ok(_) => outcome,
         };
         match shared.output {
-            Output::Json => rows.push(row(key, &bytes)),
+            Output::Json => rows.push(row(key, &result)),
             Output::Text => match bytes {
-                Ok(Some(bytes)) => writeln!(stdout(), "{key}\t{}", String::from_utf8_lossy(&bytes))?,
+                Ok(Some(bytes)) => writeln!(stdout(), "{key}\t{}", String::from_utf8_lossy(bytes))?,
                 Ok(None) => writeln!(stdout(), "{key}\t(no such key)")?,
                 Err(error) => {
-                    writeln!(stdout(), "{key}\t(failed: {})", without_controls(&error.to_string()))?
+                    writeln!(stdout(), "{key}\t(failed: {})", without_controls(&error.to_string()))?;
                 }
             },
         }
@@ -65,7 +86,7 @@ pub(crate) async fn get_many(shared: &SharedArgs, group: &str, keys: &[String]) 
     Ok(outcome)
 }
 
-fn as_json(group: &str, key: &str, answer: &Answer) -> Map<String, Value> {
+fn as_json(group: &str, key: &str, answer: &Lookup) -> Map<String, Value> {
     let mut map = Map::from_iter([
         ("group".to_owned(), json!(group)),
         ("key".to_owned(), json!(key)),
@@ -75,23 +96,36 @@ fn as_json(group: &str, key: &str, answer: &Answer) -> Map<String, Value> {
         ("ttl_ms".to_owned(), json!(answer.ttl.map(|ttl| ttl.as_millis()))),
         ("etag".to_owned(), json!(answer.bytes.as_ref().map(|bytes| ETag::of(bytes).to_string()))),
         ("source_version".to_owned(), json!(answer.source_version)),
+        ("content_type".to_owned(), json!(answer.content_type)),
+        ("http_status".to_owned(), json!(answer.http_status)),
     ]);
     map.extend(answer.bytes.as_ref().map(|bytes| bytes_field("value", bytes)));
     map
 }
 
-fn row(key: &str, bytes: &Result<Option<Bytes>, GetError>) -> Value {
-    let mut map = Map::from_iter([("key".to_owned(), json!(key))]);
-    match bytes {
-        Ok(bytes) => {
-            map.insert("found".to_owned(), json!(bytes.is_some()));
-            map.extend(bytes.as_ref().map(|bytes| bytes_field("value", bytes)));
+fn row(key: &str, result: &Result<Lookup, LookupError>) -> Value {
+    let mut row = json!({ "key": key });
+    // The fields that most results do not have.
+    let optional = match result {
+        Ok(lookup) => {
+            row["found"] = json!(lookup.bytes.is_some());
+            if let Some((name, value)) = lookup.bytes.as_ref().map(|bytes| bytes_field("value", bytes)) {
+                row[name] = value;
+            }
+            vec![("content_type", json!(lookup.content_type)), ("http_status", json!(lookup.http_status))]
         }
         Err(error) => {
-            map.insert("error".to_owned(), json!(error.to_string()));
+            row["error"] = json!(error.to_string());
+            vec![
+                ("about_key", json!(error.is_about_key.then_some(true))),
+                ("http_status", json!(error.http_status)),
+                ("location", json!(error.location)),
+                ("retry_after_ms", json!(error.retry_after.map(|time| time.as_millis()))),
+            ]
         }
-    }
-    Value::Object(map)
+    };
+    optional.into_iter().filter(|(_, value)| !value.is_null()).for_each(|(name, value)| row[name] = value);
+    row
 }
 
 /// Prints the value unchanged, with a newline after it in a terminal.

@@ -20,7 +20,7 @@ pub(crate) async fn describe(shared: &SharedArgs) -> anyhow::Result<Outcome> {
         match (shared.output, answer) {
             (Output::Text, Ok(answer)) => print_text(&address, &answer)?,
             (Output::Text, Err(error)) => {
-                writeln!(stdout(), "{address}\tfailed: {}", without_controls(&error.message))?
+                writeln!(stdout(), "{address}\tfailed: {}", without_controls(&error.message))?;
             }
             (Output::Json, Ok(answer)) => reports.push(as_json(&address, &answer)),
             (Output::Json, Err(error)) => reports.push(json!({ "address": address, "error": error.message })),

@@ -11,6 +11,9 @@ pub(crate) const NO_SUCH_KEY: u8 = 3;
 /// The exit code if the condition of a write is not met.
 pub(crate) const CONDITION_FAILED: u8 = 4;
 
+/// The exit code if a key that may not be loaded is not cached.
+pub(crate) const NOT_CACHED: u8 = 5;
+
 /// The exit code for a broken pipe, as if the process had been killed by SIGPIPE. The signal itself stays ignored,
 /// because a node closing its connection would also raise it.
 pub(crate) const BROKEN_PIPE: u8 = 141;
@@ -26,6 +29,8 @@ pub enum Outcome {
     NoSuchKey,
     /// The condition of a write was not met.
     ConditionFailed,
+    /// The key may not be loaded, and is not cached.
+    NotCached,
 }
 
 /// The output format.

@@ -1,7 +1,6 @@
 //! The `remove`, `set` and `flush` commands, which report the nodes that did not acknowledge.
 
 use std::io::{BufRead, IsTerminal, Read, Write, stdout};
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -41,13 +40,15 @@ pub(crate) async fn set(
     group: &str,
     key: &str,
     value: Option<&str>,
-    ttl: Option<Duration>,
-    source_version: Option<u64>,
+    content_type: Option<&str>,
+    options: SetOptions,
 ) -> anyhow::Result<Outcome> {
     let value = read_value(value)?;
     let client = connect(shared).await?;
     let bytes = value.len();
-    let result = client.set(group, key.to_owned(), value, SetOptions { ttl, source_version }).await;
+    let result = client
+        .set_with_content_type(group, key.to_owned(), value, content_type.unwrap_or_default(), options)
+        .await;
     let success = Success { field: "set", text: format!("set in group {group}: {key}, {bytes} bytes") };
     let report = Map::from_iter([
         ("group".to_owned(), json!(group)),

@@ -192,7 +192,12 @@ impl Client {
         R: Future<Output = Result<Option<Expiring>, E>>,
     {
         let group = group.to_owned();
-        let request = cache::GetRequest { group: group.clone(), key: key.clone(), fill_token_wanted: true };
+        let request = cache::GetRequest {
+            group: group.clone(),
+            key: key.clone(),
+            fill_token_wanted: true,
+            only_if_cached: false,
+        };
         let call = |mut client: Service, request| async move { client.get(request).await };
         let attempt = |node: Arc<Connection>, deadline| {
             self.inner.send(node.waiting.clone(), deadline, request.clone(), call)

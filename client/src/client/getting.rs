@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::join_all;
-use groupcache_proto::cache::{self, batch_call::Wanted, key_result};
+use groupcache_proto::cache::{self, batch_call::Wanted, get_response, key_result};
 use tonic::Status;
 
-use crate::answer::{self, Answer, Value, invalid_answer};
+use crate::answer::{self, Answer, Lookup, Value, invalid_answer};
 use crate::batcher::{CallAnswer, CallError};
 use crate::client::{Client, Service};
-use crate::error::{Failure, GetError};
+use crate::error::{Failure, GetError, LookupError};
 use crate::nodes::Connection;
 
 /// The maximum number of keys in a GetMany.
@@ -34,6 +34,15 @@ impl Client {
     /// # Errors
     /// See [`GetError`].
     pub async fn answer(&self, group: &str, key: impl Into<Bytes>) -> Result<Answer, GetError> {
+        Ok(self.lookup(group, key).await?.answer)
+    }
+
+    /// Like [`answer`](Client::answer), but also returns the value's content type and, on an error, what the source
+    /// said about the key.
+    ///
+    /// # Errors
+    /// See [`LookupError`].
+    pub async fn lookup(&self, group: &str, key: impl Into<Bytes>) -> Result<Lookup, LookupError> {
         let key = key.into();
         let near = self.inner.near.as_ref();
         let miss = match near.map(|near| near.look_up(group, &key)) {
@@ -41,11 +50,35 @@ impl Client {
             Some(Err(miss)) => Some(miss),
             None => None,
         };
-        let answer = Answer::from_wire(self.ask_owner(group, key).await?)?;
+        let answer = Lookup::from_wire(self.ask_owner(group, key).await?)?;
         if let Some((near, miss)) = near.zip(miss) {
             near.store(group, &miss, &answer);
         }
         Ok(answer)
+    }
+
+    /// Like [`lookup`](Client::lookup), but never calls the loader. Returns `None` if the cluster has no fresh entry
+    /// for the key. The near cache is not used.
+    ///
+    /// # Errors
+    /// See [`GetError`].
+    pub async fn lookup_if_cached(
+        &self,
+        group: &str,
+        key: impl Into<Bytes>,
+    ) -> Result<Option<Lookup>, GetError> {
+        let (group, key) = (group.to_owned(), key.into());
+        let request = cache::GetRequest { group, key, fill_token_wanted: false, only_if_cached: true };
+        let call = |mut client: Service, request| async move { client.get(request).await };
+        let attempt = |node: Arc<Connection>, deadline| {
+            self.inner.send(node.channel.clone(), deadline, request.clone(), call)
+        };
+        let response =
+            self.try_nodes(self.inner.deadline, Some(&request.key), Failure::is_unavailable, attempt).await?;
+        match response.outcome {
+            Some(get_response::Outcome::NotCached(_)) => Ok(None),
+            _ => Lookup::from_wire(response).map(Some),
+        }
     }
 
     /// Returns the values of up to 1,024 keys of one group, with one result per key in the order of `keys`.
@@ -59,8 +92,8 @@ impl Client {
         group: &str,
         keys: Vec<Bytes>,
     ) -> Result<Vec<Result<Option<Value>, GetError>>, GetError> {
-        let answers = self.answer_many(group, keys).await?;
-        Ok(answers.into_iter().map(|answer| answer.map(Answer::into_value)).collect())
+        let lookups = self.lookup_many(group, keys).await?;
+        Ok(lookups.into_iter().map(|lookup| Ok(lookup?.answer.into_value())).collect())
     }
 
     /// Like [`get_many`](Client::get_many), but returns an [`Answer`] for each key.
@@ -72,6 +105,19 @@ impl Client {
         group: &str,
         keys: Vec<Bytes>,
     ) -> Result<Vec<Result<Answer, GetError>>, GetError> {
+        let lookups = self.lookup_many(group, keys).await?;
+        Ok(lookups.into_iter().map(|lookup| Ok(lookup?.answer)).collect())
+    }
+
+    /// Like [`get_many`](Client::get_many), but returns the result of [`lookup`](Client::lookup) for each key.
+    ///
+    /// # Errors
+    /// Same as [`Client::get_many`].
+    pub async fn lookup_many(
+        &self,
+        group: &str,
+        keys: Vec<Bytes>,
+    ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
         let Some(near) = &self.inner.near else { return self.ask_owners(group, keys).await };
         let lookups: Vec<_> = keys.iter().map(|key| near.look_up(group, key)).collect();
         let missing = keys.into_iter().zip(&lookups).filter(|(_, lookup)| lookup.is_err());
@@ -84,7 +130,8 @@ impl Client {
         let answers = lookups.into_iter().map(|lookup| match lookup {
             Ok(answer) => Ok(answer),
             Err(miss) => {
-                let answer = fetched.next().unwrap_or_else(|| Err(invalid_answer("missing result")))?;
+                let answer =
+                    fetched.next().unwrap_or_else(|| Err(invalid_answer("missing result").into()))?;
                 near.store(group, &miss, &answer);
                 Ok(answer)
             }
@@ -104,7 +151,7 @@ impl Client {
                     Err(CallError::Failed(failure)) => Err(failure),
                     Err(CallError::NoStream) => {
                         let (group, key) = (group.to_owned(), key.clone());
-                        let request = cache::GetRequest { group, key, fill_token_wanted: false };
+                        let request = cache::GetRequest { group, key, ..Default::default() };
                         let call = |mut client: Service, request| async move { client.get(request).await };
                         Box::pin(self.inner.send(node.channel.clone(), deadline, request, call)).await
                     }
@@ -119,7 +166,7 @@ impl Client {
         &self,
         group: &str,
         keys: Vec<Bytes>,
-    ) -> Result<Vec<Result<Answer, GetError>>, GetError> {
+    ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
         let parts = self.inner.nodes.split_by_owner(&keys);
         // An oversized request goes to a single node, which rejects it with an error that states the limit.
         if parts.len() < 2 || keys.len() > MAX_KEYS {
@@ -135,11 +182,11 @@ impl Client {
         {
             return Err(error.clone());
         }
-        let mut answers: Vec<_> = keys.iter().map(|_| Err(GetError::DeadlineExceeded)).collect();
+        let mut answers: Vec<_> = keys.iter().map(|_| Err(GetError::DeadlineExceeded.into())).collect();
         for (indexes, result) in parts.iter().zip(results) {
             match result {
                 Ok(found) => indexes.iter().zip(found).for_each(|(index, answer)| answers[*index] = answer),
-                Err(error) => indexes.iter().for_each(|index| answers[*index] = Err(error.clone())),
+                Err(error) => indexes.iter().for_each(|index| answers[*index] = Err(error.clone().into())),
             }
         }
         Ok(answers)
@@ -150,7 +197,7 @@ impl Client {
         &self,
         group: &str,
         keys: Vec<&Bytes>,
-    ) -> Result<Vec<Result<Answer, GetError>>, GetError> {
+    ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
         let attempt = |node: Arc<Connection>, deadline| {
             let keys = &keys;
             async move {

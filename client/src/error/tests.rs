@@ -34,7 +34,12 @@ fn the_reason_distinguishes_failures_with_the_same_code() {
         (Code::ResourceExhausted, "OVERLOADED", "overloaded"),
         (Code::ResourceExhausted, "TOO_LARGE", "invalid_argument"),
     ] {
-        let failure = cache::Failure { code: code as i32, message: "why".into(), reason: reason.into() };
+        let failure = cache::Failure {
+            code: code as i32,
+            message: "why".into(),
+            reason: reason.into(),
+            ..Default::default()
+        };
         assert_eq!(GetError::from(Failure::from(failure)).kind(), kind, "{reason}");
     }
 }

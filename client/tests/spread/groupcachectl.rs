@@ -257,3 +257,32 @@ fn a_load_until_a_signal_ends_with_its_summary() {
     assert_eq!(output.status.code(), Some(0), "{summary}");
     assert_eq!(summary["gets"].as_u64(), Some(stub.calls()));
 }
+
+#[test]
+fn it_sets_and_shows_content_types_and_looks_without_loading() {
+    let stub = Stub::start(Reply::Value);
+    assert!(run(&stub, &["set", "g", "k", "{}", "--content-type", "application/json"]).status.success());
+    assert_eq!(stub.stored().content_type, "application/json");
+    assert_eq!(json(&run(&stub, &["get", "g", "k", "--output=json"]))["content_type"], "text/plain");
+    assert_eq!(
+        json(&run(&stub, &["get-many", "g", "k", "--output=json"]))["results"][0]["content_type"],
+        "text/plain"
+    );
+    let look = run(&stub, &["get", "g", "k", "--only-if-cached"]);
+    assert_eq!((look.status.code(), &look.stdout[..]), (Some(5), &b""[..]));
+}
+
+#[test]
+fn it_shows_what_the_source_said_without_its_control_characters() {
+    let stub = Stub::start(Reply::Forbidden);
+    let refused = run(&stub, &["get", "g", "k", "--output=json"]);
+    let said = json(&refused);
+    assert_eq!(
+        (refused.status.code(), said["http_status"].as_u64(), said["about_key"].as_bool()),
+        (Some(1), Some(403), Some(true))
+    );
+    for text in [refused.stderr, run(&stub, &["get-many", "g", "k"]).stdout] {
+        let text = String::from_utf8(text).unwrap();
+        assert!(text.contains("not yours [2J"), "{text:?}");
+    }
+}

@@ -341,3 +341,23 @@ async fn an_operation_whose_node_dies_is_not_sent_to_another_one() {
     assert!(matches!(added.await.unwrap(), Err(UpdateError::Unclear(_))));
     assert_eq!(stubs[0].calls() + stubs[1].calls(), 1);
 }
+
+#[tokio::test]
+async fn answers_of_the_source_are_not_retried_and_do_not_use_up_retries() {
+    let (a, b) = (Stub::start(Reply::Forbidden), Stub::start(Reply::Forbidden));
+    let client = connected(&Name::of(&[&a, &b])).await;
+    for _ in 0..100 {
+        let refused = client.lookup("g", "k").await.unwrap_err();
+        assert_eq!(
+            (refused.error.kind(), refused.is_about_key, refused.http_status),
+            ("failed", true, Some(403))
+        );
+    }
+    assert_eq!(a.calls() + b.calls(), 100);
+    a.set_reply(Reply::Error(Code::Unavailable));
+    b.set_reply(Reply::Value);
+    for _ in 0..4 {
+        client.get("g", "k").await.unwrap();
+    }
+    assert!(client.attempts().retries > 0);
+}

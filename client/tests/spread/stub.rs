@@ -25,6 +25,8 @@ pub(crate) enum Reply {
     Failed(Code, &'static str),
     /// No answer.
     Nothing,
+    /// The source has answered 403, with control characters in its text.
+    Forbidden,
 }
 
 #[derive(Clone)]
@@ -125,6 +127,16 @@ impl Node {
                 let details = ErrorDetails::with_error_info(reason, "groupcache.dev", []);
                 return Err(Status::with_error_details(code, "simulated failure", details));
             }
+            Reply::Forbidden => {
+                let said = [("about_key", "true"), ("http_status", "403")]
+                    .map(|(name, text)| (name.into(), text.into()));
+                let details = ErrorDetails::with_error_info("LOADER_FAILED", "groupcache.dev", said);
+                return Err(Status::with_error_details(
+                    Code::PermissionDenied,
+                    "not\u{202e}yours\x1b[2J",
+                    details,
+                ));
+            }
             Reply::Nothing => std::future::pending().await,
         };
         let source = Source::Main as i32;
@@ -132,6 +144,7 @@ impl Node {
             outcome: Some(outcome),
             source,
             ttl_remaining_ms: Some(1_500),
+            content_type: "text/plain".into(),
             ..Default::default()
         })
     }
@@ -142,14 +155,23 @@ impl CacheService for Node {
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let token = request.metadata().get("authorization").and_then(|token| token.to_str().ok());
         *self.authorization.lock() = token.map(ToOwned::to_owned);
-        self.answer().await.map(Response::new)
+        let mut response = self.answer().await?;
+        if request.get_ref().only_if_cached {
+            response.outcome = Some(get_response::Outcome::NotCached(Default::default()));
+        }
+        Ok(Response::new(response))
     }
 
     async fn get_many(&self, request: Request<GetManyRequest>) -> Result<Response<GetManyResponse>, Status> {
         let mut results = Vec::new();
         for key in request.into_inner().keys {
             let failure = |code: Code, message: &str, reason| {
-                key_result::Result::Failure(Failure { code: code as i32, message: message.into(), reason })
+                key_result::Result::Failure(Failure {
+                    code: code as i32,
+                    message: message.into(),
+                    reason,
+                    ..Default::default()
+                })
             };
             let result = if key == "bad" {
                 failure(Code::Internal, "simulated failure", String::new())

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use groupcache_group::group::{FillError, GetError, NodeFailure, RemoveError, SetError};
+use groupcache_group::group::{FillError, GetError, NodeFailure, RemoveError, ServeError, SetError};
+use groupcache_group::loader::SourceStatus;
 use groupcache_group::operation::AddError;
 use groupcache_group::value::KeyError;
 use groupcache_member::ports::deadlines::Refusal;
@@ -34,6 +35,12 @@ pub enum CallError {
     /// The Get failed.
     #[error(transparent)]
     Get(#[from] GetError),
+    /// The load failed, and the source has said more than that.
+    #[error(transparent)]
+    Source(Box<ServeError>),
+    /// The Get may not load, and there is no fresh entry.
+    #[error("the key is not cached, and the request forbids loading it")]
+    NotCached,
     /// Some nodes have not acknowledged a Remove, Set or Flush.
     #[error("{}", partial_message(.0))]
     Partial(Vec<NodeFailure>),
@@ -97,6 +104,26 @@ fn too_large_message(bytes: Option<u64>, limit: usize) -> String {
     format!(
         "the value is {bytes}; the limit is {limit} bytes: the group's maxValueBytes, but at most half of its cache"
     )
+}
+
+impl CallError {
+    /// What the source said, if the call failed there.
+    pub(crate) fn source_status(&self) -> Option<&SourceStatus> {
+        match self {
+            CallError::Source(failed) => Some(&failed.status),
+            _ => None,
+        }
+    }
+}
+
+impl From<ServeError> for CallError {
+    fn from(failed: ServeError) -> Self {
+        if failed.status == SourceStatus::default() {
+            failed.error.into()
+        } else {
+            CallError::Source(Box::new(failed))
+        }
+    }
 }
 
 impl From<Refusal> for CallError {

@@ -27,17 +27,18 @@ impl CallerCalls<'_> {
         deadline: Instant,
         unsent: &UnsentResponses,
     ) -> Result<(wire::GetResponse, Option<SendPermit>), CallError> {
-        self.allow(Verb::Get, group)?;
-        let group = self.group(group)?;
-        if group.is_key_value() {
-            // A caller that may not fill the key would only block the others.
-            self.allow(Verb::Set, &group.settings().name)?;
+        let (name, group) = (group, self.readable(group)?);
+        if !group.is_key_value() {
+            let (answer, permit) = self.get(name, key, deadline, unsent).await?;
+            return Ok((to_get_response(&answer, self.calls.now()), permit));
         }
+        // A caller that may not fill the key would only block the others.
+        self.allow(Verb::Set, &group.settings().name)?;
         let key = Key::new(key, group.settings().max_key_bytes)?;
         match group.get_or_lock(key, deadline).await? {
             GetOrLock::Answer(answer) => {
                 let permit = unsent.reserve(answer.entry.value_bytes(), deadline).await?;
-                Ok((to_get_response(&answer, self.calls.now()), permit))
+                Ok((to_get_response(&answer.into(), self.calls.now()), permit))
             }
             GetOrLock::Turn(lock) => {
                 let token = wire::FillToken {

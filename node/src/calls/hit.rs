@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use groupcache_group::group::{Answer, Origin};
+use groupcache_group::group::{Origin, Served};
 use http::HeaderMap;
 
 use crate::access::rules::Verb;
@@ -11,16 +11,16 @@ use crate::calls::Calls;
 /// A hit that is too large for the fast path. It travels to the router with its request, so that the key is looked up
 /// and counted only once.
 #[derive(Clone, Debug)]
-pub(crate) struct LargeHit(pub(crate) Answer);
+pub(crate) struct LargeHit(pub(crate) Served);
 
 impl Calls {
     /// The cached answer for a key, if a caller with these headers may Get it. A rejection is not counted here: the
     /// router will reject the request again.
-    pub(crate) fn hit(&self, headers: &HeaderMap, group: &str, key: &[u8]) -> Option<Answer> {
+    pub(crate) fn hit(&self, headers: &HeaderMap, group: &str, key: &[u8]) -> Option<Served> {
         if !self.access.admits(headers, Verb::Get, group, || self.canonical_name(group)) {
             return None;
         }
-        self.groups.cached(group, key, Origin::Client)
+        self.groups.serve_cached(group, key, Origin::Client)
     }
 
     /// The canonical name of a group, given its name or an alias.

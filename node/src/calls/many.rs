@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 
 use bytes::Bytes;
-use groupcache_group::group::{Answer, Origin};
+use groupcache_group::group::{Origin, Served};
 use groupcache_group::value::Key;
 use groupcache_member::ports::outgoing::buffered::BufferReservation;
 use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
@@ -15,7 +15,7 @@ use crate::calls::{CallError, CallerCalls, MAX_MANY_BYTES, check_key_count};
 /// The results of a multi-key Get in request order, before a send permit is acquired.
 #[derive(Debug)]
 pub(crate) struct ManyResults {
-    pub(crate) results: Vec<Result<Answer, CallError>>,
+    pub(crate) results: Vec<Result<Served, CallError>>,
     /// The size of all values.
     pub(crate) bytes: usize,
     /// Reserves memory for the values until the permit is acquired.
@@ -33,7 +33,7 @@ impl CallerCalls<'_> {
         keys: Vec<Bytes>,
         deadline: Instant,
         unsent: &UnsentResponses,
-    ) -> Result<(Vec<Result<Answer, CallError>>, Option<SendPermit>), CallError> {
+    ) -> Result<(Vec<Result<Served, CallError>>, Option<SendPermit>), CallError> {
         let ManyResults { results, bytes, buffer: _buffer } =
             self.collect_many(group, &keys, deadline, unsent).await?;
         Ok((results, unsent.reserve(bytes, deadline).await?))
@@ -56,8 +56,8 @@ impl CallerCalls<'_> {
         let limit = group.settings().max_key_bytes;
         // The group always answers its first key, even if the budget is exhausted, so skip leading invalid keys.
         let invalid = keys.iter().take_while(|&key| Key::check(key.borrow(), limit).is_err()).count();
-        let answers = group.get_many(&keys[invalid..], Origin::Client, deadline, &mut buffer).await;
-        let bytes = answers.iter().flatten().map(|answer| answer.entry.value_bytes()).sum();
+        let answers = group.serve_many(&keys[invalid..], Origin::Client, deadline, &mut buffer).await;
+        let bytes = answers.iter().flatten().map(Served::bytes).sum();
         if !buffer.grow(bytes) {
             return Err(BudgetExhausted.into());
         }

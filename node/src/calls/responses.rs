@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{Answer, FillError, GetError, Source};
+use groupcache_group::group::{FillError, GetError, ServeError, Served, Source};
 use groupcache_group::loader::LoadError;
 use groupcache_group::value::Outcome;
 use groupcache_member::wire::millis;
@@ -97,6 +97,8 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
             (Code::ResourceExhausted, 413, Reason::TooLarge, "The response would be too large")
         }
         CallError::Get(error) => get_codes(error),
+        CallError::Source(failed) => source_codes(failed),
+        CallError::NotCached => (Code::Unavailable, 504, Reason::NotCached, "The key is not cached"),
     };
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     ErrorCodes { code, status, reason, title }
@@ -118,6 +120,33 @@ fn get_codes(error: &GetError) -> (Code, u16, Reason, &'static str) {
     }
 }
 
+/// Like [`get_codes`], with the HTTP status that is closest to what the source said. The reason stays `LOADER_FAILED`:
+/// by it, clients of all releases tell the source's codes from the node's.
+fn source_codes(ServeError { error, status: said, .. }: &ServeError) -> (Code, u16, Reason, &'static str) {
+    let (code, usual, reason, title) = get_codes(error);
+    let status = match (said.is_about_key, said.http_status, code) {
+        (false, Some(429), _) if said.retry_after.is_some() => 429,
+        (false, ..) if said.retry_after.is_some() => 503,
+        (false, ..) => usual,
+        // These are about the node's own request or credentials, and a caller would act on them in vain.
+        (true, Some(304 | 401 | 405 | 407 | 421 | 426), _) => 502,
+        (true, Some(status @ (204 | 300..=499)), _) => status,
+        (true, None, Code::PermissionDenied) => 403,
+        (true, None, Code::FailedPrecondition | Code::OutOfRange) => 400,
+        (true, ..) => usual,
+    };
+    (code, status, reason, if said.is_about_key { "The source gave no value for the key" } else { title })
+}
+
+/// What the source said, for gRPC callers.
+fn source_status(error: &CallError) -> Option<cache::SourceStatus> {
+    error.source_status().map(|said| cache::SourceStatus {
+        about_key: said.is_about_key,
+        http_status: said.http_status.unwrap_or_default().into(),
+        location: said.location.as_deref().unwrap_or_default().to_owned(),
+    })
+}
+
 /// Retry delay after the budget was exhausted. Clients that are making progress have finished sending by then.
 const EXHAUSTED_RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -126,6 +155,9 @@ const EXHAUSTED_RETRY_AFTER: Duration = Duration::from_secs(1);
 pub fn retry_after(error: &CallError) -> Option<Duration> {
     match error {
         CallError::Get(GetError::Load(LoadError::Overloaded { retry_after, .. })) => Some(*retry_after),
+        CallError::Source(failed) => {
+            failed.status.retry_after.or_else(|| retry_after(&failed.error.clone().into()))
+        }
         CallError::BudgetExhausted(_) => Some(EXHAUSTED_RETRY_AFTER),
         _ => None,
     }
@@ -139,7 +171,11 @@ pub fn status(error: &CallError) -> Status {
         return partial_status(&codes, error, failures);
     }
     let mut details = ErrorDetails::new();
-    details.set_error_info(codes.reason.as_str(), DOMAIN, std::collections::HashMap::new());
+    details.set_error_info(
+        codes.reason.as_str(),
+        DOMAIN,
+        source_status(error).unwrap_or_default().into_metadata(),
+    );
     if let Some(after) = retry_after(error) {
         details.set_retry_info(Some(after));
     }
@@ -198,13 +234,15 @@ pub fn failure(error: &CallError) -> cache::Failure {
         code: codes.code.into(),
         message: error.to_string(),
         reason: codes.reason.as_str().into(),
+        source_status: source_status(error),
+        retry_after_ms: retry_after(error).map(millis),
     }
 }
 
 /// Builds the response to a Get. Here and below, `now` must come from the groups' clock: entry timestamps refer to that
 /// clock, which keeps running while the host is suspended.
 #[must_use]
-pub fn get_response(answer: &Answer, now: Instant) -> cache::GetResponse {
+pub fn get_response(answer: &Served, now: Instant) -> cache::GetResponse {
     let outcome = match &answer.entry.outcome {
         Outcome::Value(value) => get_response::Outcome::Value(value.clone()),
         Outcome::NotFound => get_response::Outcome::NotFound(cache::NotFound {}),
@@ -213,7 +251,7 @@ pub fn get_response(answer: &Answer, now: Instant) -> cache::GetResponse {
 }
 
 /// The response without its outcome.
-pub(crate) fn response_metadata(answer: &Answer, now: Instant) -> cache::GetResponse {
+pub(crate) fn response_metadata(answer: &Served, now: Instant) -> cache::GetResponse {
     let entry = &answer.entry;
     let source = match answer.source {
         Source::Main => cache::Source::Main,
@@ -227,13 +265,15 @@ pub(crate) fn response_metadata(answer: &Answer, now: Instant) -> cache::GetResp
         age_ms: millis(now.saturating_duration_since(entry.loaded)),
         source: source.into(),
         source_version: entry.source_version,
+        content_type: answer.metadata.content_type().map(str::to_owned).unwrap_or_default(),
+        http_status: answer.metadata.http_status().unwrap_or_default().into(),
         outcome: None,
     }
 }
 
 /// The result for one key of a GetMany.
 #[must_use]
-pub fn key_result(result: Result<Answer, CallError>, now: Instant) -> cache::KeyResult {
+pub fn key_result(result: Result<Served, CallError>, now: Instant) -> cache::KeyResult {
     let result = match result {
         Ok(answer) => key_result::Result::Response(get_response(&answer, now)),
         Err(error) => key_result::Result::Failure(failure(&error)),

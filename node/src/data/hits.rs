@@ -8,7 +8,7 @@ use std::task::{Poll, ready};
 use std::time::SystemTime;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use groupcache_group::group::Answer;
+use groupcache_group::group::Served;
 use groupcache_member::ports::deadlines::{self, GRPC_TIMEOUT, is_grpc};
 use groupcache_member::ports::http1_messages::{PlainRequest, Responses};
 use groupcache_member::ports::outgoing::SMALL_BYTES;
@@ -89,30 +89,33 @@ impl CachedKeys {
     }
 
     /// Looks up the key of an HTTP request. `None` also if the request is invalid.
-    fn http_hit(&self, uri: &Uri, headers: &HeaderMap, since: Option<SystemTime>) -> Option<Answer> {
+    fn http_hit(&self, uri: &Uri, headers: &HeaderMap, since: Option<SystemTime>) -> Option<Served> {
         let KeyPath { group, key } = request::parse_path(uri).ok()?;
-        request::requested_timeout(headers).ok()?;
-        deadlines::grpc_timeout(headers).ok()?;
+        // Usually a plain request has none of the headers that matter.
+        if !headers.is_empty() {
+            request::requested_timeout(headers).ok()?;
+            deadlines::grpc_timeout(headers).ok()?;
+        }
         self.hit(headers, &group, &key?, since.map(|since| (since, Call::HTTP_GET)))
     }
 
-    fn http_response(&self, hit: &Answer, headers: &HeaderMap) -> Response<SmallBody> {
+    fn http_response(&self, hit: &Served, headers: &HeaderMap) -> Response<SmallBody> {
         let response = KeyResponse::new(hit, self.calls.now(), headers).build();
         response.map(|data| SmallBody { data: Some(data), trailers: None })
     }
 
     /// Looks up the key of a gRPC request. `None` also if the message is invalid or asks for more than a value.
-    fn grpc_hit(&self, headers: &HeaderMap, message: &Bytes, since: Option<SystemTime>) -> Option<Answer> {
+    fn grpc_hit(&self, headers: &HeaderMap, message: &Bytes, since: Option<SystemTime>) -> Option<Served> {
         let (&[compressed, ref length @ ..], _) = message.split_first_chunk::<PREFIX_BYTES>()?;
         let length = u32::from_be_bytes(*length) as usize;
         if compressed != 0 || length != message.len() - PREFIX_BYTES {
             return None;
         }
         deadlines::grpc_timeout(headers).ok()?;
-        let GetRequest { group, key, fill_token_wanted } =
+        let GetRequest { group, key, fill_token_wanted, only_if_cached } =
             GetRequest::decode(message.slice(PREFIX_BYTES..)).ok()?;
         let span = since.map(|since| (since, Call::Grpc(&GRPC_GET[1..])));
-        if fill_token_wanted { None } else { self.hit(headers, &group, &key, span) }
+        if fill_token_wanted || only_if_cached { None } else { self.hit(headers, &group, &key, span) }
     }
 
     /// Looks up a key. `span`: the start of the call's span and the call, if it is sampled.
@@ -123,7 +126,7 @@ impl CachedKeys {
         group: &str,
         key: &[u8],
         span: Option<(SystemTime, Call<'_>)>,
-    ) -> Option<Answer> {
+    ) -> Option<Served> {
         let hit = self.calls.hit(headers, group, key);
         // A large value falls through to the router, which creates its span.
         if let Some(span) = span
@@ -135,7 +138,7 @@ impl CachedKeys {
     }
 
     /// The same response as tonic would send.
-    fn grpc_response(&self, answer: &Answer) -> Response<SmallBody> {
+    fn grpc_response(&self, answer: &Served) -> Response<SmallBody> {
         const TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
         const STATUS: HeaderName = HeaderName::from_static("grpc-status");
         const OK: HeaderValue = HeaderValue::from_static("0");

@@ -193,8 +193,8 @@ impl Batch {
         };
         match call.wanted {
             Some(Wanted::Key(key)) => {
-                if let Some(answer) = group.cached(&key, Origin::Client) {
-                    let (bytes, response) = (answer.entry.value_bytes(), get_response(&answer, now));
+                if let Some(answer) = group.serve_cached(&key, Origin::Client) {
+                    let (bytes, response) = (answer.bytes(), get_response(&answer, now));
                     if bytes < SMALL_BYTES {
                         return message.add(id, bytes, Answer::Get(response));
                     }
@@ -339,10 +339,11 @@ impl CachedAnswers {
         } else {
             cached.results.reserve_exact(keys.len());
         }
-        group.cached_first(keys, Origin::Client, |answer| {
-            let bytes = answer.entry.value_bytes();
+        group.serve_cached_first(keys, Origin::Client, |answer| {
+            let bytes = answer.bytes();
             cached.bytes += bytes;
-            if packs && bytes < SMALL_BYTES && cached.results.is_empty() {
+            let is_plain = bytes < SMALL_BYTES && answer.metadata.http_status().is_none();
+            if packs && is_plain && cached.results.is_empty() {
                 cached.packed.add(answer.entry.value(), &response_metadata(&answer, now));
             } else {
                 cached.results.push(response_of(get_response(&answer, now)));

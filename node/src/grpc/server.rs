@@ -1,7 +1,6 @@
 //! The gRPC service of the data port: `groupcache.v1`, for applications.
 
 use std::pin::Pin;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
@@ -15,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::Caller;
 use crate::calls::responses::{get_response, key_result, status};
-use crate::calls::{CallError, Calls};
+use crate::calls::{CallError, Calls, messages};
 use crate::grpc::batch::Batch;
 use crate::grpc::stream::{self, StreamContext};
 use crate::grpc::update;
@@ -48,12 +47,15 @@ impl CacheService for DataServer {
         let hit = request.extensions_mut().remove();
         let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
         let unsent = Connection::of(request.extensions()).unsent;
-        let wire::GetRequest { group, mut key, fill_token_wanted } = request.into_inner();
+        let mut request = request.into_inner();
         // Copy the key: it points into the message's 8 KiB buffer, and the call may wait a long time.
-        key = Bytes::copy_from_slice(&key);
-        if fill_token_wanted {
-            return into_response(calls.get_or_lock(&group, key, deadline, &unsent).await);
+        request.key = Bytes::copy_from_slice(&request.key);
+        if request.fill_token_wanted || request.only_if_cached {
+            return into_response(
+                Box::pin(messages::get_with_options(calls, request, deadline, &unsent)).await,
+            );
         }
+        let wire::GetRequest { group, key, .. } = request;
         let answer = calls.get_with_hit(hit, &group, key.clone(), deadline, &unsent).await;
         let (answer, permit) = answer.map_err(|error| status(&error))?;
         let mut response = response_with(get_response(&answer, self.calls.now()), permit);
@@ -99,10 +101,9 @@ impl CacheService for DataServer {
 
     async fn set(&self, request: Request<wire::SetRequest>) -> Result<Response<wire::SetResponse>, Status> {
         let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
-        let wire::SetRequest { group, key, value, ttl_ms, source_version } = request.into_inner();
-        let ttl = ttl_ms.map(Duration::from_millis);
-        let stored = calls.set(&group, key, value, ttl, source_version, deadline).await;
-        into_response(stored.map(|()| (wire::SetResponse {}, None)))
+        into_response(
+            messages::set(calls, request.into_inner(), deadline).await.map(|response| (response, None)),
+        )
     }
 
     async fn flush(

@@ -16,7 +16,7 @@ use tonic::{Status, Streaming};
 
 use crate::access::Caller;
 use crate::calls::responses::{failure, get_response, key_result};
-use crate::calls::{CallError, Calls};
+use crate::calls::{CallError, Calls, messages};
 
 /// Maximum number of concurrent calls per stream. Reading resumes when one of them has been answered.
 const MAX_CONCURRENT_CALLS: usize = 256;
@@ -90,8 +90,8 @@ async fn answer(
     let calls = context.calls.of(context.caller);
     let mut send_permit = None;
     let answer = match request.call {
-        Some(Call::Get(get)) if get.fill_token_wanted => {
-            let response = Box::pin(calls.get_or_lock(&get.group, get.key, deadline, unsent)).await;
+        Some(Call::Get(get)) if get.fill_token_wanted || get.only_if_cached => {
+            let response = Box::pin(messages::get_with_options(calls, get, deadline, unsent)).await;
             response.map(|(response, permit)| {
                 send_permit = permit;
                 Answer::Get(response)
@@ -123,11 +123,7 @@ async fn answer(
             let removed = calls.remove(&many.group, many.keys, None, deadline).await;
             removed.map(|()| Answer::RemoveMany(wire::RemoveManyResponse {}))
         }
-        Some(Call::Set(set)) => {
-            let (ttl, version) = (set.ttl_ms.map(Duration::from_millis), set.source_version);
-            let stored = calls.set(&set.group, set.key, set.value, ttl, version, deadline).await;
-            stored.map(|()| Answer::Set(wire::SetResponse {}))
-        }
+        Some(Call::Set(set)) => messages::set(calls, set, deadline).await.map(Answer::Set),
         None => {
             Err(CallError::Invalid("the call is missing, or of a kind this release does not support".into()))
         }

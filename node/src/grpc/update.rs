@@ -9,7 +9,7 @@ use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, update_request};
 use tokio::time::Instant;
 
-use crate::calls::{CallError, CallerCalls};
+use crate::calls::{CallError, CallerCalls, metadata_with};
 
 /// Applies the operation, and returns the response with its send permit.
 pub(super) async fn answer(
@@ -19,7 +19,8 @@ pub(super) async fn answer(
     unsent: &UnsentResponses,
 ) -> Result<(wire::UpdateResponse, Option<SendPermit>), CallError> {
     let operation = operation(&request)?;
-    let effect = calls.apply(&request.group, request.key, &operation, deadline).await?;
+    let metadata = metadata_with(request.content_type.as_bytes())?;
+    let effect = calls.apply(&request.group, request.key, &operation, metadata, deadline).await?;
     let response = wire::UpdateResponse {
         condition_holds: effect.conditions_hold,
         former_etag: effect.former.as_ref().map(|value| ETag::of(value).to_string()),
@@ -50,6 +51,9 @@ fn operation(request: &wire::UpdateRequest) -> Result<Operation, CallError> {
     let action = match &request.action {
         None => return Err(invalid("the request needs an action: set, add, expire, remove or read")),
         Some(update_request::Action::Set(value)) => Action::Store(value.clone(), Expiry::After(ttl)),
+        Some(_) if !request.content_type.is_empty() => {
+            return Err(invalid("content_type needs the action set"));
+        }
         Some(update_request::Action::Add(amount)) => Action::Add { amount: *amount, ttl },
         Some(update_request::Action::Expire(_)) => Action::Expire(ttl),
         Some(_) if ttl.is_some() => return Err(invalid("ttl_ms needs the action set, add or expire")),

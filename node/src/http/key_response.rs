@@ -3,15 +3,17 @@
 use std::sync::LazyLock;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use groupcache_group::group::{Answer, Source};
+use groupcache_group::group::{Served, Source};
 use groupcache_group::value::Outcome;
 use groupcache_member::ports::http1_messages::Responses;
-use http::header::{AGE, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
+use http::header::{
+    AGE, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, X_CONTENT_TYPE_OPTIONS,
+};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use tokio::time::Instant;
 
 use crate::http::conditions::{self, put_tag};
-use crate::http::problem::{new_response, no_such_key};
+use crate::http::problem::{gone, new_response, no_such_key};
 
 /// Enough memory for the headers that are formatted for most responses.
 const HEADER_BYTES: usize = 64;
@@ -23,12 +25,17 @@ const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
+/// A browser gives stored HTML or SVG an origin of its own and runs none of its scripts, and never guesses a type.
+static SANDBOX: HeaderValue = HeaderValue::from_static("sandbox");
+static NO_SNIFF: HeaderValue = HeaderValue::from_static("nosniff");
+
+static GONE: LazyLock<Response<Bytes>> = LazyLock::new(gone);
 static NO_SUCH_KEY: LazyLock<Response<Bytes>> = LazyLock::new(no_such_key);
 static NO_BODY: Bytes = Bytes::new();
 
-/// The value, 304 if the client has it, or 404 if there is no such key.
+/// The value, 304 if the client has it, or 404 or 410 if there is no such key.
 pub(crate) struct KeyResponse<'a> {
-    answer: &'a Answer,
+    answer: &'a Served,
     now: Instant,
     pub(crate) status: StatusCode,
     body: &'a Bytes,
@@ -44,7 +51,7 @@ enum HeaderText<'a> {
 
 impl<'a> KeyResponse<'a> {
     /// The response to a request with these headers.
-    pub(crate) fn new(answer: &'a Answer, now: Instant, headers: &HeaderMap) -> Self {
+    pub(crate) fn new(answer: &'a Served, now: Instant, headers: &HeaderMap) -> Self {
         let is_unchanged = |value: &Bytes| {
             let Some(Ok(condition)) = headers.get(IF_NONE_MATCH).map(HeaderValue::to_str) else {
                 return false;
@@ -55,8 +62,13 @@ impl<'a> KeyResponse<'a> {
         };
         let (status, body) = match &answer.entry.outcome {
             Outcome::Value(value) if is_unchanged(value) => (StatusCode::NOT_MODIFIED, &NO_BODY),
+            Outcome::Value(value)
+                if !answer.metadata.is_empty() && answer.metadata.http_status() == Some(203) =>
+            {
+                (StatusCode::NON_AUTHORITATIVE_INFORMATION, value)
+            }
             Outcome::Value(value) => (StatusCode::OK, value),
-            Outcome::NotFound => (NO_SUCH_KEY.status(), NO_SUCH_KEY.body()),
+            Outcome::NotFound => (without_value(answer).status(), without_value(answer).body()),
         };
         KeyResponse { answer, now, status, body }
     }
@@ -100,7 +112,7 @@ impl<'a> KeyResponse<'a> {
     fn each_header(&self, mut add: impl FnMut(HeaderName, HeaderText<'_>)) {
         let entry = &self.answer.entry;
         let Outcome::Value(value) = &entry.outcome else {
-            return NO_SUCH_KEY
+            return without_value(self.answer)
                 .headers()
                 .iter()
                 .for_each(|(name, value)| add(name.clone(), HeaderText::Fixed(value)));
@@ -110,22 +122,29 @@ impl<'a> KeyResponse<'a> {
         add(AGE, HeaderText::Formatted(&|text| put_number(text, age)));
         add(CACHE_CONTROL, HeaderText::Fixed(&NO_CACHE));
         add(CACHE_STATUS, HeaderText::Formatted(&|text| put_cache_status(text, self.answer, self.now)));
-        if self.status == StatusCode::OK {
+        // Also with 304: the ETag covers only the bytes, so the client's copy may have another type.
+        if let Some(content_type) = self.answer.metadata.content_type() {
+            add(CONTENT_TYPE, HeaderText::Formatted(&|text| text.put_slice(content_type.as_bytes())));
+            add(CONTENT_SECURITY_POLICY, HeaderText::Fixed(&SANDBOX));
+            add(X_CONTENT_TYPE_OPTIONS, HeaderText::Fixed(&NO_SNIFF));
+        } else if self.status != StatusCode::NOT_MODIFIED {
             add(CONTENT_TYPE, HeaderText::Fixed(&BYTES));
         }
     }
+}
+
+/// The response for "no such key".
+fn without_value(answer: &Served) -> &'static Response<Bytes> {
+    if answer.metadata.http_status() == Some(410) { &GONE } else { &NO_SUCH_KEY }
 }
 
 fn put_number(text: &mut BytesMut, number: u64) {
     text.put_slice(itoa::Buffer::new().format(number).as_bytes());
 }
 
-/// Writes the value of the `Cache-Status` header: hit or miss, and the remaining TTL.
-fn put_cache_status(text: &mut BytesMut, answer: &Answer, now: Instant) {
-    text.put_slice(match answer.source {
-        Source::Main | Source::Hot | Source::Stale => &b"groupcache; hit"[..],
-        Source::Peer | Source::Loader => b"groupcache; fwd=miss",
-    });
+/// Writes the value of the `Cache-Status` header: hit or miss, and the remaining TTL. The cluster is one cache.
+fn put_cache_status(text: &mut BytesMut, answer: &Served, now: Instant) {
+    text.put_slice(if answer.is_hit { &b"groupcache; hit"[..] } else { b"groupcache; fwd=miss" });
     let Some(expires) = answer.entry.expires else { return };
     if answer.source == Source::Stale {
         // A stale value never looks fresh, not even in its first second.

@@ -6,14 +6,15 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::Condition;
 use groupcache_member::ports::deadlines;
-use http::header::{CONTENT_ENCODING, CONTENT_RANGE, IF_MATCH};
-use http::{HeaderMap, HeaderName, Request, Uri};
+use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, IF_MATCH};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 use percent_encoding::percent_decode_str;
 use tokio::time::Instant;
 
-use crate::calls::CallError;
+use crate::calls::{CallError, metadata_with};
 use crate::http::conditions;
 
 /// The header with the caller's timeout in milliseconds. Without it the server's longest timeout applies.
@@ -54,6 +55,7 @@ pub(super) struct WriteOptions {
 /// The headers of a PUT or POST that say how to store its value.
 pub(super) struct PutOptions {
     pub(super) ttl: Option<Duration>,
+    pub(super) metadata: Metadata,
     pub(super) write: WriteOptions,
 }
 
@@ -121,6 +123,13 @@ pub(crate) fn requested_timeout(headers: &HeaderMap) -> Result<Option<Duration>,
     Ok(millis.map(Duration::from_millis))
 }
 
+/// Whether the caller forbids a load (RFC 9111, 5.2.1.7).
+pub(super) fn is_only_if_cached(headers: &HeaderMap) -> bool {
+    let lists = headers.get_all(CACHE_CONTROL).into_iter();
+    let mut directives = lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b','));
+    directives.any(|directive| directive.trim_ascii().eq_ignore_ascii_case(b"only-if-cached"))
+}
+
 /// Parses the headers of a PUT or DELETE.
 pub(super) fn write_options(headers: &HeaderMap) -> Result<WriteOptions, CallError> {
     let name = HeaderName::from_static(SOURCE_VERSION_HEADER);
@@ -148,7 +157,20 @@ pub(super) fn put_options(headers: &HeaderMap) -> Result<PutOptions, CallError> 
         &HeaderName::from_static(TTL_HEADER),
         "an integer number of milliseconds, such as 60000",
     )?;
-    Ok(PutOptions { ttl: ttl.map(Duration::from_millis), write: write_options(headers)? })
+    Ok(PutOptions {
+        ttl: ttl.map(Duration::from_millis),
+        metadata: metadata(headers)?,
+        write: write_options(headers)?,
+    })
+}
+
+/// The metadata of a value that is sent with these headers.
+fn metadata(headers: &HeaderMap) -> Result<Metadata, CallError> {
+    // curl and other clients send the first for any body, and a value without a type is served as the second.
+    const NO_TYPES: [&str; 2] = ["application/x-www-form-urlencoded", "application/octet-stream"];
+    let sent = headers.get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
+    let is_none = NO_TYPES.iter().any(|no_type| sent.eq_ignore_ascii_case(no_type.as_bytes()));
+    if is_none { Ok(Metadata::NONE) } else { metadata_with(sent) }
 }
 
 fn number(headers: &HeaderMap, name: &HeaderName, form: &str) -> Result<Option<u64>, CallError> {

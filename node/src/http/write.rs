@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use groupcache_group::group::Expiry;
+use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::{Action, Effect, parse_number};
 use groupcache_member::ports::connection::Connection;
 use groupcache_member::ports::outgoing::AttachedPermits;
@@ -15,7 +16,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, StatusCode};
 use tokio::time::Instant;
 
-use crate::calls::{CallError, Calls};
+use crate::calls::{CallError, Calls, NewValue};
 use crate::http::problem::{new_response, no_such_key};
 use crate::http::request::{PutOptions, SOURCE_VERSION_HEADER, WriteOptions, put_options, write_options};
 use crate::http::value;
@@ -46,7 +47,7 @@ pub(super) async fn serve(
     let caller_calls = calls.of(head.extensions.get().copied());
     // Kept until the response is sent: storing takes that long, and needs the value.
     let mut reservation = calls.incoming().reservation();
-    let (kind, PutOptions { ttl, write }, value) = if head.method == Method::DELETE {
+    let (kind, PutOptions { ttl, metadata, write }, value) = if head.method == Method::DELETE {
         let (kind, options) = parse(&head)?;
         (kind, options, Bytes::new())
     } else {
@@ -65,7 +66,7 @@ pub(super) async fn serve(
     let action = match kind {
         WriteKind::Put if conditions.is_empty() => {
             return caller_calls
-                .set(group, key, value, ttl, source_version, deadline)
+                .set(group, key, NewValue { value, metadata, ttl, source_version }, deadline)
                 .await
                 .map(|()| no_content());
         }
@@ -81,7 +82,7 @@ pub(super) async fn serve(
         WriteKind::Expire => Action::Expire(ttl),
         WriteKind::Delete | WriteKind::Take => Action::Remove,
     };
-    let effect = caller_calls.apply(group, key, &action.only_if(conditions), deadline).await?;
+    let effect = caller_calls.apply(group, key, &action.only_if(conditions), metadata, deadline).await?;
     respond(kind, effect, &head, deadline).await
 }
 
@@ -90,7 +91,10 @@ fn parse(head: &Parts) -> Result<(WriteKind, PutOptions), CallError> {
     let kind = match head.headers.get(OPERATION_HEADER).map(HeaderValue::as_bytes) {
         None if head.method == Method::PUT => return Ok((WriteKind::Put, put_options(&head.headers)?)),
         None if head.method == Method::DELETE => {
-            return Ok((WriteKind::Delete, PutOptions { ttl: None, write: write_options(&head.headers)? }));
+            return Ok((
+                WriteKind::Delete,
+                PutOptions { ttl: None, metadata: Metadata::NONE, write: write_options(&head.headers)? },
+            ));
         }
         _ if head.method != Method::POST => {
             return Err(CallError::Invalid(format!("the header {OPERATION_HEADER} needs the method POST")));

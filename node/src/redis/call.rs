@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
-use groupcache_group::group::{Answer, GetError, Update};
+use groupcache_group::group::{GetError, Served, Update};
 use groupcache_group::operation::{Effect, Operation};
 use groupcache_group::value::Entry;
 use groupcache_member::ports::deadlines;
@@ -162,7 +162,7 @@ impl Call {
     pub(super) async fn answers(
         &self,
         keys: &[Bytes],
-    ) -> Result<(Vec<Answer>, usize, Vec<BufferReservation>), CallError> {
+    ) -> Result<(Vec<Served>, usize, Vec<BufferReservation>), CallError> {
         let mut buffers = Vec::new();
         let answers = self.read(keys, |answer| answer, |buffer| buffers.push(buffer)).await?;
         let bytes = answers.iter().map(|answer| answer.entry.value_bytes()).sum();
@@ -180,7 +180,7 @@ impl Call {
     async fn read<T>(
         &self,
         names: &[Bytes],
-        see: impl Fn(Answer) -> T,
+        see: impl Fn(Served) -> T,
         mut keep: impl FnMut(BufferReservation),
     ) -> Result<Vec<T>, CallError> {
         if let Some(draft) = &self.draft {
@@ -226,13 +226,13 @@ impl Call {
     /// The keys whose values the client may keep, and until when; none if it does not track keys.
     pub(super) fn copies<'k>(
         &self,
-        read: impl IntoIterator<Item = (&'k Bytes, &'k Answer)>,
+        read: impl IntoIterator<Item = (&'k Bytes, &'k Served)>,
     ) -> Vec<(Bytes, Instant)> {
         if !self.tracks {
             return Vec::new();
         }
         let (now, here) = (self.connection.server.calls.now(), Instant::now());
-        let until = |answer: &Answer| here.checked_add(answer.entry.remaining(now)?);
+        let until = |answer: &Served| here.checked_add(answer.entry.remaining(now)?);
         read.into_iter().filter_map(|(key, answer)| Some((key.clone(), until(answer)?))).collect()
     }
 

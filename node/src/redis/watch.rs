@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::group::{Answer, Expiry, Settings, Source, Update};
+use groupcache_group::group::{Answer, Expiry, Served, Settings, Source, Update};
 use groupcache_group::operation::{ETag, value_of};
 use groupcache_group::value::{Entry, Outcome};
 use parking_lot::Mutex;
@@ -92,9 +92,9 @@ impl Draft {
     }
 
     /// What a Get would answer.
-    pub(super) fn answer(&self) -> Answer {
+    pub(super) fn answer(&self) -> Served {
         let entry = self.state.lock().0.clone().unwrap_or_else(|| self.entry(Outcome::NotFound, None));
-        Answer { entry, source: Source::Main, keep: false }
+        Answer { entry, source: Source::Main, keep: false }.into()
     }
 
     /// As [`Group::update`](groupcache_group::group::Group::update).

@@ -186,8 +186,7 @@ fn keys_of_any_bytes_reach_the_loader_unchanged() {
     runner
         .run(&keys, |key| {
             let mut client = client.clone();
-            let request =
-                GetRequest { group: "users".into(), key: key.clone().into(), fill_token_wanted: false };
+            let request = GetRequest { group: "users".into(), key: key.clone().into(), ..Default::default() };
             let answer = runtime.block_on(client.get(request)).unwrap().into_inner();
             prop_assert_eq!(answer.outcome, Some(get_response::Outcome::Value(key.clone().into())));
 

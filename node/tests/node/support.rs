@@ -279,12 +279,12 @@ pub(crate) async fn client(node: &Node) -> CacheServiceClient<Channel> {
 }
 
 pub(crate) fn get(key: impl Into<Bytes>) -> GetRequest {
-    GetRequest { group: "users".into(), key: key.into(), fill_token_wanted: false }
+    GetRequest { group: "users".into(), key: key.into(), ..Default::default() }
 }
 
 pub(crate) fn set(key: &str, value: impl Into<Bytes>) -> SetRequest {
     let (group, key) = ("users".into(), Bytes::from(key.to_owned()));
-    SetRequest { group, key, value: value.into(), ttl_ms: None, source_version: None }
+    SetRequest { group, key, value: value.into(), ..Default::default() }
 }
 
 pub(crate) fn remove(key: &str) -> RemoveRequest {

@@ -9,9 +9,13 @@ pub struct GetRequest {
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
     /// If true, request the fill lock on a miss: the caller computes the value and passes it to Fill. Ignored by
-    /// read-through groups.
+    /// read-through groups. In a key-value group, the response then has no content_type.
     #[prost(bool, tag = "3")]
     pub fill_token_wanted: bool,
+    /// If true, never call the loader: a key without a fresh entry has the outcome not_cached. It cannot be combined with
+    /// fill_token_wanted. Nodes of earlier releases ignore it.
+    #[prost(bool, tag = "4")]
+    pub only_if_cached: bool,
 }
 /// GetResponse is the result for one key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -28,7 +32,13 @@ pub struct GetResponse {
     /// The version that the loader, or a Set, gave this value. Absent: none.
     #[prost(uint64, optional, tag = "7")]
     pub source_version: ::core::option::Option<u64>,
-    #[prost(oneof = "get_response::Outcome", tags = "1, 2, 3")]
+    /// The media type that the loader, or a Set, gave this value. Empty: none.
+    #[prost(string, tag = "8")]
+    pub content_type: ::prost::alloc::string::String,
+    /// The status of an HTTP source if it was not 200 or 404, such as 410 with not_found. Otherwise 0.
+    #[prost(uint32, tag = "9")]
+    pub http_status: u32,
+    #[prost(oneof = "get_response::Outcome", tags = "1, 2, 3, 10")]
     pub outcome: ::core::option::Option<get_response::Outcome>,
 }
 /// Nested message and enum types in `GetResponse`.
@@ -44,11 +54,17 @@ pub mod get_response {
         /// The key is missing: compute its value and pass it to Fill. Only if fill_token_wanted was set.
         #[prost(message, tag = "3")]
         FillToken(super::FillToken),
+        /// The cache has no fresh entry for the key. Only if only_if_cached was set.
+        #[prost(message, tag = "10")]
+        NotCached(super::NotCached),
     }
 }
 /// NotFound means that the key does not exist at the source.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NotFound {}
+/// NotCached means that only the source could tell whether the key exists.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NotCached {}
 /// FillToken represents the fill lock: one caller computes a missing value while other callers of the key wait.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FillToken {
@@ -110,6 +126,25 @@ pub struct Failure {
     /// The machine-readable reason, as in google.rpc.ErrorInfo. Nodes of the first release leave it empty.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
+    /// What the source said, if the failure comes from there.
+    #[prost(message, optional, tag = "4")]
+    pub source_status: ::core::option::Option<SourceStatus>,
+    /// Milliseconds until a retry can succeed, as in google.rpc.RetryInfo. Absent: unknown.
+    #[prost(uint64, optional, tag = "5")]
+    pub retry_after_ms: ::core::option::Option<u64>,
+}
+/// SourceStatus is what the source said instead of giving a value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SourceStatus {
+    /// True if the source works, and this is its answer about the key, such as "forbidden" or "moved". Do not retry it.
+    #[prost(bool, tag = "1")]
+    pub about_key: bool,
+    /// The status of an HTTP source. 0: none.
+    #[prost(uint32, tag = "2")]
+    pub http_status: u32,
+    /// The Location of a redirect, as the source sent it. Empty: none.
+    #[prost(string, tag = "3")]
+    pub location: ::prost::alloc::string::String,
 }
 /// SetRequest stores one value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -130,6 +165,9 @@ pub struct SetRequest {
     /// with a lower one are not cached. Absent: no version. Rejected in key-value groups.
     #[prost(uint64, optional, tag = "5")]
     pub source_version: ::core::option::Option<u64>,
+    /// The value's media type: up to 255 printable ASCII characters. Empty: none.
+    #[prost(string, tag = "6")]
+    pub content_type: ::prost::alloc::string::String,
 }
 /// SetResponse confirms that no node serves the old value.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -234,6 +272,9 @@ pub struct UpdateRequest {
     /// If true, return the previous value.
     #[prost(bool, tag = "11")]
     pub former_value_wanted: bool,
+    /// The media type of the value of `set`, as in SetRequest.
+    #[prost(string, tag = "12")]
+    pub content_type: ::prost::alloc::string::String,
     #[prost(oneof = "update_request::Action", tags = "5, 6, 7, 8, 9")]
     pub action: ::core::option::Option<update_request::Action>,
 }
@@ -450,7 +491,7 @@ pub mod batch_answer {
     }
 }
 /// Packed holds the results for several keys in a columnar format that is compact and fast to decode. Every column
-/// except source_versions has one element per key, in request order.
+/// up to sources has one element per key, in request order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Packed {
     /// All values, concatenated.
@@ -470,6 +511,12 @@ pub struct Packed {
     /// Only for the values that have a source version.
     #[prost(message, repeated, tag = "6")]
     pub source_versions: ::prost::alloc::vec::Vec<PackedVersion>,
+    /// The distinct content types of the values.
+    #[prost(string, repeated, tag = "7")]
+    pub content_types: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The index of each value's type in content_types, plus 1; 0: none. It ends with the last value that has a type.
+    #[prost(uint32, repeated, tag = "8")]
+    pub types: ::prost::alloc::vec::Vec<u32>,
 }
 /// PackedVersion is the source version of one value.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -598,6 +645,9 @@ pub mod cache_service_client {
     /// * RESOURCE_EXHAUSTED: the node's memory budget for requests is exhausted (NO_ROOM).
     /// * UNAVAILABLE: the node is not ready (NOT_READY). Try another node.
     /// * DEADLINE_EXCEEDED: the deadline has passed. The default and maximum deadline is 30 seconds.
+    ///
+    /// A status with the reason LOADER_FAILED comes from the source, whatever its code. The metadata of its ErrorInfo has
+    /// the fields of SourceStatus that are set: `about_key` ("true"), `http_status` and `location`.
     #[derive(Debug, Clone)]
     pub struct CacheServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1026,6 +1076,9 @@ pub mod cache_service_server {
     /// * RESOURCE_EXHAUSTED: the node's memory budget for requests is exhausted (NO_ROOM).
     /// * UNAVAILABLE: the node is not ready (NOT_READY). Try another node.
     /// * DEADLINE_EXCEEDED: the deadline has passed. The default and maximum deadline is 30 seconds.
+    ///
+    /// A status with the reason LOADER_FAILED comes from the source, whatever its code. The metadata of its ErrorInfo has
+    /// the fields of SourceStatus that are set: `about_key` ("true"), `http_status` and `location`.
     #[derive(Debug)]
     pub struct CacheServiceServer<T> {
         inner: Arc<T>,

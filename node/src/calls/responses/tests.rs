@@ -2,6 +2,8 @@
 
 use groupcache_group::group::NodeFailure;
 
+use groupcache_group::loader::SourceStatus;
+
 use super::*;
 
 /// The size of a status among the headers, as HTTP/2 counts it (RFC 9113, 6.5.2).
@@ -17,7 +19,11 @@ fn every_status_fits_into_the_headers_that_clients_accept() {
         let failed = GetError::Load(LoadError::Failed { code: 2, message: text.as_str().into() });
         let overloaded =
             LoadError::Overloaded { message: text.as_str().into(), retry_after: Duration::from_millis(1) };
+        let mut moved = ServeError::from(failed.clone());
+        (moved.status.is_about_key, moved.status.http_status) = (true, Some(301));
+        moved.status.location = Some("l".repeat(SourceStatus::MAX_LOCATION_BYTES).into());
         for error in [
+            moved.into(),
             CallError::Get(failed),
             CallError::Get(GetError::Load(overloaded)),
             CallError::Invalid(text.clone()),
@@ -54,5 +60,29 @@ fn a_key_that_the_loader_rejects_is_an_invalid_request_over_http_too() {
         let error = LoadError::Failed { code: code.into(), message: "why".into() };
         let codes = error_codes(&CallError::Get(GetError::Load(error)));
         assert_eq!((codes.code, codes.status.as_u16()), (code, status));
+    }
+}
+
+#[test]
+fn http_callers_get_the_status_of_the_source_unless_it_would_mislead_them() {
+    let pause = Some(Duration::from_secs(7));
+    for (is_about_key, http_status, code, wait, expected) in [
+        (true, Some(403), Code::PermissionDenied, None, 403),
+        (true, Some(401), Code::PermissionDenied, None, 502),
+        (true, Some(206), Code::FailedPrecondition, None, 502),
+        (true, None, Code::PermissionDenied, None, 403),
+        (true, None, Code::Unauthenticated, None, 502),
+        (true, None, Code::InvalidArgument, None, 400),
+        (false, Some(500), Code::Unknown, None, 502),
+        (false, Some(429), Code::ResourceExhausted, pause, 429),
+        (false, None, Code::Unavailable, pause, 503),
+    ] {
+        let mut failed = ServeError::from(LoadError::Failed { code: code.into(), message: "why".into() });
+        (failed.status.is_about_key, failed.status.http_status) = (is_about_key, http_status);
+        failed.status.retry_after = wait;
+        let error = CallError::from(failed);
+        let codes = error_codes(&error);
+        assert_eq!((codes.status.as_u16(), codes.code, codes.reason), (expected, code, Reason::LoaderFailed));
+        assert_eq!(retry_after(&error), wait);
     }
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::Either;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use groupcache_group::group::{Answer, Expiry};
+use groupcache_group::group::{Expiry, Served};
 use groupcache_group::operation::{Action, Condition};
 use groupcache_group::value::Outcome;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::{SMALL_BYTES, SendPermit};
 
-use crate::calls::LargeHit;
 use crate::calls::incoming::BudgetExhausted;
+use crate::calls::{LargeHit, NewValue};
 use crate::redis::call::{Call, CallResult, CommandResult, Running, later};
 use crate::redis::commands::expiry::ExpiryFormat;
 use crate::redis::commands::updates::set_if;
@@ -82,7 +82,7 @@ async fn get_watched(call: Call) -> CallResult {
 }
 
 /// The result of a GET. Without a permit, a large value needs memory until it is sent.
-fn value_result(call: &Call, answer: Answer, permit: Option<SendPermit>) -> CallResult {
+fn value_result(call: &Call, answer: Served, permit: Option<SendPermit>) -> CallResult {
     let bytes = if permit.is_some() { 0 } else { answer.entry.value_bytes() };
     let mut buffers = Vec::new();
     if bytes >= SMALL_BYTES {
@@ -103,7 +103,7 @@ async fn get_many(call: Call) -> CallResult {
     Ok(CommandResult { reply, bytes, buffers, permit: None, copies })
 }
 
-fn value(answer: Answer) -> Reply {
+fn value(answer: Served) -> Reply {
     match answer.entry.outcome {
         Outcome::Value(value) => Reply::Bulk(value),
         Outcome::NotFound => Reply::Nil,
@@ -177,7 +177,7 @@ async fn store(call: &Call, name: &Bytes, value: &Bytes, ttl: Option<Duration>) 
     }
     let (group, key) = call.split_key(name)?;
     let (key, value) = (detach(&key), detach(value));
-    call.calls().set(&group, key, value, ttl, None, deadlines::deadline(None)).await?;
+    call.calls().set(&group, key, NewValue { ttl, ..value.into() }, deadlines::deadline(None)).await?;
     Ok(Reply::OK.into())
 }
 

@@ -39,7 +39,7 @@ impl Callers<CacheServiceClient<tonic::transport::Channel>> {
     pub(super) fn get(&self, callers: usize, length: Duration) -> anyhow::Result<Round> {
         self.round(callers, length, 1, |mut client, indexes, mut names| async move {
             let (index, key) = (indexes[0] as usize, names.remove(0));
-            let request = GetRequest { group: keys::GROUP.into(), key, fill_token_wanted: false };
+            let request = GetRequest { group: keys::GROUP.into(), key, ..Default::default() };
             let answer = client.get(request).await?.into_inner();
             let Some(Outcome::Value(value)) = answer.outcome else {
                 anyhow::bail!("key {index} has no value")

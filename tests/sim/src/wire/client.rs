@@ -72,7 +72,7 @@ impl Application {
     async fn get(&self, keys: &[Key], deadline: Instant) -> Result<Vec<GetResult>, Failure> {
         let (group, mut client) = (GROUP.to_owned(), self.connect(deadline).await?);
         if let [key] = keys {
-            let get = GetRequest { group, key: key.to_bytes(), fill_token_wanted: false };
+            let get = GetRequest { group, key: key.to_bytes(), ..Default::default() };
             let answer = with_timeout(client.get(request(get, deadline)), deadline).await?;
             return Ok(vec![get_result(&answer)]);
         }
@@ -99,7 +99,7 @@ impl Client for Application {
 
     async fn set(&self, key: Key, value: Bytes, deadline: Instant) -> Result<(), Failure> {
         let (group, mut client) = (GROUP.to_owned(), self.connect(deadline).await?);
-        let set = SetRequest { group, key: key.to_bytes(), value, ttl_ms: None, source_version: None };
+        let set = SetRequest { group, key: key.to_bytes(), value, ..Default::default() };
         with_timeout(client.set(request(set, deadline)), deadline).await.map(drop)
     }
 
