@@ -2,7 +2,7 @@
 
 mod api_proxy;
 mod boot;
-mod certificates;
+pub(crate) mod certificates;
 mod cgroup;
 pub mod command;
 mod control_plane;

@@ -1,12 +1,13 @@
 //! Runs a local Kubernetes cluster with the project's images and the operator.
 //!
-//! * [`kind`] or [`cluster`]: the local Kubernetes.
+//! * [`kind`] or [`cluster`]: the local Kubernetes. [`api_server`]: an API server alone, which validates objects.
 //! * [`images`]: builds the project's images. [`install`]: installs the operator with its chart.
 //! * [`tools`]: installs or builds third-party programs when they are first needed.
 //! * [`progress`] and [`output`]: print the steps of a command and its result.
 //!
 //! `cargo xtask` is the command line of this library.
 
+pub mod api_server;
 pub mod cluster;
 pub mod images;
 pub mod install;

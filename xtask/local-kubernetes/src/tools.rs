@@ -3,6 +3,7 @@
 pub(crate) mod apt;
 pub mod cached_build;
 pub mod cargo;
+pub mod conda;
 pub mod go;
 pub mod go_bench;
 pub mod go_fleet;
@@ -37,9 +38,11 @@ pub(crate) struct KubernetesTools {
     pub helm: PathBuf,
 }
 
+const ETCD: Package = Package { name: "etcd-server", probe: "etcd", why: "stores the cluster's objects" };
+
 /// The Debian packages of a local cluster.
 const CLUSTER_PACKAGES: &[Package] = &[
-    Package { name: "etcd-server", probe: "etcd", why: "stores the cluster's objects" },
+    ETCD,
     Package { name: "containerd", probe: "containerd", why: "runs the nodes' containers" },
     Package { name: "runc", probe: "runc", why: "starts each container" },
     Package { name: "containernetworking-plugins", probe: "/usr/lib/cni/ptp", why: "connects pods" },
@@ -281,6 +284,15 @@ pub fn ensure_registry(progress: &Progress) -> Result<()> {
 /// When it cannot be installed.
 pub fn ensure_promtool(progress: &Progress) -> Result<()> {
     apt::ensure(&[PROMTOOL], progress)
+}
+
+/// Installs etcd if missing, and returns its path.
+///
+/// # Errors
+/// When it cannot be installed.
+pub(crate) fn ensure_etcd(progress: &Progress) -> Result<PathBuf> {
+    apt::ensure(&[ETCD], progress)?;
+    host::find_program(ETCD.probe).context("etcd is not installed")
 }
 
 /// Installs and builds everything that a local cluster needs.

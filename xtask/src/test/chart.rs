@@ -1,12 +1,13 @@
-//! The `chart` tier: renders the Helm chart with many values and validates the objects against an API server.
+//! The `chart` tier: renders the Helm chart with many values and validates the objects against API servers.
 
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use groupcache_local_kubernetes::cluster::Cluster;
+use groupcache_local_kubernetes::api_server::{ApiServer, Release};
 use groupcache_local_kubernetes::install;
+use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::run;
 use serde_json::json;
 
@@ -15,8 +16,9 @@ use crate::test::world::World;
 
 mod pods;
 
-/// The namespace into which the chart is rendered, and another one that its operator watches.
-const NAMESPACES: [&str; 2] = ["chart-test", "chart-test-team"];
+/// The namespace into which the chart is rendered, another one that its operator watches, and that of the operator's
+/// golden files.
+const NAMESPACES: [&str; 3] = ["chart-test", "chart-test-team", "shop"];
 
 /// Values that users of the chart set. The API server must accept the rendered objects.
 const RENDERED: &[(&str, &[&str])] = &[
@@ -130,7 +132,7 @@ const REJECTED: &[(&str, &str)] = &[
     ("dashboard.lables.team=cache", "lables"),
 ];
 
-/// Checks the chart.
+/// Checks the chart and the examples with the oldest and the newest supported Kubernetes.
 ///
 /// # Errors
 /// When a check fails; the message names the values.
@@ -138,25 +140,44 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let progress = world.progress;
     let programs = world.programs()?;
     let node = programs.get("groupcache-node").context("the node was built")?;
-    let cluster = world.cluster()?;
-    progress.step("helm lint --strict", || {
-        run::output(cluster.helm().args(["lint", "--strict"]).arg(install::chart()))
-    })?;
-    create_namespaces(cluster)?;
-    for (title, values) in RENDERED {
-        progress.step(&format!("the API server accepts: {title}"), || {
-            let objects = template(cluster, values)?;
-            dry_run(cluster, &objects).with_context(|| format!("values: {}", values.join(",")))
+    for release in [Release::Oldest, Release::Newest] {
+        world.interrupt.check()?;
+        progress.step(&format!("Kubernetes {}", release.version()), || {
+            let server = ApiServer::start(release, progress)?;
+            if release == Release::Newest {
+                check_templates(&server, progress)?;
+            }
+            check_objects(&server, progress)?;
+            examples::run(&server, NAMESPACES[0], node, progress)
         })?;
     }
-    progress
-        .step("the operator's pods run on the right nodes, as the right user", || pods::check(cluster))?;
-    progress.step("alerts and the PodMonitor are rendered", || check_monitoring(cluster))?;
-    progress.step("the dashboard is rendered unchanged", || check_dashboard(cluster))?;
-    progress.step("another chart can include this one, and disable it", || check_dependency(cluster))?;
+    Ok(())
+}
+
+/// Checks that the API server accepts what the chart renders.
+fn check_objects(server: &ApiServer, progress: &Progress) -> Result<()> {
+    create_namespaces(server)?;
+    for (title, values) in RENDERED {
+        progress.step(&format!("the API server accepts: {title}"), || {
+            let objects = template(server, values)?;
+            dry_run(server, &objects).with_context(|| format!("values: {}", values.join(",")))
+        })?;
+    }
+    Ok(())
+}
+
+/// The checks that do not depend on the version of Kubernetes.
+fn check_templates(server: &ApiServer, progress: &Progress) -> Result<()> {
+    progress.step("helm lint --strict", || {
+        run::output(server.helm().args(["lint", "--strict"]).arg(install::chart()))
+    })?;
+    progress.step("the operator's pods run on the right nodes, as the right user", || pods::check(server))?;
+    progress.step("alerts and the PodMonitor are rendered", || check_monitoring(server))?;
+    progress.step("the dashboard is rendered unchanged", || check_dashboard(server))?;
+    progress.step("another chart can include this one, and disable it", || check_dependency(server))?;
     for (value, expected) in REJECTED {
         progress.step(&format!("the schema rejects: {value}"), || {
-            let Err(error) = template(cluster, &[value]) else { bail!("accepted: {value}") };
+            let Err(error) = template(server, &[value]) else { bail!("accepted: {value}") };
             let text = format!("{error:#}");
             if text.contains(expected) {
                 Ok(())
@@ -165,12 +186,12 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
             }
         })?;
     }
-    examples::run(cluster, NAMESPACES[0], node, progress)
+    Ok(())
 }
 
 /// Checks the alerts and the PodMonitor. Braces in the alerts are for Prometheus: Helm must not replace them.
-fn check_monitoring(cluster: &Cluster) -> Result<()> {
-    let objects = template(cluster, MONITORED)?;
+fn check_monitoring(server: &ApiServer) -> Result<()> {
+    let objects = template(server, MONITORED)?;
     let expected = [
         "kind: PodMonitor",
         "release: prometheus",
@@ -190,22 +211,22 @@ fn check_monitoring(cluster: &Cluster) -> Result<()> {
     {
         bail!("{part} is present, although the values replace or disable it");
     }
-    let objects = template(cluster, &["prometheusRule.enabled=true"])?;
+    let objects = template(server, &["prometheusRule.enabled=true"])?;
     if !objects
         .contains("runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterpaused")
     {
         bail!("without prometheusRule.runbookUrl, runbooks do not link to groupcache.dev");
     }
     let unknown = ["prometheusRule.enabled=true", "prometheusRule.disabled[0]=GroupcacheNoAlert"];
-    match template(cluster, &unknown) {
+    match template(server, &unknown) {
         Err(error) if format!("{error:#}").contains("GroupcacheNoAlert") => Ok(()),
         _ => bail!("the chart accepts an unknown alert in prometheusRule.disabled"),
     }
 }
 
 /// Checks the dashboard. Its braces are for Grafana: Helm must not replace them.
-fn check_dashboard(cluster: &Cluster) -> Result<()> {
-    let objects = template(cluster, &["dashboard.enabled=true", "dashboard.annotations.folder=Caches"])?;
+fn check_dashboard(server: &ApiServer) -> Result<()> {
+    let objects = template(server, &["dashboard.enabled=true", "dashboard.annotations.folder=Caches"])?;
     let text = fs::read_to_string(install::chart().join("dashboards/groupcache.json"))?;
     let block: String = text.trim_end().lines().map(|line| format!("    {line}\n")).collect();
     for part in ["grafana_dashboard: \"1\"", "folder: Caches"] {
@@ -217,7 +238,7 @@ fn check_dashboard(cluster: &Cluster) -> Result<()> {
 }
 
 /// Renders the chart as a dependency of another chart, whose value `<name>.enabled` switches it on and off.
-fn check_dependency(cluster: &Cluster) -> Result<()> {
+fn check_dependency(server: &ApiServer) -> Result<()> {
     let parent = tempfile::tempdir()?;
     let dependency = json!({"name": install::RELEASE, "version": ">=0", "condition": format!("{}.enabled", install::RELEASE)});
     let chart =
@@ -228,7 +249,7 @@ fn check_dependency(cluster: &Cluster) -> Result<()> {
     symlink(install::chart(), parent.path().join("charts").join(install::RELEASE))?;
     for (value, is_expected) in [("true", true), ("false", false)] {
         let value = format!("{}.enabled={value}", install::RELEASE);
-        let objects = template_of(cluster, parent.path(), &[&value])?;
+        let objects = template_of(server, parent.path(), &[&value])?;
         if objects.contains("kind: Deployment") != is_expected {
             bail!("{value} does not decide whether the operator is rendered");
         }
@@ -236,14 +257,14 @@ fn check_dependency(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn template(cluster: &Cluster, values: &[&str]) -> Result<String> {
-    template_of(cluster, &install::chart(), values)
+fn template(server: &ApiServer, values: &[&str]) -> Result<String> {
+    template_of(server, &install::chart(), values)
 }
 
-fn template_of(cluster: &Cluster, chart: &Path, values: &[&str]) -> Result<String> {
-    let mut helm = cluster.helm();
+fn template_of(server: &ApiServer, chart: &Path, values: &[&str]) -> Result<String> {
+    let mut helm = server.helm();
     // The pod of `helm test` needs an existing service account. The `kubernetes` tier runs it.
-    helm.args(["template", install::RELEASE, "--skip-tests"]);
+    helm.args(["template", install::RELEASE, "--skip-tests", "--kube-version", server.release.version()]);
     helm.arg(chart).args(["--namespace", NAMESPACES[0]]);
     for value in values {
         helm.args(["--set", value]);
@@ -252,29 +273,21 @@ fn template_of(cluster: &Cluster, chart: &Path, values: &[&str]) -> Result<Strin
 }
 
 /// Validates the objects with a server-side dry run.
-fn dry_run(cluster: &Cluster, objects: &str) -> Result<()> {
+fn dry_run(server: &ApiServer, objects: &str) -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(file.path(), objects)?;
-    let mut kubectl = cluster.kubectl();
-    // An installed release (from a run with `--keep`) may own the same fields: a dry run changes nothing.
-    kubectl.args([
-        "apply",
-        "--server-side",
-        "--dry-run=server",
-        "--force-conflicts",
-        "--validate=strict",
-        "--filename",
-    ]);
+    let mut kubectl = server.kubectl();
+    kubectl.args(["apply", "--server-side", "--dry-run=server", "--validate=strict", "--filename"]);
     run::output(kubectl.arg(file.path())).map(drop)
 }
 
 /// Creates the namespaces, which must exist even for a dry run.
-fn create_namespaces(cluster: &Cluster) -> Result<()> {
+fn create_namespaces(server: &ApiServer) -> Result<()> {
     for name in NAMESPACES {
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
         let file = tempfile::NamedTempFile::new()?;
         fs::write(file.path(), namespace.to_string())?;
-        run::output(cluster.kubectl().args(["apply", "--filename"]).arg(file.path()))?;
+        run::output(server.kubectl().args(["apply", "--filename"]).arg(file.path()))?;
     }
     Ok(())
 }

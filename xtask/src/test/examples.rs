@@ -7,8 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use groupcache_local_kubernetes::cluster::Cluster;
-use groupcache_local_kubernetes::install;
+use groupcache_local_kubernetes::api_server::ApiServer;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{host, run};
 use walkdir::WalkDir;
@@ -26,26 +25,25 @@ const ADDITION_FLAGS: [&str; 2] = ["--server-side", "--field-manager=users"];
 /// Pages whose YAML users paste. The YAML of other pages is a copy of a file in `examples/`, which `cargo xtask tidy`
 /// checks.
 const PAGES: [&str; 1] = ["docs/install.md"];
+/// The objects that the operator creates, as its tests record them.
+const GOLDEN: [&str; 2] =
+    ["operator/src/decide/plan/golden/smallest.yaml", "operator/src/decide/plan/golden/full.yaml"];
 /// How long the API server may take to start serving a new CRD.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Applies every example in this namespace, as a dry run where that is enough, and checks that invalid objects are
-/// rejected. Removes everything that it created.
+/// rejected.
 ///
 /// # Errors
 /// When the API server rejects an example, or accepts an invalid object; the message names it.
-pub(crate) fn run(cluster: &Cluster, namespace: &str, node: &Path, progress: &Progress) -> Result<()> {
-    let was_defined = install::is_defined(cluster.kubectl())?;
-    let result = install_definition(cluster)
-        .and_then(|()| check_all(cluster, namespace, progress))
-        .and_then(|()| refusals::run(cluster, namespace, node, progress));
-    // The `kubernetes` tier installs the CRD with the chart, and Helm will not adopt an existing one.
-    if was_defined {
-        result
-    } else {
-        result.and(run::output(kubectl_file(cluster, "delete").arg(definition())).map(drop))
+pub(crate) fn run(server: &ApiServer, namespace: &str, node: &Path, progress: &Progress) -> Result<()> {
+    install_definition(server)?;
+    check_all(server, namespace, progress)?;
+    for file in GOLDEN {
+        progress.step(&format!("the API server accepts: {file}"), || check_golden(server, file))?;
     }
+    refusals::run(server, namespace, node, progress)
 }
 
 fn definition() -> PathBuf {
@@ -53,18 +51,18 @@ fn definition() -> PathBuf {
 }
 
 /// A kubectl command whose next argument is a file path.
-fn kubectl_file(cluster: &Cluster, verb: &str) -> Command {
-    let mut kubectl = cluster.kubectl();
+fn kubectl_file(server: &ApiServer, verb: &str) -> Command {
+    let mut kubectl = server.kubectl();
     kubectl.args([verb, "--filename"]);
     kubectl
 }
 
 /// Installs the CRD and waits until the API server serves it.
-fn install_definition(cluster: &Cluster) -> Result<()> {
-    let mut apply = kubectl_file(cluster, "apply");
-    run::output(apply.arg(definition()).args(["--server-side", "--force-conflicts"]))?;
+fn install_definition(server: &ApiServer) -> Result<()> {
+    let mut apply = kubectl_file(server, "apply");
+    run::output(apply.arg(definition()).arg("--server-side"))?;
     let started = Instant::now();
-    while let Err(error) = run::output(cluster.kubectl().args(["get", "cacheclusters"])) {
+    while let Err(error) = run::output(server.kubectl().args(["get", "cacheclusters"])) {
         if started.elapsed() > TIMEOUT {
             return Err(error).context("the API server has the CacheCluster CRD, but does not serve it");
         }
@@ -73,14 +71,14 @@ fn install_definition(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn check_all(cluster: &Cluster, namespace: &str, progress: &Progress) -> Result<()> {
+fn check_all(server: &ApiServer, namespace: &str, progress: &Progress) -> Result<()> {
     for file in files(host::workspace())? {
         progress.step(&format!("the API server accepts: {file}"), || {
             let path = host::workspace().join(&file);
             if file == ADDITION {
-                check_addition(cluster, namespace, &path)
+                check_addition(server, namespace, &path)
             } else {
-                check(cluster, namespace, &path)
+                check(server, namespace, &path)
             }
         })?;
     }
@@ -90,7 +88,7 @@ fn check_all(cluster: &Cluster, namespace: &str, progress: &Progress) -> Result<
             progress.step(&format!("the API server accepts: {page}, line {}", block.line), || {
                 let file = tempfile::Builder::new().suffix(".yaml").tempfile()?;
                 fs::write(file.path(), &block.text)?;
-                check(cluster, namespace, file.path())
+                check(server, namespace, file.path())
             })?;
         }
     }
@@ -98,8 +96,8 @@ fn check_all(cluster: &Cluster, namespace: &str, progress: &Progress) -> Result<
 }
 
 /// Applies a file as a dry run. An unknown or duplicate field is an error, and so is a warning.
-fn check(cluster: &Cluster, namespace: &str, file: &Path) -> Result<()> {
-    let mut apply = kubectl_file(cluster, "apply");
+fn check(server: &ApiServer, namespace: &str, file: &Path) -> Result<()> {
+    let mut apply = kubectl_file(server, "apply");
     apply.arg(file).args(["--namespace", namespace, "--server-side", "--dry-run=server"]);
     // The field manager is not that of the quickstart, which may be installed already, and may own the same fields.
     apply.args([
@@ -111,20 +109,31 @@ fn check(cluster: &Cluster, namespace: &str, file: &Path) -> Result<()> {
     run::output(&mut apply).map(drop)
 }
 
+/// Applies the operator's objects as a dry run, except the PodMonitor, whose CRD is not installed.
+fn check_golden(server: &ApiServer, file: &str) -> Result<()> {
+    let text = fs::read_to_string(host::workspace().join(file))?;
+    let objects: Vec<&str> =
+        text.split("---\n").filter(|one| !one.contains("\nkind: PodMonitor\n")).collect();
+    let known = tempfile::Builder::new().suffix(".yaml").tempfile()?;
+    fs::write(known.path(), objects.join("---\n"))?;
+    let flags = ["--server-side", "--dry-run=server", "--validate=strict"];
+    run::output(kubectl_file(server, "apply").arg(known.path()).args(flags)).map(drop)
+}
+
 /// Applies the addition to the CacheCluster of the quickstart, twice and without a dry run: if the first apply took
 /// over fields of the quickstart, the second one would remove them and fail.
-fn check_addition(cluster: &Cluster, namespace: &str, file: &Path) -> Result<()> {
+fn check_addition(server: &ApiServer, namespace: &str, file: &Path) -> Result<()> {
     let base = quickstart::path(quickstart::CLUSTER_FILE);
-    let mut kubectl = cluster.kubectl();
+    let mut kubectl = server.kubectl();
     kubectl.args(["--namespace", namespace]);
     quickstart::apply(kubectl, &base)?;
     let apply = || {
-        let mut apply = kubectl_file(cluster, "apply");
+        let mut apply = kubectl_file(server, "apply");
         run::output(apply.arg(file).args(["--namespace", namespace]).args(ADDITION_FLAGS)).map(drop)
     };
-    let result = apply().and_then(|()| apply()).and_then(|()| check(cluster, namespace, file));
+    let result = apply().and_then(|()| apply()).and_then(|()| check(server, namespace, file));
     let delete =
-        run::output(kubectl_file(cluster, "delete").arg(&base).args(["--namespace", namespace])).map(drop);
+        run::output(kubectl_file(server, "delete").arg(&base).args(["--namespace", namespace])).map(drop);
     result.and(delete)
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
-use groupcache_local_kubernetes::cluster::Cluster;
+use groupcache_local_kubernetes::api_server::{ApiServer, Release};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::run;
 use serde_json::{Value, json};
@@ -19,7 +19,14 @@ fn invalid_values() -> Vec<(&'static str, Value)> {
         ("/spec/groups/0/name", json!("a b")),
         ("/spec/groups/0/name", json!("n".repeat(64))),
         ("/spec/groups/0/maxBytes", json!("64 MB")),
+        ("/spec/groups/0/maxBytes", json!(0)),
+        ("/spec/groups/0/maxBytes", json!("512Ki")),
+        ("/spec/groups/0/maxBytes", json!("1Gi")),
         ("/spec/groups/0/maxValueBytes", json!("9Mi")),
+        ("/spec/groups/0/maxValueBytes", json!(8_388_609)),
+        ("/spec/resources/limits/memory", json!(67_108_864)),
+        ("/spec/resources/requests", json!({"memory": "0.5Gi"})),
+        ("/spec/resources/requests", json!({"memory": 268_435_457})),
         ("/spec/groups/0/abandonedLoads", json!("Never")),
         ("/spec/groups/0/loaderName", json!("nobody")),
         ("/spec/groups/0/negativeTtl", json!(1)),
@@ -53,19 +60,19 @@ fn object(path: &str, value: Value) -> Result<Value> {
 ///
 /// # Errors
 /// When one of the two accepts an object, or their messages differ.
-pub(crate) fn run(cluster: &Cluster, namespace: &str, node: &Path, progress: &Progress) -> Result<()> {
+pub(crate) fn run(server: &ApiServer, namespace: &str, node: &Path, progress: &Progress) -> Result<()> {
     progress.step("the API server and groupcache-node dev reject the same objects", || {
         for (path, value) in invalid_values() {
             let file = tempfile::Builder::new().suffix(".json").tempfile()?;
             fs::write(file.path(), object(path, value.clone())?.to_string())?;
             let apply =
                 ["apply", "--namespace", namespace, "--dry-run=server", "--validate=strict", "--filename"];
-            let server_errors = expect_failure(cluster.kubectl().args(apply).arg(file.path()))?;
+            let server_errors = expect_failure(server.kubectl().args(apply).arg(file.path()))?;
             let node_errors = expect_failure(Command::new(node).args(["dev", "--check"]).arg(file.path()))?;
             let error_lines: Vec<&str> =
                 node_errors.lines().filter_map(|line| line.trim().strip_prefix("* ")).collect();
             if let Some(error_line) =
-                error_lines.iter().find(|error_line| !server_errors.contains(**error_line))
+                error_lines.iter().find(|error_line| !reports(server.release, &server_errors, error_line))
             {
                 bail!(
                     "{path} = {value}: groupcache-node says {error_line:?}, the API server {server_errors:?}"
@@ -77,6 +84,18 @@ pub(crate) fn run(cluster: &Cluster, namespace: &str, node: &Path, progress: &Pr
         }
         Ok(())
     })
+}
+
+/// Whether the API server's errors include one of the node's. The node words them as the newest release does, so for
+/// the oldest only the field and the message of a rule are compared.
+fn reports(release: Release, server_errors: &str, error_line: &str) -> bool {
+    match (release, error_line.split_once(": ")) {
+        (Release::Oldest, Some((field, cause))) => {
+            let rule = cause.strip_prefix("Invalid value: ").filter(|text| text.contains(" must "));
+            server_errors.contains(field) && rule.is_none_or(|message| server_errors.contains(message))
+        }
+        _ => server_errors.contains(error_line),
+    }
 }
 
 /// The error output of a command that must fail.

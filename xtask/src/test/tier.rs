@@ -36,7 +36,7 @@ pub(crate) enum Tier {
     Instructions,
     /// Scenarios with real processes on loopback (--system)
     Process,
-    /// The Helm chart and the examples, validated by a real API server (--system)
+    /// The Helm chart and the examples, validated by the oldest and the newest supported API server (--system)
     Chart,
     /// Scenarios on a real Kubernetes cluster (--system)
     Kubernetes,

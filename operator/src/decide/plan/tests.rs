@@ -45,7 +45,7 @@ scheduling:
       - { weight: 10, podAffinityTerm: { topologyKey: rack, labelSelector: { matchLabels: { app: noisy } } } }
   nodeSelector: { disk: fast }
   priorityClassName: high
-  tolerations: [{ key: cache, operator: Equal, value: 'yes', effect: NoExecute, tolerationSeconds: 30 }]
+  tolerations: [{ key: cache, operator: Equal, value: memory, effect: NoExecute, tolerationSeconds: 30 }]
 podMetadata: { labels: { team: shop, groupcache.dev/cluster: other }, annotations: { mesh.example/inject: 'false' } }
 serviceMetadata: { annotations: { dns.example/hostname: cache.example } }
 balancedService: { type: LoadBalancer, trafficDistribution: PreferClose }

@@ -123,7 +123,7 @@ fn kubeconfig(cluster: &str, server: &str, ca_pem: &str, token: &str) -> String 
 }
 
 /// Writes a file with a token or a key, which only its owner may read.
-fn write_private(path: &Path, text: &str) -> Result<()> {
+pub(crate) fn write_private(path: &Path, text: &str) -> Result<()> {
     let mut file = fs::File::options()
         .write(true)
         .create(true)
@@ -134,7 +134,8 @@ fn write_private(path: &Path, text: &str) -> Result<()> {
     file.write_all(text.as_bytes()).with_context(|| format!("writing {}", path.display()))
 }
 
-fn random_token() -> Result<String> {
+/// A new token for the API server's token file.
+pub(crate) fn random_token() -> Result<String> {
     let mut bytes = [0_u8; TOKEN_BYTES];
     let mut source = fs::File::open("/dev/urandom").context("opening /dev/urandom")?;
     std::io::Read::read_exact(&mut source, &mut bytes)?;

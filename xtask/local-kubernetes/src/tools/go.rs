@@ -14,7 +14,7 @@ use crate::tools::run;
 const OLDEST_GO: (u32, u32) = (1, 26);
 
 /// The version of Kubernetes that local clusters run.
-const KUBERNETES_VERSION: &str = "v1.35.4";
+pub(crate) const KUBERNETES_VERSION: &str = "v1.35.4";
 
 /// Binaries that one command builds from the same module, so that shared packages are compiled once.
 pub struct Programs {

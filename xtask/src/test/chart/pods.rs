@@ -1,7 +1,7 @@
 //! Checks the operator's pods in the chart: their placement, their user, and the namespaces they watch.
 
 use anyhow::{Result, bail};
-use groupcache_local_kubernetes::cluster::Cluster;
+use groupcache_local_kubernetes::api_server::ApiServer;
 
 use crate::test::chart::template;
 
@@ -29,9 +29,9 @@ const EXPECTED: [(&[&str], &[&str], &[&str]); 4] = [
 ///
 /// # Errors
 /// When an expected string is missing, or a forbidden one is present.
-pub(super) fn check(cluster: &Cluster) -> Result<()> {
+pub(super) fn check(server: &ApiServer) -> Result<()> {
     for (values, present, absent) in EXPECTED {
-        let objects = template(cluster, values)?;
+        let objects = template(server, values)?;
         if let Some(part) = present.iter().find(|part| !objects.contains(**part)) {
             bail!("with {values:?}, {part} is missing");
         }

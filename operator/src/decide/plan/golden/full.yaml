@@ -294,7 +294,7 @@ spec:
         key: cache
         operator: Equal
         tolerationSeconds: 30
-        value: yes
+        value: memory
       topologySpreadConstraints:
       - labelSelector:
           matchLabels:
