@@ -6,7 +6,10 @@
 //!
 //! A member that is not ready keeps its keys for [`HOLD_DOWN`], so that a brief stall does not trigger rebalancing. If
 //! more than half of the Active members would be lost at once, the endpoints may be wrong, so a guard keeps them for
-//! [`GUARD_TIMEOUT`]. While no member is ready, those whose pods exist keep their keys.
+//! [`GUARD_TIMEOUT`]. While no member is ready, those whose pods exist keep their keys. [`hold_down`] says
+//! when a member gets its keys back.
+
+pub mod hold_down;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -17,9 +20,8 @@ use tokio::time::Instant;
 use crate::endpoint;
 use crate::endpoint::Endpoint;
 use crate::report::Report;
+use crate::roster::hold_down::{HOLD_DOWN, HoldDown};
 
-/// How long an Active member may be unready before it loses its keys.
-pub const HOLD_DOWN: Duration = Duration::from_secs(30);
 /// How long the first members wait for each other, so that a ring starts with one membership instead of several.
 pub const FIRST_MEMBERS_WAIT: Duration = Duration::from_secs(5);
 /// How long most of the ring must be missing before the missing members lose their keys.
@@ -28,11 +30,10 @@ pub const GUARD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Roster timers that persist between steps. A new leader restarts them.
 #[derive(Clone, Debug, Default)]
 pub struct RosterTimers {
-    not_serving_since: HashMap<String, Instant>,
+    /// By pod uid.
+    hold_downs: HashMap<String, HoldDown>,
     /// When a member first became eligible to be the ring's first owner.
     first_since: Option<Instant>,
-    /// The uids of members that lost their keys because they were not ready. They must be ready to get them back.
-    demoted: HashSet<String>,
     guard_since: Option<Instant>,
     /// When the last member became unready. Once one recovers, `guard_since` starts and gives the others the full time.
     none_serves_since: Option<Instant>,
@@ -128,36 +129,49 @@ fn next_state(
         return State::Draining;
     }
     match before.map(|member| member.state) {
-        Some(State::Active) => active_or_demoted(endpoint, timers, expiry),
+        Some(State::Active) => active_or_demoted(endpoint, input, timers, expiry),
         // The node has started to hand off its keys, so it rejoins like a new one.
         Some(State::Draining) => State::Joining,
-        Some(State::Joining) if may_start && may_own(endpoint, input, timers) => State::Active,
+        Some(State::Joining) if may_start && may_own(endpoint, input, timers, expiry) => State::Active,
         Some(State::Joining) | None => State::Joining,
     }
 }
 
-fn active_or_demoted(endpoint: &Endpoint, timers: &mut RosterTimers, expiry: &mut NextExpiry) -> State {
+fn active_or_demoted(
+    endpoint: &Endpoint,
+    input: &RosterInput<'_>,
+    timers: &mut RosterTimers,
+    expiry: &mut NextExpiry,
+) -> State {
     let uid = &endpoint.pod_uid;
     if endpoint.serving {
-        timers.not_serving_since.remove(uid);
+        timers.hold_downs.remove(uid);
         return State::Active;
     }
-    if expiry.is_running_for(&mut timers.not_serving_since, uid, HOLD_DOWN) {
-        return State::Active;
-    }
-    timers.demoted.insert(uid.clone());
-    State::Joining
+    let end = timers.hold_downs.entry(uid.clone()).or_default().end(input.reports.get(uid), input.now);
+    if end.is_none_or(|end| expiry.is_running(end)) { State::Active } else { State::Joining }
 }
 
-fn may_own(endpoint: &Endpoint, input: &RosterInput<'_>, timers: &mut RosterTimers) -> bool {
+fn may_own(
+    endpoint: &Endpoint,
+    input: &RosterInput<'_>,
+    timers: &mut RosterTimers,
+    expiry: &mut NextExpiry,
+) -> bool {
     let uid = &endpoint.pod_uid;
-    let must_serve = timers.demoted.contains(uid);
-    if !input.known_joining.contains(uid) || !input.is_up_to_date(uid) || (must_serve && !endpoint.serving) {
+    if !input.known_joining.contains(uid) || !input.is_up_to_date(uid) {
         return false;
     }
-    timers.demoted.remove(uid);
-    timers.not_serving_since.remove(uid);
-    true
+    if endpoint.serving {
+        timers.hold_downs.remove(uid);
+    }
+    let Some(hold_down) = timers.hold_downs.get_mut(uid) else { return true };
+    let is_due =
+        hold_down.next_attempt(input.reports.get(uid), input.now).is_some_and(|at| !expiry.is_running(at));
+    if is_due {
+        hold_down.note_attempt();
+    }
+    is_due
 }
 
 /// True for a pod that a StatefulSet with this number of replicas would not have.
@@ -233,7 +247,7 @@ fn guard(
         // Probes do not recover at the same moment either: members that the guard kept get a full hold-down.
         let late = |m: &&Member| demoted.contains(m.name.as_str()) && guarded_before.contains(&m.pod_uid);
         for member in lost.into_iter().filter(late).filter(|_| !is_wanted) {
-            timers.not_serving_since.insert(member.pod_uid.clone(), input.now);
+            timers.hold_downs.entry(member.pod_uid.clone()).or_default().restart(input.now);
             expiry.is_running(input.now + HOLD_DOWN);
             members.insert(member.name.clone(), member.clone());
         }
@@ -291,8 +305,7 @@ fn member(
 impl RosterTimers {
     /// Removes pods that do not exist any more.
     fn retain(&mut self, present: &HashSet<&str>) {
-        self.not_serving_since.retain(|uid, _| present.contains(uid.as_str()));
-        self.demoted.retain(|uid| present.contains(uid.as_str()));
+        self.hold_downs.retain(|uid, _| present.contains(uid.as_str()));
     }
 }
 
@@ -305,12 +318,6 @@ struct NextExpiry {
 impl NextExpiry {
     fn new(now: Instant) -> Self {
         NextExpiry { now, nearest: None }
-    }
-
-    /// Whether this pod's timer is still running. The first call starts it.
-    fn is_running_for(&mut self, since: &mut HashMap<String, Instant>, uid: &str, length: Duration) -> bool {
-        let since = *since.entry(uid.to_owned()).or_insert(self.now);
-        self.is_running(since + length)
     }
 
     /// Whether a timer that expires at `end` is still running.

@@ -1,5 +1,7 @@
 //! Steps of one cluster: endpoints and acknowledgements, and the resulting members.
 
+mod returning;
+
 use super::*;
 use crate::report::Applied;
 
