@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -50,8 +50,10 @@ const MAX_BODY_BYTES: usize = 4096;
 struct Caller(SocketAddr);
 
 impl Caller {
+    /// Other loopback addresses do not count, because Istio forwards remote clients from 127.0.0.6.
     fn is_local(self) -> bool {
-        self.0.ip().to_canonical().is_loopback()
+        let address = self.0.ip().to_canonical();
+        address == Ipv4Addr::LOCALHOST || address == Ipv6Addr::LOCALHOST
     }
 }
 

@@ -137,5 +137,6 @@ async fn a_client_without_permission_is_rejected_before_its_body_is_read() {
 fn only_loopback_addresses_are_local() {
     let local = |address: &str| Caller(address.parse().expect("an address")).is_local();
     assert!(local("127.0.0.1:1") && local("[::1]:1") && local("[::ffff:127.0.0.1]:1"));
+    assert!(!local("127.0.0.6:1") && !local("[::6]:1"), "a service mesh forwards remote clients from these");
     assert!(!local("10.0.0.1:1") && !local("[2001:db8::1]:1") && !local("[::ffff:10.0.0.1]:1"));
 }
