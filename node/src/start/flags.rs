@@ -87,7 +87,7 @@ pub struct Args {
     pub admin_address: SocketAddr,
 
     /// Host, or host:port, at which other nodes reach the cluster port. Defaults to the address that the port is bound
-    /// to.
+    /// to. With an IPv6 address, ports on 0.0.0.0 listen on all IPv6 addresses too.
     #[arg(long, value_name = "HOST[:PORT]", env = "POD_IP", help_heading = "Ports")]
     pub advertise: Option<String>,
 
@@ -205,7 +205,8 @@ impl Args {
     ///
     /// # Errors
     /// If a flag or a file is invalid, or flags and `--config` contradict each other.
-    pub fn into_config(self) -> anyhow::Result<Config> {
+    pub fn into_config(mut self) -> anyhow::Result<Config> {
+        self.listen_on_advertised_family();
         let name = self.name.unwrap_or_default();
         check_name(&name).context("--name")?;
         let file_config = self.config.as_deref().map(config_file::read).transpose()?.unwrap_or_default();
@@ -267,6 +268,21 @@ impl Args {
             page_shows_keys: false,
         })
     }
+
+    /// Replaces 0.0.0.0 with `[::]` if the node advertises an IPv6 address. The operator passes the same flags to every
+    /// pod, because it cannot know the family of the pod's address.
+    fn listen_on_advertised_family(&mut self) {
+        let advertised = self.advertise.as_ref().and_then(|host| with_port(host, 0).parse().ok());
+        if !matches!(advertised, Some(SocketAddr::V6(_))) {
+            return;
+        }
+        let addresses = [&mut self.data_address, &mut self.cluster_address, &mut self.admin_address];
+        for address in addresses.into_iter().chain(&mut self.redis_address) {
+            if address.ip().is_unspecified() {
+                address.set_ip(std::net::Ipv6Addr::UNSPECIFIED.into());
+            }
+        }
+    }
 }
 
 /// The file in which a node persists its ring. It lives next to the key file, because both belong to one cluster.
@@ -304,6 +320,25 @@ mod tests {
         assert_eq!(with_port("fd00::1", 8081), "[fd00::1]:8081");
         assert_eq!(with_port("cache-0.members", 8081), "cache-0.members:8081");
         assert_eq!(with_port("cache-0:9", 8081), "cache-0:9");
+    }
+
+    #[test]
+    fn a_pod_with_an_ipv6_address_listens_on_ipv6() {
+        let ports = |pod_ip: &str| {
+            let flags = [
+                "--name=a",
+                "--advertise",
+                pod_ip,
+                "--redis-address=0.0.0.0:6379",
+                "--admin-address=127.0.0.1:9",
+            ];
+            let args = Args::try_parse_from(["groupcache-node"].into_iter().chain(flags)).unwrap();
+            let config = args.into_config().unwrap();
+            let (cluster, redis) = (config.member.cluster_address, config.redis_address.unwrap());
+            format!("{} {cluster} {redis} {}", config.data_address, config.admin_address)
+        };
+        assert_eq!(ports("fd00::1"), "[::]:8080 [::]:8081 [::]:6379 127.0.0.1:9");
+        assert_eq!(ports("10.0.0.1"), "0.0.0.0:8080 0.0.0.0:8081 0.0.0.0:6379 127.0.0.1:9");
     }
 
     #[test]
