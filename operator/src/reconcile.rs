@@ -277,7 +277,7 @@ async fn update_ring(
         staying: if cluster.spec.is_paused() || replicas == 0 { usize::MAX } else { replicas },
         // The operator changes the ring without a majority of its members, so it need not hurry.
         third_owner_early: false,
-        configuration: spec.for_ledger(ledger).cloned(),
+        configuration: spec.for_ledger(ledger),
         signer: state.credentials.as_ref().map(|credentials| credentials.signer().fingerprint()),
     };
     let Step { roster, next } = match step(seen, &mut state.settling, &mut state.holds) {

@@ -19,6 +19,7 @@ use groupcache_tls::expected::ServerRequirements;
 use serde_json::{Value, json};
 
 mod access;
+pub mod held_back;
 mod legacy;
 
 /// The default staleness bound: a node's read lease expires this long after its last heartbeat.

@@ -5,11 +5,12 @@
 //! set in the pod template, so larger budgets are deferred until every pod has the new template, while smaller budgets
 //! are pushed before the pods are replaced.
 //!
-//! A Secret takes a minute or two to reach the pods. Loads would fail if the configuration arrived before it.
+//! A Secret takes a minute or two to reach the pods. Loads would fail if the configuration arrived before it, so the
+//! parts that need it are held back.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
-use groupcache_control::configuration::configuration;
+use groupcache_control::configuration::{configuration, held_back, settings};
 use groupcache_control::ledger::Ledger;
 use groupcache_control::report::Report;
 use groupcache_crds::CacheCluster;
@@ -22,8 +23,13 @@ use crate::observe::pods::PodFacts;
 /// The configuration in a spec.
 #[derive(Clone, Debug)]
 pub struct SpecConfiguration {
+    settings: Settings,
     configuration: Result<Configuration, Vec<String>>,
     deferred: Option<Deferral>,
+    /// The files with values of Secrets that some node lacks.
+    missing_files: HashSet<String>,
+    /// The memory for budgets in the smallest pod.
+    cache_memory: Option<u64>,
 }
 
 /// Why a configuration is deferred.
@@ -43,22 +49,35 @@ impl SpecConfiguration {
     pub fn of(cluster: &CacheCluster, pods: &[PodFacts], reports: &HashMap<String, Report>) -> Self {
         let settings = cluster.spec.settings();
         let configuration = configuration(&settings);
+        let (nodes, missing_files) = without_secrets(&settings, pods, reports);
         let deferred = match &configuration {
             _ if cluster.spec.is_paused() => Some(Deferral::Paused),
-            Ok(_) => {
-                small_pods(settings.budgets(), pods).or_else(|| without_secrets(&settings, pods, reports))
-            }
+            Ok(_) => small_pods(settings.budgets(), pods)
+                .or_else(|| (!nodes.is_empty()).then_some(Deferral::SecretsMissing(nodes))),
             Err(_) => None,
         };
-        SpecConfiguration { configuration, deferred }
+        let cache_memory = pods.iter().filter_map(|pod| pod.cache_memory).min();
+        SpecConfiguration { settings, configuration, deferred, missing_files, cache_memory }
     }
 
     /// The configuration for the ledger, if it must change.
     ///
     /// The first configuration is never deferred, because nodes without groups reject every Get.
     #[must_use]
-    pub fn for_ledger(&self, ledger: Option<&Ledger>) -> Option<&Configuration> {
-        self.configuration.as_ref().ok().filter(|_| ledger.is_none() || self.deferred.is_none())
+    pub fn for_ledger(&self, ledger: Option<&Ledger>) -> Option<Configuration> {
+        let wanted = self.configuration.as_ref().ok()?;
+        match (ledger, &self.deferred) {
+            (None, _) | (_, None) => Some(wanted.clone()),
+            (Some(ledger), Some(Deferral::SecretsMissing(_))) if !ledger.is_configured_as(wanted) => {
+                let current = settings(&ledger.configuration).ok()?;
+                let is_missing = |file: &str| self.missing_files.contains(file);
+                let part = held_back::without_missing(&self.settings, &current, is_missing);
+                configuration(&part)
+                    .ok()
+                    .filter(|_| self.cache_memory.is_none_or(|most| part.budgets() <= most))
+            }
+            (Some(_), Some(_)) => None,
+        }
     }
 
     /// Why this configuration is deferred, if another one is in effect.
@@ -81,18 +100,25 @@ fn small_pods(budgets: u64, pods: &[PodFacts]) -> Option<Deferral> {
     (!names.is_empty()).then_some(Deferral::PodsTooSmall(names))
 }
 
+/// The names of the nodes that lack values of Secrets, and the files that they lack.
 fn without_secrets(
     settings: &Settings,
     pods: &[PodFacts],
     reports: &HashMap<String, Report>,
-) -> Option<Deferral> {
+) -> (Vec<String>, HashSet<String>) {
     let needed: Vec<String> = settings.secrets().iter().flat_map(SecretUse::files).collect();
-    let lacks = |pod: &&PodFacts| match reports.get(&pod.uid).filter(|report| report.applied.is_some()) {
-        Some(report) => !needed.iter().all(|file| report.secrets.contains(file)),
+    let (mut nodes, mut files) = (Vec::new(), HashSet::new());
+    for pod in pods.iter().filter(|pod| !pod.terminating) {
+        let report = reports.get(&pod.uid).filter(|report| report.applied.is_some());
         // A pod that does not run yet mounts the current values when it starts.
-        None => pod.ready,
-    };
-    let pods = pods.iter().filter(|pod| !needed.is_empty() && !pod.terminating).filter(lacks);
-    let names: Vec<String> = pods.map(|pod| pod.name.clone()).collect();
-    (!names.is_empty()).then_some(Deferral::SecretsMissing(names))
+        let lacks = |file: &&String| report.map_or(pod.ready, |report| !report.secrets.contains(file));
+        if needed.iter().any(|file| lacks(&file)) {
+            nodes.push(pod.name.clone());
+            files.extend(needed.iter().filter(lacks).cloned());
+        }
+    }
+    (nodes, files)
 }
+
+#[cfg(test)]
+mod tests;

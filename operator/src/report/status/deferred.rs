@@ -42,7 +42,12 @@ impl Facts<'_> {
                 } else {
                     self.pending.join("; ")
                 };
-                (reason::SECRET_PENDING, format!("{why}; the previous configuration stays in effect"))
+                (
+                    reason::SECRET_PENDING,
+                    format!(
+                        "{why}; the previous configuration stays in effect for the groups that depend on them"
+                    ),
+                )
             }
         };
         Some(Finding::new(CONFIGURATION_APPLIED, False, reason, message))
