@@ -247,6 +247,36 @@ spec:
                 x-kubernetes-list-map-keys:
                 - database
                 x-kubernetes-list-type: map
+              commonMetadata:
+                default: {}
+                description: |-
+                  Additional labels and annotations for the pods and every object that the operator creates. Changing them
+                  triggers a rolling update. An entry that is removed here stays on the ConfigMap and the Secrets.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      description: The value of an annotation.
+                      maxLength: 8192
+                      type: string
+                    description: Annotations to add to those that the operator sets.
+                    maxProperties: 32
+                    type: object
+                  labels:
+                    additionalProperties:
+                      description: The value of a label.
+                      maxLength: 63
+                      type: string
+                    description: Labels to add to those that the operator sets.
+                    maxProperties: 16
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .labels
+                  message: 'labels must not begin with groupcache.dev/, or be app.kubernetes.io/name, instance, component or managed-by: the operator finds its objects by these labels'
+                  rule: '!has(self.labels) || self.labels.all(k, !k.startsWith(''groupcache.dev/'') && !(k in [''app.kubernetes.io/name'', ''app.kubernetes.io/instance'', ''app.kubernetes.io/component'', ''app.kubernetes.io/managed-by'']))'
+                - fieldPath: .annotations
+                  message: annotations must not begin with groupcache.dev/, which is reserved for the operator
+                  rule: '!has(self.annotations) || self.annotations.all(k, !k.startsWith(''groupcache.dev/''))'
               databases:
                 description: PostgreSQL databases used by `sql` loaders and `changeFeeds`. Changes are applied without a restart.
                 items:
@@ -1049,15 +1079,332 @@ spec:
                   mode: Managed
                 description: Configuration of the NetworkPolicy, which restricts ingress to the nodes.
                 properties:
+                  adminFrom:
+                    description: |-
+                      Clients that may connect to the admin port, such as Prometheus. The kubelet's probes need no entry. If unset or
+                      empty, the operator's default applies, and without one all clients may connect.
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from.
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              maxLength: 317
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                maxLength: 317
+                                type: string
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: namespaceSelector selects namespaces using cluster-scoped labels.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    maxLength: 317
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values.
+                                    maxLength: 317
+                                    type: string
+                                  values:
+                                    description: values is an array of string values.
+                                    items:
+                                      maxLength: 317
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 317
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs.
+                              maxProperties: 64
+                              type: object
+                          type: object
+                        podSelector:
+                          description: podSelector is a label selector which selects pods.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    maxLength: 317
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values.
+                                    maxLength: 317
+                                    type: string
+                                  values:
+                                    description: values is an array of string values.
+                                    items:
+                                      maxLength: 317
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 317
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs.
+                              maxProperties: 64
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  dataFrom:
+                    description: |-
+                      Clients that may connect to the data port, like `from` in a NetworkPolicy. If unset or empty, the operator's
+                      default applies, and without one all clients may connect.
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from.
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              maxLength: 317
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                maxLength: 317
+                                type: string
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: namespaceSelector selects namespaces using cluster-scoped labels.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    maxLength: 317
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values.
+                                    maxLength: 317
+                                    type: string
+                                  values:
+                                    description: values is an array of string values.
+                                    items:
+                                      maxLength: 317
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 317
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs.
+                              maxProperties: 64
+                              type: object
+                          type: object
+                        podSelector:
+                          description: podSelector is a label selector which selects pods.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    maxLength: 317
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values.
+                                    maxLength: 317
+                                    type: string
+                                  values:
+                                    description: values is an array of string values.
+                                    items:
+                                      maxLength: 317
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 317
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs.
+                              maxProperties: 64
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
                   mode:
                     default: Managed
-                    description: |-
-                      Whether the operator creates a NetworkPolicy. Policies are additive, so to restrict access further, choose
-                      `Disabled` and create your own.
+                    description: Whether the operator creates a NetworkPolicy. Choose `Disabled` to create your own.
                     enum:
                     - Managed
                     - Disabled
                     type: string
+                  redisFrom:
+                    description: Clients that may connect to the Redis port. If unset or empty, those of the data port.
+                    items:
+                      description: NetworkPolicyPeer describes a peer to allow traffic to/from.
+                      properties:
+                        ipBlock:
+                          description: ipBlock defines policy on a particular IPBlock.
+                          properties:
+                            cidr:
+                              description: cidr is a string representing the IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64"
+                              maxLength: 317
+                              type: string
+                            except:
+                              description: except is a slice of CIDRs that should not be included within an IPBlock Valid examples are "192.168.1.0/24" or "2001:db8::/64" Except values will be rejected if they are outside the cidr range
+                              items:
+                                maxLength: 317
+                                type: string
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: atomic
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          description: namespaceSelector selects namespaces using cluster-scoped labels.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    maxLength: 317
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values.
+                                    maxLength: 317
+                                    type: string
+                                  values:
+                                    description: values is an array of string values.
+                                    items:
+                                      maxLength: 317
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 317
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs.
+                              maxProperties: 64
+                              type: object
+                          type: object
+                        podSelector:
+                          description: podSelector is a label selector which selects pods.
+                          properties:
+                            matchExpressions:
+                              description: matchExpressions is a list of label selector requirements.
+                              items:
+                                description: A label selector requirement is a selector that contains values, a key, and an operator that relates the key and values.
+                                properties:
+                                  key:
+                                    description: key is the label key that the selector applies to.
+                                    maxLength: 317
+                                    type: string
+                                  operator:
+                                    description: operator represents a key's relationship to a set of values.
+                                    maxLength: 317
+                                    type: string
+                                  values:
+                                    description: values is an array of string values.
+                                    items:
+                                      maxLength: 317
+                                      type: string
+                                    maxItems: 64
+                                    type: array
+                                    x-kubernetes-list-type: atomic
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: atomic
+                            matchLabels:
+                              additionalProperties:
+                                maxLength: 317
+                                type: string
+                              description: matchLabels is a map of {key,value} pairs.
+                              maxProperties: 64
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 16
+                    type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               podDisruptionBudget:
                 default:
@@ -1103,8 +1450,8 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .labels
-                  message: 'labels must not begin with groupcache.dev/ or app.kubernetes.io/: the operator finds its objects by these labels'
-                  rule: '!has(self.labels) || self.labels.all(k, !k.startsWith(''groupcache.dev/'') && !k.startsWith(''app.kubernetes.io/''))'
+                  message: 'labels must not begin with groupcache.dev/, or be app.kubernetes.io/name, instance, component or managed-by: the operator finds its objects by these labels'
+                  rule: '!has(self.labels) || self.labels.all(k, !k.startsWith(''groupcache.dev/'') && !(k in [''app.kubernetes.io/name'', ''app.kubernetes.io/instance'', ''app.kubernetes.io/component'', ''app.kubernetes.io/managed-by'']))'
                 - fieldPath: .annotations
                   message: annotations must not begin with groupcache.dev/, which is reserved for the operator
                   rule: '!has(self.annotations) || self.annotations.all(k, !k.startsWith(''groupcache.dev/''))'
@@ -2053,8 +2400,8 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .labels
-                  message: 'labels must not begin with groupcache.dev/ or app.kubernetes.io/: the operator finds its objects by these labels'
-                  rule: '!has(self.labels) || self.labels.all(k, !k.startsWith(''groupcache.dev/'') && !k.startsWith(''app.kubernetes.io/''))'
+                  message: 'labels must not begin with groupcache.dev/, or be app.kubernetes.io/name, instance, component or managed-by: the operator finds its objects by these labels'
+                  rule: '!has(self.labels) || self.labels.all(k, !k.startsWith(''groupcache.dev/'') && !(k in [''app.kubernetes.io/name'', ''app.kubernetes.io/instance'', ''app.kubernetes.io/component'', ''app.kubernetes.io/managed-by'']))'
                 - fieldPath: .annotations
                   message: annotations must not begin with groupcache.dev/, which is reserved for the operator
                   rule: '!has(self.annotations) || self.annotations.all(k, !k.startsWith(''groupcache.dev/''))'

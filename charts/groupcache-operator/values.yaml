@@ -21,6 +21,19 @@ nodeImage:
 # Image pull Secrets for the operator.
 imagePullSecrets: []
 
+# Defaults for all CacheClusters. A field in a CacheCluster replaces its default. Changes to the first four trigger a
+# rolling update of the clusters that use them.
+clusterDefaults:
+  # Each Secret must exist in the namespace of the CacheCluster.
+  imagePullSecrets: []
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+  # Clients of the data and Redis ports, and of the admin port, like `from` in a NetworkPolicy. Default: all.
+  networkPolicy:
+    dataFrom: []
+    adminFrom: []
+
 watch:
   # Namespace, or list of namespaces, to watch for CacheClusters. The operator's permissions are limited to these
   # namespaces, which must exist before you install. Default: all namespaces.
@@ -61,6 +74,10 @@ extraEnv: []
 # Additional manifests to deploy, as maps or strings. Both forms support template expressions such as
 # {{ .Release.Namespace }}.
 extraObjects: []
+
+# Metric label with the name of the CacheCluster in the PodMonitors, the alerts and the dashboard. Choose another if
+# your monitoring uses `cluster` for the Kubernetes cluster.
+clusterLabel: cluster
 
 # Create a PodMonitor for the operator's metrics. Requires the Prometheus Operator. Set labels to match your
 # Prometheus's selector. To scrape cache nodes, set spec.monitoring.podMonitor in the CacheCluster.

@@ -242,6 +242,11 @@ pub struct CacheClusterSpec {
     #[serde(default)]
     pub scheduling: Scheduling,
 
+    /// Additional labels and annotations for the pods and every object that the operator creates. Changing them
+    /// triggers a rolling update. An entry that is removed here stays on the ConfigMap and the Secrets.
+    #[serde(default)]
+    pub common_metadata: OwnMetadata,
+
     /// Additional labels and annotations for the pods. Changing them triggers a rolling update.
     #[serde(default)]
     pub pod_metadata: OwnMetadata,

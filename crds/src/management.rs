@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::kubernetes;
 
 /// Whether the operator manages a cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -48,21 +51,42 @@ impl Default for PodDisruptionBudget {
     }
 }
 
-/// Restricts ingress to the nodes. The data and admin ports accept all connections; the cluster port accepts only the
-/// cluster's own pods and the operator's namespace. Egress is not restricted. Requires a network plugin that enforces
-/// policies.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+/// Restricts ingress to the nodes. The cluster port accepts only the cluster's own pods and the operator's namespace.
+/// The other ports accept all connections, unless their clients are listed here or in the operator's defaults. Egress
+/// is not restricted. Requires a network plugin that enforces policies.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkPolicy {
-    /// Whether the operator creates a NetworkPolicy. Policies are additive, so to restrict access further, choose
-    /// `Disabled` and create your own.
+    /// Whether the operator creates a NetworkPolicy. Choose `Disabled` to create your own.
     #[serde(default = "managed")]
     pub mode: Keep,
+
+    /// Clients that may connect to the data port, like `from` in a NetworkPolicy. If unset or empty, the operator's
+    /// default applies, and without one all clients may connect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "kubernetes::list_schema::<NetworkPolicyPeer>")]
+    pub data_from: Vec<NetworkPolicyPeer>,
+
+    /// Clients that may connect to the Redis port. If unset or empty, those of the data port.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "kubernetes::list_schema::<NetworkPolicyPeer>")]
+    pub redis_from: Vec<NetworkPolicyPeer>,
+
+    /// Clients that may connect to the admin port, such as Prometheus. The kubelet's probes need no entry. If unset or
+    /// empty, the operator's default applies, and without one all clients may connect.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(schema_with = "kubernetes::list_schema::<NetworkPolicyPeer>")]
+    pub admin_from: Vec<NetworkPolicyPeer>,
 }
 
 impl Default for NetworkPolicy {
     fn default() -> Self {
-        NetworkPolicy { mode: Keep::Managed }
+        NetworkPolicy {
+            mode: Keep::Managed,
+            data_from: Vec::new(),
+            redis_from: Vec::new(),
+            admin_from: Vec::new(),
+        }
     }
 }
 

@@ -12,8 +12,8 @@ use crate::management::LabelValue;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
-    validation = Rule::new("!has(self.labels) || self.labels.all(k, !k.startsWith('groupcache.dev/') && !k.startsWith('app.kubernetes.io/'))")
-        .message("labels must not begin with groupcache.dev/ or app.kubernetes.io/: the operator finds its objects by these labels")
+    validation = Rule::new("!has(self.labels) || self.labels.all(k, !k.startsWith('groupcache.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/component', 'app.kubernetes.io/managed-by']))")
+        .message("labels must not begin with groupcache.dev/, or be app.kubernetes.io/name, instance, component or managed-by: the operator finds its objects by these labels")
         .field_path(".labels"),
     validation = Rule::new("!has(self.annotations) || self.annotations.all(k, !k.startsWith('groupcache.dev/'))")
         .message("annotations must not begin with groupcache.dev/, which is reserved for the operator")

@@ -8,6 +8,8 @@ use clap::builder::NonEmptyStringValueParser;
 use groupcache_crds::cluster::PodUser;
 use groupcache_process::telemetry::TelemetryArgs;
 
+use crate::decide::plan::cluster_defaults::ClusterDefaults;
+
 /// Manages CacheClusters: creates their pods and Services, maintains their membership, and configures every node.
 ///
 /// Connects to the API server like kubectl ($KUBECONFIG, ~/.kube/config), or with the pod's service account.
@@ -32,6 +34,15 @@ pub struct Args {
     /// default policy requires.
     #[arg(long, value_name = "WORD", default_value = "Fixed", value_parser = pod_user)]
     pub pod_user: PodUser,
+
+    /// Defaults for CacheClusters that do not set these fields: imagePullSecrets, nodeSelector, tolerations,
+    /// priorityClassName, and networkPolicy with dataFrom and adminFrom.
+    #[arg(long, value_name = "JSON", default_value = "{}", value_parser = ClusterDefaults::parse)]
+    pub cluster_defaults: ClusterDefaults,
+
+    /// Name of the label with the CacheCluster's name that the nodes' PodMonitors add to metrics. Defaults to cluster.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub cluster_label: Option<String>,
 
     /// Address of the admin port: /healthz, /readyz, /metrics. On a host without IPv6, `[::]` means all IPv4 addresses.
     #[arg(long, value_name = "ADDRESS", default_value = "[::]:9090", env = "GROUPCACHE_ADMIN_ADDRESS")]

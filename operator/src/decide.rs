@@ -8,3 +8,7 @@ pub mod deferred;
 pub mod pinned;
 pub mod plan;
 pub mod roll;
+pub mod room;
+
+#[cfg(test)]
+mod tests;

@@ -42,3 +42,4 @@ pub mod push;
 pub mod reconcile;
 pub mod report;
 pub mod triggers;
+mod user_metadata;

@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 
 use groupcache_crds::CacheCluster;
+use groupcache_crds::metadata::OwnMetadata;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::runtime::reflector::ObjectRef;
 use kube::{Api, Client, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
+
+use crate::user_metadata;
 
 /// The namespace and name of a cluster.
 pub type Key = ObjectRef<CacheCluster>;
@@ -142,16 +145,30 @@ pub fn list_selector(cluster: &CacheCluster) -> String {
     format!("{CLUSTER_LABEL}={},{MANAGED_BY_LABEL}={MANAGED_BY}", cluster.name_any())
 }
 
-/// The metadata of a child: name, labels and owner. It is deleted with its owner.
+/// The metadata of a child: name, labels, annotations and owner. It is deleted with its owner.
 #[must_use]
 pub fn child(cluster: &CacheCluster, name: String) -> ObjectMeta {
+    child_with(cluster, name, &OwnMetadata::default())
+}
+
+/// Like [`child`], with the user's metadata for this kind of child.
+#[must_use]
+pub fn child_with(cluster: &CacheCluster, name: String, user: &OwnMetadata) -> ObjectMeta {
     ObjectMeta {
         name: Some(name),
         namespace: cluster.namespace(),
-        labels: Some(labels(cluster)),
         owner_references: Some(owner(cluster).into_iter().collect()),
-        ..ObjectMeta::default()
+        ..labeled(cluster, user)
     }
+}
+
+/// The operator's labels, then the user's metadata for one kind of object, then that for all. The first value wins.
+#[must_use]
+pub fn labeled(cluster: &CacheCluster, user: &OwnMetadata) -> ObjectMeta {
+    let mut metadata = ObjectMeta { labels: Some(labels(cluster)), ..ObjectMeta::default() };
+    user_metadata::add(user, &mut metadata);
+    user_metadata::add(&user_metadata::valid(&cluster.spec.common_metadata).0, &mut metadata);
+    metadata
 }
 
 fn owner(cluster: &CacheCluster) -> Option<OwnerReference> {

@@ -182,6 +182,8 @@ async fn run_controller(
             node_image: args.node_image.clone().unwrap_or_default(),
             namespace: args.lease_namespace.clone(),
             pod_user: args.pod_user,
+            cluster: args.cluster_defaults.clone(),
+            cluster_label: args.cluster_label.clone(),
         },
         push: Push::new(triggers.clone(), metrics.clone()),
         recorder: Recorder::new(client.clone(), reporter),

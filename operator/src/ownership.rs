@@ -1,5 +1,7 @@
 //! Decides whether an object with a child's name or labels belongs to this cluster. The operator modifies no others.
 
+use std::collections::BTreeMap;
+
 use groupcache_crds::CacheCluster;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::{Resource, ResourceExt};
@@ -49,10 +51,13 @@ pub fn merged(present: &ObjectMeta, ours: ObjectMeta) -> ObjectMeta {
         owners.extend(our_owners);
     }
     let labels = present.labels.iter().chain(&ours.labels).flatten();
+    let annotations = present.annotations.iter().chain(&ours.annotations).flatten();
+    let annotations: BTreeMap<_, _> =
+        annotations.map(|(name, value)| (name.clone(), value.clone())).collect();
     ObjectMeta {
         labels: Some(labels.map(|(name, value)| (name.clone(), value.clone())).collect()),
         owner_references: Some(owners),
-        annotations: present.annotations.clone(),
+        annotations: (!annotations.is_empty()).then_some(annotations),
         finalizers: present.finalizers.clone(),
         resource_version: present.resource_version.clone(),
         ..ours

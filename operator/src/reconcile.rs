@@ -81,10 +81,13 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     let RingState { ledger, roster, settlement } =
         update_ring(cluster, context, &observed, (&certificates, &reports), &spec, &mut state).await?;
 
-    let pinned = state.pinned.clone();
-    let pinned = pinned.as_ref();
+    errors.keep_error(store::update_metadata(&context.client, cluster, &observed.ledger, &ledger).await);
+
+    let pinned = state.pinned.as_ref();
     let waits = pinned.and_then(PinnedDefaults::pods_wait);
     let rollout = Rollout::of(cluster, &observed.pods, &statefulset, (&ledger, &reports), waits);
+    state.room.update(&rollout, &statefulset, &problems);
+    let rollout = Rollout { without_room: state.room.pods_without(), ..rollout };
     let blocked = evict_next(cluster, context, &rollout, &mut errors).await;
     let facts = Facts {
         cluster,
@@ -107,9 +110,7 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
         spec_errors: spec.errors(),
         now,
     };
-    let lifetimes = certificates::lifetimes(cluster, state.credentials.as_ref());
-    context.metrics.set_certificates(&key, &certificates, &lifetimes);
-    context.metrics.set_membership(&key, &ledger.snapshot, facts.unconverged(), roster.guarded.len());
+    set_metrics(context, &key, &facts, &state);
     let written = errors.keep_error(write_status(cluster, context, &status::status(&facts)).await);
 
     let waited = state.update_waiting(!facts.is_done(), cluster.metadata.generation, Instant::now());
@@ -118,6 +119,13 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     let ring_timer = [roster.recheck_after, settlement.recheck_after(), handover].into_iter().flatten().min();
     errors.into_result(ring_timer)?;
     Ok(next_reconcile(cluster, waited, ring_timer, written))
+}
+
+/// Updates the metrics of the certificates and the membership.
+fn set_metrics(context: &Context, key: &Key, facts: &Facts<'_>, state: &ReconcileState) {
+    let lifetimes = certificates::lifetimes(facts.cluster, state.credentials.as_ref());
+    context.metrics.set_certificates(key, facts.certificates, &lifetimes);
+    context.metrics.set_membership(key, &facts.ledger.snapshot, facts.unconverged(), facts.guarded.len());
 }
 
 /// Evicts the next outdated pod, unless the cluster is paused. Returns why it cannot be evicted.

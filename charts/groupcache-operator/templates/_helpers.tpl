@@ -54,3 +54,9 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- printf "%s:%s" $image.repository (default $chart.AppVersion $image.tag) }}
 {{- end }}
 {{- end }}
+
+{{/* Renames the label `cluster` in the queries and legends of alerts or of the dashboard. Takes the text and the name. */}}
+{{- define "groupcache-operator.withClusterLabel" -}}
+{{- $before := `(namespace, |\$labels\.|\{\{|",|"\}, |"namespace": 0, ")cluster\b` -}}
+{{- regexReplaceAll $before (first .) (printf "${1}%s" (last .)) -}}
+{{- end }}

@@ -16,5 +16,5 @@ metadata:
   {{- end }}
 data:
   groupcache.json: |-
-    {{- .Files.Get "dashboards/groupcache.json" | nindent 4 }}
+    {{- include "groupcache-operator.withClusterLabel" (list (.Files.Get "dashboards/groupcache.json") .Values.clusterLabel) | nindent 4 }}
 {{- end }}

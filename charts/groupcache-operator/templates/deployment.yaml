@@ -51,6 +51,14 @@ spec:
             {{- if ne .Values.podUser "Fixed" }}
             - --pod-user={{ .Values.podUser }}
             {{- end }}
+            {{- with .Values.clusterDefaults }}
+            {{- if or .imagePullSecrets .nodeSelector .tolerations .priorityClassName .networkPolicy.dataFrom .networkPolicy.adminFrom }}
+            - {{ printf "--cluster-defaults=%s" (toJson .) | quote }}
+            {{- end }}
+            {{- end }}
+            {{- if ne .Values.clusterLabel "cluster" }}
+            - --cluster-label={{ .Values.clusterLabel }}
+            {{- end }}
             - --log={{ .Values.log.filter }}
             - --log-format={{ .Values.log.format }}
             {{- with .Values.extraArgs }}

@@ -20,4 +20,9 @@ spec:
       interval: {{ .Values.podMonitor.interval }}
       # Keep the exported namespace label, which refers to the CacheCluster and not to the operator.
       honorLabels: true
+      {{- if ne .Values.clusterLabel "cluster" }}
+      metricRelabelings:
+        - { action: replace, sourceLabels: [cluster], targetLabel: {{ .Values.clusterLabel | quote }} }
+        - { action: labeldrop, regex: cluster }
+      {{- end }}
 {{- end }}

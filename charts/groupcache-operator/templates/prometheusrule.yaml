@@ -1,6 +1,7 @@
 {{- if .Values.prometheusRule.enabled }}
 {{- $home := printf "%s/docs/operations/alerts.md" .Chart.Home }}
 {{- $text := .Files.Get "alerts/rules.yaml" | replace $home (default $home .Values.prometheusRule.runbookUrl) }}
+{{- $text = include "groupcache-operator.withClusterLabel" (list $text .Values.clusterLabel) }}
 {{- $disabled := .Values.prometheusRule.disabled }}
 {{- range $disabled }}
 {{- if not (contains (printf "alert: %s\n" .) $text) }}

@@ -316,3 +316,10 @@ fn databases_of_redis_name_groups() {
         (&redis(None, "users"), "redis.group must be set"),
     ]);
 }
+
+#[test]
+fn only_the_operators_own_labels_are_reserved() {
+    let label = |key: &str| [("/spec/commonMetadata", json!({"labels": {key: "shop"}}))];
+    assert_accepted(&[&label("app.kubernetes.io/part-of")]);
+    assert_rejected(&[(&label("app.kubernetes.io/managed-by"), "labels must not")]);
+}

@@ -14,8 +14,8 @@ use crate::apply::mounted::{self, SecretCheck};
 use crate::apply::{self, defaults, monitors, node_secrets, orphans};
 use crate::context::{Context, Error, ReconcileState};
 use crate::decide::plan;
-use crate::names;
-use crate::observe::pods::Problem;
+use crate::observe::pods::{self, OBJECT_REFUSED, Problem};
+use crate::{names, user_metadata};
 
 /// The state of the children after an update.
 pub struct ChildrenState {
@@ -41,6 +41,14 @@ pub async fn update(
     let checked = check_secrets(cluster, context, state, errors).await;
     let mut children = apply_changes(cluster, context, state, errors, checked).await?;
     children.pending.extend(state.secret_errors.iter().cloned());
+    let (_, invalid) = user_metadata::valid(&cluster.spec.common_metadata);
+    if !invalid.is_empty() {
+        let text = format!(
+            "spec.commonMetadata has entries that are not valid labels or annotations: {}",
+            invalid.join(", ")
+        );
+        children.problems.push(Problem { reason: OBJECT_REFUSED, text: pods::truncate(&text) });
+    }
     Ok(children)
 }
 
@@ -86,7 +94,10 @@ async fn apply_changes(
         let present = present.and_then(|set| set.spec?.replicas).unwrap_or(0);
         let replicas = state.scale_down.replicas(cluster.spec.replicas, present, Instant::now());
         set.spec.get_or_insert_default().replicas = Some(replicas);
-        set.metadata.annotations = Some(choice.annotations);
+        set.annotations_mut().extend(choice.annotations);
+    }
+    if let Some(budget) = &mut wanted.budget {
+        plan::disruption::do_without(budget, state.room.pods_without());
     }
     state.pinned = choice.pinned;
     errors.keep_error(orphans::remove(client, cluster, &wanted, &context.children).await);

@@ -25,7 +25,7 @@ const CANARY_SINCE: &str = "groupcache.dev/first-since";
 const LISTED_AFTER: Duration = Duration::from_secs(10);
 
 /// The defaults of one cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Choice {
     /// The defaults for its plan.
     pub defaults: Defaults,

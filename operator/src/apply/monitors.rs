@@ -105,8 +105,9 @@ mod tests {
 
         let asks = r#"{"monitoring": {"podMonitor": {"mode": "Managed"}}}"#;
         cluster.spec = serde_json::from_str(asks).expect("a spec");
-        let problem =
-            update(&client(), &cluster, monitor(&cluster).as_ref(), &mut state).await.expect("an answer");
+        let problem = update(&client(), &cluster, monitor(&cluster, "cluster").as_ref(), &mut state)
+            .await
+            .expect("an answer");
         let problem = problem.expect("it is reported");
         assert!(
             problem.text.starts_with("PodMonitor c: this API server does not know the kind"),

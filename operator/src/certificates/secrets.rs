@@ -120,6 +120,7 @@ fn merge(present: &Secret, wanted: Secret) -> Option<Secret> {
     let metadata = ownership::merged(&present.metadata, wanted.metadata);
     let is_same = present.data == wanted.data
         && present.metadata.labels == metadata.labels
+        && present.metadata.annotations == metadata.annotations
         && present.metadata.owner_references == metadata.owner_references;
     (!is_same).then_some(Secret { metadata, ..wanted })
 }

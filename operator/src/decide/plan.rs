@@ -1,5 +1,6 @@
 //! Computes a cluster's desired objects from its spec and the user's Secrets, with one module per kind.
 
+pub mod cluster_defaults;
 pub mod disruption;
 pub mod monitor;
 pub mod mounts;
@@ -9,7 +10,6 @@ pub mod placement;
 pub mod services;
 pub mod statefulset;
 mod user;
-mod user_metadata;
 
 use groupcache_crds::CacheCluster;
 use groupcache_crds::cluster::PodUser;
@@ -20,11 +20,12 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use serde::Serialize;
 
+use crate::decide::plan::cluster_defaults::ClusterDefaults;
 use crate::decide::plan::monitor::PodMonitor;
 use crate::decide::plan::mounts::Mounts;
 
 /// Settings of the operator that every plan needs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Defaults {
     /// The image of nodes, if the cluster names none.
     pub node_image: String,
@@ -32,6 +33,10 @@ pub struct Defaults {
     pub namespace: String,
     /// The user of the nodes, if the cluster sets none.
     pub pod_user: PodUser,
+    /// The defaults of other fields.
+    pub cluster: ClusterDefaults,
+    /// The metric label with the cluster's name, if it is not `cluster`.
+    pub cluster_label: Option<String>,
 }
 
 impl Defaults {
@@ -78,13 +83,14 @@ pub fn user(cluster: &CacheCluster, defaults: &Defaults) -> PodUser {
 /// The children of this cluster. Its pods mount these Secrets from the user.
 #[must_use]
 pub fn children(cluster: &CacheCluster, defaults: &Defaults, mounts: &Mounts) -> Children {
+    let cluster = &defaults.cluster.fill(cluster);
     Children {
         services: vec![services::ready(cluster), services::members(cluster), services::balanced(cluster)],
         statefulset: overrides::read(cluster)
             .map(|overrides| statefulset::statefulset(cluster, defaults, mounts, overrides)),
         budget: disruption::budget(cluster),
         policy: network::policy(cluster, &defaults.namespace),
-        monitor: monitor::monitor(cluster),
+        monitor: monitor::monitor(cluster, defaults.cluster_label.as_deref().unwrap_or("cluster")),
     }
 }
 

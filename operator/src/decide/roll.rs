@@ -26,6 +26,8 @@ pub struct Rollout<'a> {
     pub rejecting: HashSet<&'a str>,
     /// Why ready pods must not be replaced yet: a canary is testing new operator defaults.
     pub waits: Option<&'a str>,
+    /// How many pods cannot run until others are replaced; see [`Room`](crate::decide::room::Room).
+    pub without_room: usize,
 }
 
 impl<'a> Rollout<'a> {
@@ -51,6 +53,7 @@ impl<'a> Rollout<'a> {
                 .map(|(uid, _)| uid.as_str())
                 .collect(),
             waits,
+            without_room: 0,
         }
     }
 
@@ -84,7 +87,8 @@ impl<'a> Rollout<'a> {
         {
             return Some(broken);
         }
-        let everyone_ready = self.pods.len() == self.replicas && self.pods.iter().all(|pod| pod.ready);
+        let ready = self.pods.iter().filter(|pod| pod.ready).count();
+        let everyone_ready = self.pods.len() <= self.replicas && ready + self.without_room >= self.replicas;
         let ordinal = |pod: &&PodFacts| endpoint::ordinal(&pod.name);
         if !everyone_ready {
             return None;
@@ -119,6 +123,7 @@ mod tests {
             terminating: false,
             stray: false,
             cache_memory: None,
+            resources: [].into(),
             problem: None,
         }
     }
@@ -133,6 +138,7 @@ mod tests {
             at_rest: false,
             rejecting,
             waits: None,
+            without_room: 0,
         }
     }
 

@@ -104,6 +104,25 @@ pub async fn write(
     Ok(())
 }
 
+/// Adds new labels and annotations to the ConfigMap, unless `ledger` has replaced what was read, which adds them too.
+///
+/// # Errors
+/// As [`write()`].
+pub async fn update_metadata(
+    client: &Client,
+    cluster: &CacheCluster,
+    present: &StoredLedger,
+    ledger: &Ledger,
+) -> kube::Result<()> {
+    let Some(metadata) = &present.metadata else { return Ok(()) };
+    let wanted = ownership::merged(metadata, names::child(cluster, names::ledger(cluster)));
+    let is_same = wanted.labels == metadata.labels && wanted.annotations == metadata.annotations;
+    if is_same || present.ledger.as_ref() != Some(ledger) {
+        return Ok(());
+    }
+    write(client, cluster, present, ledger).await
+}
+
 fn to_map(cluster: &CacheCluster, ledger: &Ledger) -> ConfigMap {
     let members = ledger.snapshot.members().iter().map(|member| {
         let zone = if member.zone.is_empty() { "-" } else { &member.zone };

@@ -1,8 +1,10 @@
 //! Reads the state of pods: readiness, template, and the cause if one cannot start. Pure.
 
+use std::collections::BTreeMap;
+
 use groupcache_settings::quantity::Quantity;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod};
+use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec};
 use kube::ResourceExt;
 
 use crate::decide::plan::placement::HOSTNAME_LABEL;
@@ -40,6 +42,8 @@ pub struct PodFacts {
     /// The memory available for the groups' budgets in this pod, in bytes. `None` if its flags do not give the limit,
     /// or if the pod is overdue to terminate, because its host may be lost.
     pub cache_memory: Option<u64>,
+    /// See [`resources`].
+    pub resources: BTreeMap<String, u64>,
     /// Why it does not run.
     pub problem: Option<Problem>,
 }
@@ -61,7 +65,7 @@ pub const OUT_OF_MEMORY: &str = "OutOfMemory";
 pub const CRASHING: &str = "Crashing";
 /// The pod cannot be scheduled.
 pub const UNSCHEDULABLE: &str = "Unschedulable";
-/// The container cannot be created.
+/// A container cannot be created, or a sidecar has run out of memory.
 pub const CONTAINER_FAILED: &str = "ContainerFailed";
 /// The pod has not been ready for a while, without a known cause.
 pub const NOT_READY: &str = "NotReady";
@@ -83,6 +87,7 @@ pub fn facts(pod: &Pod, cluster_uid: &str, now: Timestamp) -> PodFacts {
         stray: is_stray(pod, cluster_uid),
         cache_memory: cache_memory(pod)
             .filter(|_| pod.metadata.deletion_timestamp.as_ref().is_none_or(|end| end.0 > now)),
+        resources: pod.spec.as_ref().map(resources).unwrap_or_default(),
         problem: problem(pod, now),
     }
 }
@@ -115,6 +120,25 @@ fn cache_memory(pod: &Pod) -> Option<u64> {
         let limit = limit.min(memory_limit(container).unwrap_or(u64::MAX));
         u64::try_from(u128::from(limit) * u128::from(percent) / 100).ok()
     })
+}
+
+/// The requests and limits of the nodes' container in thousandths, by names such as `limits.memory`.
+#[must_use]
+pub fn resources(pod: &PodSpec) -> BTreeMap<String, u64> {
+    let cache = pod.containers.iter().find(|container| container.name == names::CONTAINER);
+    let Some(resources) = cache.and_then(|cache| cache.resources.as_ref()) else { return BTreeMap::new() };
+    let mut amounts = BTreeMap::new();
+    for (kind, list) in [("requests", &resources.requests), ("limits", &resources.limits)] {
+        for (name, amount) in list.iter().flatten() {
+            // The API server writes fractions with this suffix.
+            let thousandths = match amount.0.strip_suffix('m') {
+                Some(digits) => digits.parse().ok(),
+                None => Quantity(amount.0.clone()).whole().map(|whole| whole * 1000),
+            };
+            amounts.extend(thousandths.map(|amount| (format!("{kind}.{name}"), amount)));
+        }
+    }
+    amounts
 }
 
 fn memory_limit(container: &Container) -> Option<u64> {
@@ -157,6 +181,13 @@ fn container_problem(status: &ContainerStatus, now: Timestamp) -> Option<Problem
     {
         let is_recent =
             terminated.finished_at.as_ref().is_none_or(|at| now.duration_since(at.0) < MEMORY_KILL_REPORTED);
+        if (is_recent || !status.ready) && status.name != names::CONTAINER {
+            let text = format!(
+                "has a container {} that was killed for using too much memory; raise that container's limit",
+                status.name
+            );
+            return Some(Problem { reason: CONTAINER_FAILED, text });
+        }
         if is_recent || !status.ready {
             let text = "was killed for using more than resources.limits.memory; raise it, or lower memory.cachePercent";
             return Some(Problem { reason: OUT_OF_MEMORY, text: text.to_owned() });
@@ -183,7 +214,9 @@ fn container_problem(status: &ContainerStatus, now: Timestamp) -> Option<Problem
         }
         None => format!("{kind}: {message}"),
     };
-    Some(Problem { reason, text: truncate(&text) })
+    let sidecar =
+        if status.name == names::CONTAINER { String::new() } else { format!("(container {}) ", status.name) };
+    Some(Problem { reason, text: truncate(&format!("{sidecar}{text}")) })
 }
 
 /// Truncates text that comes from another component.
@@ -287,6 +320,25 @@ mod tests {
         assert_eq!(reason(killed(true, "2026-01-01T00:05:00Z")), Some(OUT_OF_MEMORY));
         assert_eq!(reason(killed(true, "2025-12-31T23:00:00Z")), None);
         assert_eq!(reason(killed(false, "2025-12-31T23:00:00Z")), Some(OUT_OF_MEMORY));
+    }
+
+    #[test]
+    fn a_failing_sidecar_is_named_and_not_taken_for_the_cache() {
+        let mut status = waiting("CrashLoopBackOff");
+        status["containerStatuses"][0]["name"] = json!("proxy");
+        assert!(read(&status).problem.expect("one").text.starts_with("(container proxy) exits repeatedly"));
+        status["containerStatuses"][0]["lastState"]["terminated"]["reason"] = json!("OOMKilled");
+        let problem = read(&status).problem.expect("one");
+        assert_eq!(problem.reason, CONTAINER_FAILED);
+        assert!(problem.text.contains("proxy") && !problem.text.contains("cachePercent"), "{problem:?}");
+    }
+
+    #[test]
+    fn resources_are_read_in_thousandths() {
+        let cache =
+            json!({"name": "cache", "resources": {"requests": {"cpu": "250m"}, "limits": {"memory": "1Ki"}}});
+        let pod = serde_json::from_value(json!({"containers": [{"name": "proxy"}, cache]})).expect("a pod");
+        assert_eq!(json!(resources(&pod)), json!({"requests.cpu": 250, "limits.memory": 1_024_000}));
     }
 
     #[test]

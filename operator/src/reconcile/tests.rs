@@ -275,3 +275,29 @@ async fn a_query_waits_until_all_nodes_have_its_login_and_replaces_no_pod() {
     let copied = world.server.get("secrets/c-node-secrets").expect("the copies")["data"].to_string();
     assert!(copied.contains("c2VjcmV0") && !message(&world).contains("c2VjcmV0"));
 }
+
+/// Catches: a label that the ledger gets only with the next membership; an invalid label that is dropped silently.
+#[tokio::test(start_paused = true)]
+async fn common_metadata_reaches_the_ledger_and_the_secrets_of_a_running_cluster() {
+    let mut labeled = spec("256Mi", 70, "64Mi");
+    let mut world = World::new(&labeled).await;
+    world.until("created", is_done).await;
+    // The last membership settles.
+    for _ in 0..10 {
+        world.step().await;
+    }
+    let before = world.ledger();
+    labeled["commonMetadata"] = json!({"labels": {"team": "shop", "a b": "c"}, "annotations": {"cost": "7"}});
+    world.change(&labeled);
+    world.reconcile().await.expect("a reconcile");
+    assert_eq!(world.ledger(), before);
+    for object in ["configmaps/c-ledger", "secrets/c-node-secrets", "statefulsets/c"] {
+        let metadata = &world.server.get(object).expect("the object")["metadata"];
+        assert_eq!(
+            (&metadata["labels"]["team"], &metadata["annotations"]["cost"]),
+            (&json!("shop"), &json!("7"))
+        );
+        assert_eq!(metadata["labels"].get("a b"), None, "{object}");
+    }
+    assert!(world.has_condition("Degraded=True/ObjectRefused"));
+}

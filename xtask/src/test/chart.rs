@@ -62,6 +62,18 @@ const RENDERED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "defaults for all clusters",
+        &[
+            "clusterDefaults.imagePullSecrets[0].name=pull",
+            "clusterDefaults.nodeSelector.pool=memory",
+            "clusterDefaults.tolerations[0].operator=Exists",
+            "clusterDefaults.priorityClassName=high",
+            "clusterDefaults.networkPolicy.dataFrom[0].podSelector.matchLabels.app=web",
+            "clusterDefaults.networkPolicy.adminFrom[0].ipBlock.cidr=10.0.0.0/8",
+            "clusterLabel=cache",
+        ],
+    ),
+    (
         "other images",
         &[
             "image.repository=mine/operator",
@@ -123,6 +135,8 @@ const REJECTED: &[(&str, &str)] = &[
     ("image.digest=abc", "digest"),
     ("log.format=xml", "format"),
     ("watch.namespaces=shop", "namespaces"),
+    ("clusterDefaults.nodeSelektor.a=b", "nodeSelektor"),
+    ("clusterLabel=a-b", "clusterLabel"),
     ("podUser=root", "podUser"),
     ("extraObjects=all", "extraObjects"),
     ("podMonitor.interval=often", "interval"),
@@ -174,6 +188,7 @@ fn check_templates(server: &ApiServer, progress: &Progress) -> Result<()> {
     progress.step("the operator's pods run on the right nodes, as the right user", || pods::check(server))?;
     progress.step("alerts and the PodMonitor are rendered", || check_monitoring(server))?;
     progress.step("the dashboard is rendered unchanged", || check_dashboard(server))?;
+    progress.step("the metric label cluster can be renamed", || check_cluster_label(server))?;
     progress.step("another chart can include this one, and disable it", || check_dependency(server))?;
     for (value, expected) in REJECTED {
         progress.step(&format!("the schema rejects: {value}"), || {
@@ -235,6 +250,27 @@ fn check_dashboard(server: &ApiServer) -> Result<()> {
         }
     }
     if objects.contains(&block) { Ok(()) } else { bail!("the text differs from dashboards/groupcache.json") }
+}
+
+/// Checks that no query or legend keeps the old name of the label.
+fn check_cluster_label(server: &ApiServer) -> Result<()> {
+    let values = ["clusterLabel=cache", "prometheusRule.enabled=true", "podMonitor.enabled=true"];
+    let objects =
+        template(server, &[&values[..], &["dashboard.enabled=true", "crds.enabled=false"]].concat())?;
+    let old = [
+        "cluster=~",
+        "cluster=\\",
+        " cluster)",
+        ", cluster,",
+        "{{cluster}}",
+        "$labels.cluster",
+        "\"cluster\":",
+    ];
+    if let Some(part) = old.iter().find(|part| objects.contains(**part)) {
+        bail!("{part} was not renamed");
+    }
+    let new = ["cache=~\\\"$cluster", "$labels.cache", "targetLabel: \"cache\"", "--cluster-label=cache"];
+    new.iter().find(|part| !objects.contains(**part)).map_or(Ok(()), |part| bail!("{part} is missing"))
 }
 
 /// Renders the chart as a dependency of another chart, whose value `<name>.enabled` switches it on and off.

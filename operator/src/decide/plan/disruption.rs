@@ -27,3 +27,11 @@ pub fn budget(cluster: &CacheCluster) -> Option<PodDisruptionBudget> {
         ..PodDisruptionBudget::default()
     })
 }
+
+/// Raises the budget by pods that cannot run. They would use it up, and so block the evictions that make room for them.
+pub fn do_without(budget: &mut PodDisruptionBudget, pods: usize) {
+    if let Some(IntOrString::Int(most)) = budget.spec.as_mut().and_then(|spec| spec.max_unavailable.as_mut())
+    {
+        *most += i32::try_from(pods).unwrap_or(0);
+    }
+}

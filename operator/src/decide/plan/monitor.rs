@@ -7,7 +7,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::{CustomResource, ResourceExt};
 use serde::{Deserialize, Serialize};
 
-use crate::decide::plan::user_metadata;
 use crate::names;
 
 /// The fields of a PodMonitor that this operator uses. The CRD belongs to the Prometheus operator.
@@ -52,16 +51,15 @@ pub struct Relabeling {
     pub replacement: String,
 }
 
-/// The PodMonitor, if the spec asks for one.
+/// The PodMonitor, if the spec asks for one. `label` is the metric label for the cluster's name.
 #[must_use]
-pub fn monitor(cluster: &CacheCluster) -> Option<PodMonitor> {
+pub fn monitor(cluster: &CacheCluster, label: &str) -> Option<PodMonitor> {
     let settings = &cluster.spec.monitoring.pod_monitor;
     if settings.mode == Keep::Disabled {
         return None;
     }
-    let mut metadata = names::child(cluster, names::base(cluster));
     let labels = OwnMetadata { labels: settings.labels.clone(), ..OwnMetadata::default() };
-    user_metadata::add(&labels, &mut metadata);
+    let metadata = names::child_with(cluster, names::base(cluster), &labels);
     let selector = LabelSelector { match_labels: Some(names::selector(cluster)), ..LabelSelector::default() };
     let endpoint = Endpoint {
         port: "admin".to_owned(),
@@ -69,7 +67,7 @@ pub fn monitor(cluster: &CacheCluster) -> Option<PodMonitor> {
         interval: format!("{}s", settings.interval_seconds),
         // The label exists on the operator's series, too. A node does not know the name, and a namespace may have
         // several clusters.
-        relabelings: vec![Relabeling { target_label: "cluster".to_owned(), replacement: cluster.name_any() }],
+        relabelings: vec![Relabeling { target_label: label.to_owned(), replacement: cluster.name_any() }],
     };
     let spec = PodMonitorSpec { selector, pod_metrics_endpoints: vec![endpoint] };
     Some(PodMonitor { metadata, spec })

@@ -27,9 +27,13 @@ pub fn read(cluster: &CacheCluster) -> Result<PodSpec, String> {
     let overrides = Value::Object(fields.clone());
     let pods: PodSpec = serde_json::from_value(overrides.clone())
         .map_err(|why| format!("spec.podOverrides is not a valid pod spec: {why}"))?;
-    let mut errors = Vec::new();
+    let mut unknown = Vec::new();
     let known = serde_json::to_value(&pods).unwrap_or_default();
-    find_unknown_fields("spec.podOverrides", &overrides, &known, &mut errors);
+    find_unknown_fields("spec.podOverrides", &overrides, &known, &mut unknown);
+    let mut errors: Vec<String> = unknown
+        .iter()
+        .map(|path| format!("{path} is not a field of a pod that this operator knows"))
+        .collect();
     errors.extend(forbidden_fields(fields));
     if errors.is_empty() { Ok(pods) } else { Err(errors.join("; ")) }
 }
@@ -40,21 +44,21 @@ pub(super) fn merge(mut pods: PodSpec, overrides: PodSpec) -> PodSpec {
     pods
 }
 
-/// Finds the fields that Kubernetes does not know, by comparing the overrides with the parsed ones.
-fn find_unknown_fields(path: &str, overrides: &Value, known: &Value, errors: &mut Vec<String>) {
-    match overrides {
+/// Finds the paths of unknown fields, by comparing a value with what is left of it after parsing.
+pub(super) fn find_unknown_fields(path: &str, given: &Value, known: &Value, unknown: &mut Vec<String>) {
+    match given {
         Value::Object(fields) => {
             for (name, field) in fields.iter().filter(|(_, field)| !field.is_null()) {
                 let path = format!("{path}.{name}");
                 match known.get(name) {
-                    Some(known) => find_unknown_fields(&path, field, known, errors),
-                    None => errors.push(format!("{path} is not a field of a pod that this operator knows")),
+                    Some(known) => find_unknown_fields(&path, field, known, unknown),
+                    None => unknown.push(path),
                 }
             }
         }
         Value::Array(items) => {
             for (index, item) in items.iter().enumerate() {
-                find_unknown_fields(&format!("{path}[{index}]"), item, &known[index], errors);
+                find_unknown_fields(&format!("{path}[{index}]"), item, &known[index], unknown);
             }
         }
         _ => {}

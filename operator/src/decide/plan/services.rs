@@ -2,9 +2,10 @@
 
 use groupcache_crds::CacheCluster;
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use crate::decide::plan::{statefulset, user_metadata};
+use crate::decide::plan::statefulset;
 use crate::names;
 
 /// The Service for applications: the addresses of ready nodes.
@@ -15,7 +16,7 @@ pub fn ready(cluster: &CacheCluster) -> Service {
         ports: Some(application_ports(cluster)),
         ..spec(cluster)
     };
-    with_user_metadata(cluster, service(cluster, names::base(cluster), "ready", spec))
+    service(names::child_with(cluster, names::base(cluster), &cluster.spec.service_metadata), "ready", spec)
 }
 
 /// The Service for the operator: the addresses of all nodes, ready or not. It governs the StatefulSet.
@@ -27,7 +28,7 @@ pub fn members(cluster: &CacheCluster) -> Service {
         ports: Some(vec![port("cluster", names::CLUSTER_PORT, cluster_protocol(cluster))]),
         ..spec(cluster)
     };
-    service(cluster, names::members(cluster), names::MEMBERS, spec)
+    service(names::child(cluster, names::members(cluster)), names::MEMBERS, spec)
 }
 
 /// A single address for all ready nodes, for curl and other clients without load balancing.
@@ -41,17 +42,14 @@ pub fn balanced(cluster: &CacheCluster) -> Service {
         ports: Some(application_ports(cluster)),
         ..spec(cluster)
     };
-    with_user_metadata(cluster, service(cluster, names::balanced(cluster), "balanced", spec))
+    service(
+        names::child_with(cluster, names::balanced(cluster), &cluster.spec.service_metadata),
+        "balanced",
+        spec,
+    )
 }
 
-/// Adds the user's metadata to the Services for applications.
-fn with_user_metadata(cluster: &CacheCluster, mut service: Service) -> Service {
-    user_metadata::add(&cluster.spec.service_metadata, &mut service.metadata);
-    service
-}
-
-fn service(cluster: &CacheCluster, name: String, role: &str, spec: ServiceSpec) -> Service {
-    let mut metadata = names::child(cluster, name);
+fn service(mut metadata: ObjectMeta, role: &str, spec: ServiceSpec) -> Service {
     let labels = metadata.labels.get_or_insert_default();
     labels.insert(names::SERVICE_LABEL.to_owned(), role.to_owned());
     Service { metadata, spec: Some(spec), ..Service::default() }

@@ -17,12 +17,12 @@ use k8s_openapi::api::core::v1::{
     SecurityContext, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 
 use crate::decide::plan::mounts::Mounts;
-use crate::decide::plan::{self, Defaults, overrides, placement, user, user_metadata};
+use crate::decide::plan::{self, Defaults, overrides, placement, user};
 use crate::names;
 
 /// The name of the volume with the node's last membership.
@@ -81,7 +81,7 @@ fn template(
     overrides: PodSpec,
 ) -> PodTemplateSpec {
     let restarted_at = cluster.annotations().get_key_value(names::RESTARTED_AT);
-    let annotations = restarted_at.into_iter().map(|(key, at)| (key.clone(), at.clone()));
+    let restarted_at = restarted_at.into_iter().map(|(key, at)| (key.clone(), at.clone()));
     let cluster_uid = cluster.uid().map(|uid| (names::CLUSTER_UID.to_owned(), uid));
     let pods = PodSpec {
         automount_service_account_token: Some(false),
@@ -93,14 +93,10 @@ fn template(
         ..PodSpec::default()
     };
     let pods = user::with_user(pods, plan::user(cluster, defaults));
-    let mut metadata = ObjectMeta {
-        labels: Some(names::labels(cluster)),
-        annotations: Some(annotations.chain(cluster_uid).collect()),
-        ..ObjectMeta::default()
-    };
-    user_metadata::add(&cluster.spec.pod_metadata, &mut metadata);
-    // Added last, because the user's metadata may have the same annotation.
+    let mut metadata = names::labeled(cluster, &cluster.spec.pod_metadata);
     let annotations = metadata.annotations.get_or_insert_default();
+    annotations.extend(restarted_at.chain(cluster_uid));
+    // The user's metadata may have the same annotation.
     annotations.entry(EVICTABLE_VOLUMES.to_owned()).or_insert_with(|| SNAPSHOT.to_owned());
     PodTemplateSpec {
         metadata: Some(metadata),

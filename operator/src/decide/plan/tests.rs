@@ -274,3 +274,23 @@ fn no_name_is_too_long_for_kubernetes() {
     // A StatefulSet labels its pods with its name and a hash of up to ten digits and a dash.
     assert!(kube::ResourceExt::name_any(&children.statefulset.unwrap()).len() + 11 <= 63);
 }
+
+#[test]
+fn common_metadata_reaches_every_child_and_yields_to_more_specific_entries() {
+    let common =
+        "commonMetadata: { labels: { team: all, app.kubernetes.io/name: x }, annotations: { cost: '7' } }";
+    let cluster = cluster("full", &format!("{}{common}", FULL.replace("mode: Disabled", "mode: Managed")));
+    let renamed = Defaults { cluster_label: Some("cache".into()), ..defaults() };
+    let plan = serde_json::json!(children(&cluster, &renamed));
+    let set = &plan["statefulset"]["Ok"];
+    let pods = &set["spec"]["template"];
+    let others = [set, &plan["budget"], &plan["policy"], &plan["monitor"]];
+    let objects = plan["services"].as_array().expect("a list").iter().chain(others);
+    for (object, team) in objects.map(|object| (object, "all")).chain([(pods, "shop")]) {
+        let metadata = &object["metadata"];
+        assert_eq!(metadata["labels"]["team"], team, "{metadata}");
+        assert_eq!(metadata["labels"]["app.kubernetes.io/name"], "groupcache");
+        assert_eq!(metadata["annotations"]["cost"], "7");
+    }
+    assert_eq!(plan["monitor"]["spec"]["podMetricsEndpoints"][0]["relabelings"][0]["targetLabel"], "cache");
+}

@@ -165,6 +165,7 @@ fn pod(name: &str) -> PodFacts {
         terminating: false,
         stray: false,
         cache_memory: None,
+        resources: [].into(),
         problem: None,
     }
 }

@@ -6,11 +6,16 @@ use groupcache_local_kubernetes::api_server::ApiServer;
 use crate::test::chart::template;
 
 /// Chart values, with strings that the rendered objects must and must not contain.
-const EXPECTED: [(&[&str], &[&str], &[&str]); 4] = [
+const EXPECTED: [(&[&str], &[&str], &[&str]); 5] = [
     (
         &[],
         &["kubernetes.io/os: linux", "runAsUser: 65532", "runAsGroup: 65532"],
-        &["--pod-user=", "--namespace="],
+        &["--pod-user=", "--namespace=", "--cluster-defaults=", "--cluster-label="],
+    ),
+    (
+        &["clusterDefaults.nodeSelector.pool=memory"],
+        &["--cluster-defaults=", r#"{\"pool\":\"memory\"}"#],
+        &["pool: memory"],
     ),
     (&["nodeSelector.disk=fast"], &["kubernetes.io/os: linux", "disk: fast"], &[]),
     (

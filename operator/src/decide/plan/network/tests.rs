@@ -113,3 +113,22 @@ fn the_policy_selects_exactly_the_pods_of_the_cluster() {
     assert!(selects(&pods, &template));
     assert!(!selects(&pods, &names::labels(&other)));
 }
+
+#[test]
+fn each_port_accepts_only_the_clients_in_the_spec() {
+    let from = |namespace: &str| json!([{"namespaceSelector": {"matchLabels": {NAMESPACE_NAME: namespace}}}]);
+    let reached = |settings: serde_json::Value, source: &'static str| {
+        let mut ours = cluster("ours");
+        ours.spec = serde_json::from_value(json!({"redis": {}, "networkPolicy": settings})).expect("a spec");
+        let policy = policy(&ours, "groupcache-system").expect("a policy");
+        let ports = [8080, 6379, 9090, 8081].into_iter();
+        ports.filter(|port| allows(&policy, &ours, &pod(source, BTreeMap::new()), *port)).collect::<Vec<_>>()
+    };
+    let both = || json!({"dataFrom": from("web"), "adminFrom": from("monitoring")});
+    assert_eq!(reached(both(), "web"), [8080, 6379]);
+    assert_eq!(reached(both(), "monitoring"), [9090]);
+    assert_eq!(reached(both(), "groupcache-system"), [8081]);
+    assert_eq!(reached(both(), "other"), [0; 0]);
+    let redis = || json!({"dataFrom": from("web"), "redisFrom": from("rails")});
+    assert_eq!((reached(redis(), "web"), reached(redis(), "rails")), (vec![8080, 9090], vec![6379, 9090]));
+}
