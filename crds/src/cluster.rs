@@ -193,7 +193,7 @@ pub struct CacheClusterSpec {
 
     /// Services and SQL queries that load values on a cache miss. Changes are applied without a restart.
     #[serde(default)]
-    #[schemars(length(max = 16))]
+    #[schemars(length(max = 64))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub loaders: Vec<Loader>,
 

@@ -9,6 +9,7 @@ use groupcache_group::explanation::HotKey;
 use groupcache_group::group::Group;
 use groupcache_group::value::Key;
 use groupcache_member::cluster::control::Control;
+use groupcache_member::program::Program;
 use groupcache_process::process_metrics::resident_bytes;
 use groupcache_process::readiness::Readiness;
 use groupcache_proto::cluster::{FeedState, LoaderReach, LoaderState};
@@ -58,7 +59,7 @@ impl Inspector {
     }
 
     fn node_status(&self, groups: &[Arc<Group>]) -> wire::StatusResponse {
-        let (view, loaders) = (self.calls.groups().view(), self.program.loaders.states());
+        let (view, loaders) = (self.calls.groups().view(), self.program.loader_states());
         let members = view.iter().flat_map(|view| view.snapshot().members());
         let missing = self.readiness.missing().into_iter();
         wire::StatusResponse {
@@ -90,6 +91,7 @@ impl Inspector {
             failure: state
                 .filter(|state| state.reach() == LoaderReach::Fails)
                 .map(|state| state.failure.clone()),
+            findings: state.map(|state| state.findings.clone()).unwrap_or_default(),
             timeout_ms: millis(self.program.loaders.timeout(&settings.name).unwrap_or(settings.load_timeout)),
             recent_loads: group.load_times().into_iter().map(bucket).collect(),
         });

@@ -7,6 +7,7 @@ use groupcache_process::metrics::Metric;
 use groupcache_process::metrics::counted::MetricSet;
 use groupcache_sources::feeds::metrics::FeedMetrics;
 use groupcache_sources::loaders::metrics::LoadMetrics;
+use groupcache_sources::queries::QueryMetrics;
 use prometheus_client::registry::Registry;
 
 use crate::access::metrics::AccessMetrics;
@@ -25,12 +26,15 @@ pub struct Metrics {
     pub access: AccessMetrics,
     /// Change feeds, by database.
     pub feeds: FeedMetrics,
+    /// The checks of SQL queries, by group.
+    pub queries: QueryMetrics,
 }
 
 impl Metrics {
     fn all(self) -> impl Iterator<Item = Box<dyn MetricSet>> {
-        let Metrics { member, loads, go, access, feeds } = self;
-        let own: [Box<dyn MetricSet>; 4] = [Box::new(loads), Box::new(go), Box::new(access), Box::new(feeds)];
+        let Metrics { member, loads, go, access, feeds, queries } = self;
+        let own: [Box<dyn MetricSet>; 5] =
+            [Box::new(loads), Box::new(go), Box::new(access), Box::new(feeds), Box::new(queries)];
         member.sets().into_iter().chain(own)
     }
 

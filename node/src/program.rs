@@ -14,6 +14,7 @@ use groupcache_proto::cluster::{FeedState, LoaderState};
 use groupcache_sources::feeds::Feeds;
 use groupcache_sources::loaders::budget::MemoryBudget;
 use groupcache_sources::loaders::{CacheLimits, Loaders};
+use groupcache_sources::queries::Queries;
 use groupcache_sources::secrets::Secrets;
 use groupcache_tls::reloader::Reloader;
 use groupcache_tls::server_certificate::ServerCertificate;
@@ -33,6 +34,7 @@ pub(crate) struct NodeProgram {
     own_groups: Option<OwnGroups>,
     pub(crate) loaders: Loaders,
     pub(crate) feeds: Feeds,
+    queries: Queries,
     secrets: Secrets,
     /// The memory budget for responses of loaders.
     pub(crate) load_budget: MemoryBudget,
@@ -57,6 +59,7 @@ impl NodeProgram {
         let loaders = Loaders::new(load_budget.clone(), metrics.loads.clone(), secrets.clone());
         Ok(NodeProgram {
             own_groups: config.own_groups.clone(),
+            queries: Queries::new(loaders.databases(), metrics.queries.clone()),
             feeds: Feeds::new(loaders.databases(), config.feed_slots_stay, metrics.feeds.clone()),
             loaders,
             secrets,
@@ -93,6 +96,7 @@ impl Program for NodeProgram {
         self.access.forbid_flush(configuration.flush_forbidden);
         self.go.update(configuration.go_peers, view);
         self.redis_group.set(configuration.redis);
+        self.queries.configure(&configuration.groups, &configuration.change_feeds);
         self.feeds.configure(configuration.change_feeds, &configuration.groups, view);
         if let Some(own_groups) = &self.own_groups {
             return own_groups.0.to_vec();
@@ -122,8 +126,13 @@ impl Program for NodeProgram {
         groups.map(with_loader).collect()
     }
 
+    fn install(&self, configured: Groups, running: &groupcache_group::groups::Groups) {
+        running.configure(configured);
+        self.queries.flush_changed(running);
+    }
+
     fn loader_states(&self) -> Vec<LoaderState> {
-        self.loaders.states()
+        self.queries.amend(self.loaders.states())
     }
 
     fn secret_files(&self) -> Vec<String> {

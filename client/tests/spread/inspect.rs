@@ -51,7 +51,13 @@ impl InspectService for Prepared {
 
 fn group(name: &str, load_micros: u64) -> GroupStatus {
     let recent_loads = vec![LoadTime { micros: load_micros, loads: 10 }];
-    let loader = LoaderStatus { name: format!("{name}-db"), failure: None, timeout_ms: 1_000, recent_loads };
+    let loader = LoaderStatus {
+        name: format!("{name}-db"),
+        failure: None,
+        timeout_ms: 1_000,
+        findings: Vec::new(),
+        recent_loads,
+    };
     GroupStatus {
         name: name.into(),
         gets: 100,

@@ -30,6 +30,10 @@ pub const PURGE_TIMEOUT_MS: u64 = DEFAULT_PURGE_TIMEOUT_MILLISECONDS as u64;
 /// The field of the settings with the URLs that older releases would reject. They ignore this field.
 const LOADER_URLS: &str = "loaderUrls";
 
+/// The ledger is a ConfigMap of at most 1 MiB. This many loaders always fit; more must share [`MAX_LOADER_BYTES`].
+const LOADERS_OF_ANY_SIZE: usize = 16;
+const MAX_LOADER_BYTES: usize = 256 << 10;
+
 /// Validates the settings of a spec and converts them to the node configuration.
 ///
 /// The CustomResourceDefinition rejects most errors at `kubectl apply`. They are checked again here, because the
@@ -40,7 +44,8 @@ const LOADER_URLS: &str = "loaderUrls";
 pub fn configuration(settings: &Settings) -> Result<cluster::Configuration, Vec<String>> {
     let mut faults = settings.faults();
     faults.extend(settings.loaders.iter().filter_map(|loader| certificate(loader).err()).flatten());
-    faults.extend(settings.databases.iter().filter_map(|it| database_certificate(it).err()).flatten());
+    faults.extend(settings.databases.iter().flat_map(database_faults));
+    faults.extend(too_many_loader_bytes(settings));
     faults.extend(too_little_memory(settings));
     if faults.is_empty() { Ok(to_wire(settings)) } else { Err(faults) }
 }
@@ -71,7 +76,7 @@ fn settings_json(settings: &Settings) -> Value {
         }
     }
     if !settings.databases.is_empty() {
-        written["databases"] = json!(settings.databases);
+        written["databases"] = settings.databases.iter().map(|it| json!(legacy::with_address(it))).collect();
     }
     if !settings.change_feeds.is_empty() {
         written["changeFeeds"] = json!(settings.change_feeds);
@@ -125,6 +130,8 @@ pub fn settings(wire: &cluster::Configuration) -> Result<Settings, Vec<String>> 
     };
     let written: Value = serde_json::from_str(&wire.settings).unwrap_or_default();
     settings.loaders.iter_mut().for_each(|loader| legacy::restore_kind(loader, &written[LOADER_URLS]));
+
+    settings.databases.iter_mut().for_each(legacy::restore_address);
     settings.invalidation = legacy::invalidation(wire);
     settings.access = wire.access.as_ref().map(access::settings).transpose()?.flatten();
     Ok(settings)
@@ -167,13 +174,22 @@ pub fn certificate(loader: &Loader) -> Result<Option<ServerRequirements>, Vec<St
     requirements(tls, authority, &format!("loaders[{}]", loader.name)).map(Some)
 }
 
-/// The certificate that nodes expect from a database's server. `None` if connections are not encrypted.
-///
-/// # Errors
-/// The errors of the database's `tls`.
-pub fn database_certificate(database: &Database) -> Result<Option<ServerRequirements>, Vec<String>> {
-    let path = format!("databases[{}]", database.name);
-    database.tls.as_ref().map(|tls| requirements(tls, &database.address, &path)).transpose()
+/// The errors of a database's `tls`. What comes from Secrets is checked with them.
+#[must_use]
+pub fn database_faults(database: &Database) -> Vec<String> {
+    let Some(tls) = &database.tls else { return Vec::new() };
+    let address = database.address.clone().or_else(|| database.inline_url().map(|url| url.address));
+    let address = address.as_deref().unwrap_or("localhost");
+    let faults =
+        ServerRequirements::parse(tls.ca_bundle.as_deref(), tls.server_name.as_deref(), address).err();
+    faults.iter().flatten().map(|error| format!("databases[{}].{error}", database.name)).collect()
+}
+
+fn too_many_loader_bytes(settings: &Settings) -> Option<String> {
+    let bytes = json!(settings.loaders).to_string().len();
+    (settings.loaders.len() > LOADERS_OF_ANY_SIZE && bytes > MAX_LOADER_BYTES).then(|| {
+        format!("loaders have {bytes} bytes as JSON; more than {LOADERS_OF_ANY_SIZE} loaders may have {MAX_LOADER_BYTES} in total")
+    })
 }
 
 fn requirements(tls: &LoaderTls, address: &str, path: &str) -> Result<ServerRequirements, Vec<String>> {

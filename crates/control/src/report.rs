@@ -23,6 +23,8 @@ pub struct Report {
     pub secrets: Vec<String>,
     /// Whether the loaders respond to this node, by group and loader.
     pub loaders: BTreeMap<(String, String), Reach>,
+    /// Its findings about SQL queries, each with its group.
+    pub query_findings: Vec<String>,
     /// Its change feeds, by database.
     pub feeds: BTreeMap<String, FeedReport>,
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use groupcache_settings::Settings;
 use groupcache_settings::credentials::value_fault;
+use groupcache_settings::database_url::DatabaseUrl;
 use groupcache_settings::secret::{SecretKind, SecretUse};
+use groupcache_tls::database::Trusted;
 use groupcache_tls::server_certificate::ServerCertificate;
 
 /// The content of a Secret, or of the files that nodes read.
@@ -68,6 +70,12 @@ fn check(wanted: &SecretUse<'_>, found: &Values) -> Result<(), String> {
             let certificate = ServerCertificate::from_pem(chain, key);
             certificate.map(drop).map_err(|error| format!("has no usable certificate: {error}"))
         }
+        (SecretKind::DatabaseUrl, [url]) => DatabaseUrl::parse(url)
+            .map(drop)
+            .map_err(|why| format!("has an invalid {}: it {why}", wanted.keys[0])),
+        (SecretKind::Authorities, [pem]) => Trusted::from_pem(pem)
+            .map(drop)
+            .map_err(|why| format!("has an invalid {}: it {why}", wanted.keys[0])),
         _ => Ok(()),
     }
 }

@@ -12,13 +12,15 @@ pub use groupcache_settings::MAX_GROUPS;
 pub use groupcache_settings::access::{MAX_TOKENS, Token};
 use groupcache_settings::change_feed::ChangeFeed;
 use groupcache_settings::credentials::Credentials;
+pub use groupcache_settings::database::Database;
 use groupcache_settings::go_peers::GoPeers;
 use groupcache_settings::group::Flush;
 pub use groupcache_settings::group::{MAX_KEY_BYTES, MAX_VALUE_BYTES, is_group_name};
+use groupcache_settings::intended::Intended;
 use groupcache_settings::invalidation::MAX_PURGE_TIMEOUT_MILLISECONDS;
 use groupcache_settings::redis_port::RedisPort;
 pub use groupcache_settings::url::UrlTemplate;
-use groupcache_settings::{address, database, loader};
+use groupcache_settings::{address, loader};
 use groupcache_tls::expected::ServerRequirements;
 
 /// The longest purge timeout. A purge also prevents caching of fetched values for that time.
@@ -115,9 +117,11 @@ pub enum LoaderKind {
     /// A query of a database.
     Sql {
         /// The database.
-        database: Database,
+        database: Box<Database>,
         /// The query.
         query: Arc<str>,
+        /// The findings about it that are not reported.
+        intended: Intended,
     },
 }
 
@@ -125,25 +129,8 @@ impl LoaderKind {
     /// Whether this loader queries the given database.
     #[must_use]
     pub fn queries(&self, other: &Database) -> bool {
-        matches!(self, LoaderKind::Sql { database, .. } if database == other)
+        matches!(self, LoaderKind::Sql { database, .. } if **database == *other)
     }
-}
-
-/// The settings of a PostgreSQL database.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Database {
-    /// The name in the settings.
-    pub name: String,
-    /// Host and port.
-    pub address: String,
-    /// The database's name at its server.
-    pub name_at_server: String,
-    /// The Secret with the login.
-    pub secret_name: String,
-    /// The certificate that the server must present. `None`: no TLS.
-    pub tls: Option<ServerRequirements>,
-    /// Maximum number of connections of this node.
-    pub max_connections: usize,
 }
 
 /// Validates a configuration. `group_bytes` is the limit for the sum of the groups' budgets.
@@ -161,10 +148,8 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
     }
     let mut databases = HashMap::new();
     for database in &settings.databases {
-        match configuration::database_certificate(database) {
-            Ok(tls) => drop(databases.insert(database.name.as_str(), Database::of(database, tls))),
-            Err(found) => faults.extend(found),
-        }
+        faults.extend(configuration::database_faults(database));
+        databases.insert(database.name.as_str(), database.clone());
     }
     let mut loaders = HashMap::new();
     for loader in &settings.loaders {
@@ -225,8 +210,9 @@ impl LoaderSettings {
             },
             (None, Some(http), _) => LoaderKind::Http(UrlTemplate::parse(&http.url).ok()?),
             (None, None, Some(sql)) => LoaderKind::Sql {
-                database: databases.get(sql.database.as_str())?.clone(),
+                database: Box::new(databases.get(sql.database.as_str())?.clone()),
                 query: Arc::from(sql.query.as_str()),
+                intended: sql.intended.clone().unwrap_or_default(),
             },
             (None, None, None) => return None,
         };
@@ -249,19 +235,6 @@ impl LoaderSettings {
                 open: seconds(breaker.open_seconds),
             },
         })
-    }
-}
-
-impl Database {
-    fn of(database: &database::Database, tls: Option<ServerRequirements>) -> Self {
-        Database {
-            name: database.name.clone(),
-            address: database.address.clone(),
-            name_at_server: database.name_at_server().to_owned(),
-            secret_name: database.secret_name.clone(),
-            tls,
-            max_connections: database.max_connections.unsigned_abs() as usize,
-        }
     }
 }
 

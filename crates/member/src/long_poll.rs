@@ -26,7 +26,7 @@ pub(crate) fn state_hash(answer: &ApplyResponse) -> u64 {
     (version, answer.ring_hash, answer.boot, &answer.certificate, &answer.authorities).hash(&mut hasher);
     (answer.taking_over, &answer.secrets).hash(&mut hasher);
     for loader in &answer.loaders {
-        (&loader.group, &loader.loader, loader.reach).hash(&mut hasher);
+        (&loader.group, &loader.loader, loader.reach, &loader.findings).hash(&mut hasher);
     }
     for feed in &answer.feeds {
         (&feed.database, feed.whole, feed.findings.len()).hash(&mut hasher);
@@ -80,7 +80,7 @@ mod tests {
     fn only_the_health_of_a_loader_counts_as_a_change() {
         let hash = |reach: LoaderReach, failure: &str| {
             let (group, loader, failure) = ("users".to_owned(), "people".to_owned(), failure.to_owned());
-            let loader = LoaderState { group, loader, reach: reach.into(), failure };
+            let loader = LoaderState { group, loader, reach: reach.into(), failure, findings: Vec::new() };
             state_hash(&ApplyResponse { loaders: vec![loader], ..ApplyResponse::default() })
         };
         assert_eq!(hash(LoaderReach::Fails, "first"), hash(LoaderReach::Fails, "second"));

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use crate::error::Error;
 use crate::identity::Identity;
+use crate::inspection::{Expectations, findings};
 use crate::pool::Pool;
-use crate::query::Query;
+use crate::query::{Query, trimmed};
 use crate::row_result::{RowResult, RowResults};
 use crate::search::search;
 use crate::server::Server;
@@ -18,14 +19,23 @@ use crate::socket::{ConnectionLimit, Permit};
 /// The pause between two attempts to read a locked table.
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
+/// After this time a query tries again even if others are waiting, because its own table may be free.
+const MAX_LOCK_PAUSE: Duration = Duration::from_secs(2);
+
+/// The timeout of an inspection, in case the server hangs.
+const INSPECTION_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// A database. Clones share its connections.
 #[derive(Clone, Debug)]
 pub struct Database {
     pool: Arc<Pool>,
     /// The queue for connections.
     turns: ConnectionLimit,
-    /// Held for an attempt to read a locked table, so that all such loads together use one connection.
-    lock_attempt: Arc<Mutex<()>>,
+    /// Held for an attempt to read a locked table, so that all such loads together use one connection. It has the
+    /// earliest time of the next attempt.
+    lock_attempt: Arc<Mutex<Instant>>,
+    /// Held for an inspection, so that they too use one connection.
+    inspection: Arc<Mutex<()>>,
 }
 
 /// The right to use one of a database's connections.
@@ -34,12 +44,20 @@ pub struct Turn {
     _permit: Permit,
 }
 
+/// The first place among the loads of a query, and among those of all queries.
+type RightToTry<'a> = (MutexGuard<'a, ()>, Option<MutexGuard<'a, Instant>>);
+
 impl Database {
     /// Creates a pool within the server's limit. Connections are opened on demand.
     #[must_use]
     pub fn new(server: Box<dyn Server>) -> Self {
         let turns = ConnectionLimit::new(server.limit().max());
-        Database { pool: Arc::new(Pool::new(server)), turns, lock_attempt: Arc::default() }
+        Database {
+            pool: Arc::new(Pool::new(server)),
+            turns,
+            lock_attempt: Arc::new(Instant::now().into()),
+            inspection: Arc::default(),
+        }
     }
 
     /// Waits until other loads leave a connection free.
@@ -87,7 +105,7 @@ impl Database {
         let give_up = Instant::now() + query.limits().statement.mul_f64(0.8);
         loop {
             let mut right_to_try = None;
-            while query.is_locked() && right_to_try.is_none() {
+            while query.locked_at().is_some() && right_to_try.is_none() {
                 drop(turn);
                 right_to_try =
                     timeout_at(give_up, self.right_to_try(query)).await.map_err(|_| Error::Locked)?;
@@ -99,19 +117,22 @@ impl Database {
             if !is_locked {
                 return answers;
             }
+            if let Some((_, Some(next_attempt))) = &mut right_to_try {
+                **next_attempt = Instant::now() + LOCK_PAUSE;
+            }
         }
     }
 
     /// Waits until this load may try a locked table. Returns `None` if another load has found it free meanwhile.
-    async fn right_to_try<'a>(&'a self, query: &'a Query) -> Option<[MutexGuard<'a, ()>; 2]> {
+    async fn right_to_try<'a>(&'a self, query: &'a Query) -> Option<RightToTry<'a>> {
         // One load per query competes, so that a query whose table is free again soon finds that out.
         let first = query.first_in_line().await;
-        if !query.is_locked() {
-            return None;
-        }
-        let attempt = self.lock_attempt.lock().await;
-        sleep(LOCK_PAUSE).await;
-        Some([first, attempt])
+        let attempt = async {
+            let next_attempt = self.lock_attempt.lock().await;
+            sleep_until(*next_attempt).await;
+            next_attempt
+        };
+        Some((first, timeout_at(query.locked_at()? + MAX_LOCK_PAUSE, attempt).await.ok()))
     }
 
     async fn attempt(&self, query: &Query, keys: &[&str], max_bytes: usize) -> Result<RowResults, Error> {
@@ -128,6 +149,21 @@ impl Database {
                 return answers;
             }
         }
+    }
+
+    /// Returns what could leave the rows of a query stale or hide them, each with its remedy.
+    ///
+    /// # Errors
+    /// [`Error::Query`] if the query cannot load any key, and [`Error::Locked`] if one of its tables is locked.
+    pub async fn inspect(&self, query: &str, expected: &Expectations) -> Result<Vec<String>, Error> {
+        let _only_one = self.inspection.lock().await;
+        let _turn = self.reserve().await;
+        let inspection = async {
+            let lease = self.pool.lease().await?;
+            findings(lease.connection(), trimmed(query), expected).await
+        };
+        let late = |_| Error::Unavailable(format!("no answer within {} s", INSPECTION_TIMEOUT.as_secs()));
+        timeout(INSPECTION_TIMEOUT, inspection).await.map_err(late)?
     }
 
     /// The server that loads reach.

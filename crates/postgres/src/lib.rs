@@ -5,6 +5,7 @@
 //!
 //! * [`database`]: loads keys through a bounded `pool` of connections. `search` runs the statements of one load.
 //! * [`query`]: wraps the user's query in a statement that returns each row as bytes.
+//! * [`inspection`]: asks the server what a query reads, and compares that with the change feed.
 //! * [`row_result`]: the result for each key.
 //! * [`server`]: the trait through which the caller provides connections and credentials. [`socket`] counts them.
 //! * [`connection`]: runs statements within time limits. [`identity`]: the server that it has reached.
@@ -16,6 +17,7 @@ pub mod database;
 pub mod error;
 pub mod feed;
 pub mod identity;
+pub mod inspection;
 mod pool;
 pub mod query;
 pub mod row_result;

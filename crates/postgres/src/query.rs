@@ -3,12 +3,12 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
+use tokio::time::Instant;
 use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 
 use crate::connection::{Connection, Limits, Parameters};
@@ -31,8 +31,8 @@ pub struct Query {
     timeout: Duration,
     /// See [`statement`]. It is kept until it fails.
     statement: Mutex<Option<Arc<str>>>,
-    /// Whether the last load found a table locked.
-    is_locked: AtomicBool,
+    /// When the last attempt ended, if it found a table locked.
+    locked_at: Mutex<Option<Instant>>,
     /// The loads that wait for that table.
     line: tokio::sync::Mutex<()>,
 }
@@ -41,12 +41,12 @@ impl Query {
     /// A query that the server ends after `timeout`.
     #[must_use]
     pub fn new(text: &str, timeout: Duration) -> Self {
-        let text = text.trim().trim_end_matches(';').to_owned();
+        let text = trimmed(text).to_owned();
         Query {
             text,
             timeout,
             statement: Mutex::default(),
-            is_locked: false.into(),
+            locked_at: Mutex::default(),
             line: Default::default(),
         }
     }
@@ -55,12 +55,12 @@ impl Query {
         Limits { statement: self.timeout, lock: LOCK_TIMEOUT.min(self.timeout / 2) }
     }
 
-    pub(crate) fn is_locked(&self) -> bool {
-        self.is_locked.load(Ordering::Relaxed)
+    pub(crate) fn locked_at(&self) -> Option<Instant> {
+        *self.locked_at.lock()
     }
 
     pub(crate) fn set_locked(&self, is_locked: bool) {
-        self.is_locked.store(is_locked, Ordering::Relaxed);
+        *self.locked_at.lock() = is_locked.then(Instant::now);
     }
 
     pub(crate) async fn first_in_line(&self) -> MutexGuard<'_, ()> {
@@ -79,6 +79,11 @@ impl Query {
         *self.statement.lock() = Some(Arc::clone(&statement));
         Ok(statement)
     }
+}
+
+/// A query without the semicolon that would end the statement around it.
+pub(crate) fn trimmed(query: &str) -> &str {
+    query.trim().trim_end_matches(';')
 }
 
 /// A `from` list in which `r` is one row with the query's columns, all NULL. The query is not executed.

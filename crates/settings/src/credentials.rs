@@ -197,7 +197,7 @@ impl Header {
 }
 
 impl SecretKey {
-    fn check(&self, path: &str, errors: &mut ValidationErrors) {
+    pub(crate) fn check(&self, path: &str, errors: &mut ValidationErrors) {
         secret::check_name(&format!("{path}.secretName"), &self.secret_name, errors);
         secret::check_key(&format!("{path}.key"), &self.key, errors);
     }

@@ -8,6 +8,7 @@
 //!
 //! * [`group`] and [`loader`]: the core settings.
 //! * [`database`]: PostgreSQL connections; [`change_feed`]: tables whose changes invalidate entries.
+//! * [`database_url`]: connection URLs; [`intended`]: accepted findings about a query.
 //! * [`credentials`]: how nodes authenticate to loaders.
 //! * [`invalidation`]: the staleness bound and purge timeout; [`access`]: tokens for the data port.
 //! * [`go_peers`]: interoperability with Go groupcache libraries.
@@ -24,8 +25,10 @@ pub mod address;
 pub mod change_feed;
 pub mod credentials;
 pub mod database;
+pub mod database_url;
 pub mod go_peers;
 pub mod group;
+pub mod intended;
 pub mod invalidation;
 pub mod loader;
 pub mod quantity;
@@ -53,8 +56,8 @@ use validation::{ValidationErrors, entry, quoted};
 
 /// Maximum number of groups per cluster.
 pub const MAX_GROUPS: usize = 64;
-/// Maximum number of loaders per cluster.
-pub const MAX_LOADERS: usize = 16;
+/// Maximum number of loaders per cluster. Each group can have its own.
+pub const MAX_LOADERS: usize = MAX_GROUPS;
 /// Maximum number of databases per cluster.
 pub const MAX_DATABASES: usize = 8;
 
@@ -160,7 +163,7 @@ impl Settings {
     /// All Secret references of databases and loaders.
     #[must_use]
     pub fn secrets(&self) -> Vec<SecretUse<'_>> {
-        let logins = self.databases.iter().map(Database::login);
+        let logins = self.databases.iter().flat_map(Database::secrets);
         logins.chain(self.loaders.iter().flat_map(Loader::secrets)).collect()
     }
 

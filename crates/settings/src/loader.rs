@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::address;
 use crate::credentials::Credentials;
+use crate::intended::Intended;
 use crate::secret::SecretUse;
 use crate::url::UrlTemplate;
 use crate::validation::{ValidationErrors, entry};
@@ -256,9 +257,14 @@ pub struct SqlLoader {
     /// only one remains, that column itself. A key is not found if it has no row or its single value column is NULL.
     #[schemars(length(min = 10, max = 8192))]
     pub query: String,
+
+    /// Nodes check the query against the database, and report what could leave rows stale or hide them. This lists the
+    /// findings that are intended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub intended: Option<Intended>,
 }
 
-/// How nodes verify the certificate of a loader or database.
+/// How nodes verify the certificate of a loader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -281,7 +287,7 @@ pub struct LoaderTls {
     pub ca_bundle: Option<String>,
 
     /// DNS name or IP address that the certificate must be valid for, for example `users.example`. Defaults to the host
-    /// of `http.url`, of `grpc.authority` (or else `grpc.target`), or of the database's `address`.
+    /// of `http.url` or of `grpc.authority` (or else `grpc.target`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[A-Za-z0-9._:-]+$"))]
     pub server_name: Option<String>,

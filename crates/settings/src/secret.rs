@@ -30,6 +30,10 @@ pub enum SecretKind {
     Header,
     /// A certificate and its key.
     Certificate,
+    /// The connection URL of a database.
+    DatabaseUrl,
+    /// The certificates that a database's server is verified with.
+    Authorities,
 }
 
 impl SecretUse<'_> {

@@ -100,8 +100,8 @@ impl Feed {
     fn note_loads(&self, groups: &[(Settings, Option<LoaderSettings>)], databases: &Databases) {
         let mut loads = Loads { allow_lag: true, ..Loads::default() };
         for (group, loader) in groups.iter().filter(|(group, _)| self.concerns(&group.name)) {
-            if let Some(LoaderSettings { kind: LoaderKind::Sql { database, query }, .. }) = loader
-                && *database == self.database
+            if let Some(LoaderSettings { kind: LoaderKind::Sql { database, query, .. }, .. }) = loader
+                && **database == self.database
             {
                 loads.queries.push((Arc::clone(&group.name), Arc::clone(query)));
                 loads.pool = Some(databases.get(database));

@@ -5,7 +5,7 @@
 //!   size.
 //! * [`http`]: loaders that respond to GET. `pool` manages the connections, and [`freshness`] derives the TTL from the
 //!   headers.
-//! * `sql`: PostgreSQL queries. [`databases`] holds their connection pools.
+//! * `sql`: PostgreSQL queries. [`databases`] holds their connection pools, and `database_server` connects.
 //! * `credentials`: how the node authenticates to a loader.
 //! * `resolver` resolves a loader's name and rejects forbidden addresses; `dialer` connects with TCP and TLS.
 //! * `source`: the trait that all three kinds implement. Each [`failure`] is classified for the circuit breaker.
@@ -47,6 +47,7 @@ pub mod budget;
 mod call_loss;
 mod connections;
 pub(crate) mod credentials;
+mod database_server;
 pub mod databases;
 pub mod dialer;
 pub mod failure;
@@ -187,7 +188,7 @@ impl Loaders {
                 let (template, resolver) = (template.clone(), Resolver::system(&template.target()));
                 Box::new(HttpLoader::new(settings, template, resolver, cache_limits, credentials, budget))
             }
-            LoaderKind::Sql { database, query } => {
+            LoaderKind::Sql { database, query, .. } => {
                 let query = Query::new(query, settings.timeout);
                 Box::new(SqlLoader::new(name, self.databases.get(database), query, budget))
             }
@@ -202,5 +203,11 @@ fn state(group: &str, loader: &str, health: Health) -> LoaderState {
         Health::Answers => (LoaderReach::Answers, String::new()),
         Health::Fails(failure) => (LoaderReach::Fails, failure.to_string()),
     };
-    LoaderState { group: group.to_owned(), loader: loader.to_owned(), reach: reach.into(), failure }
+    LoaderState {
+        group: group.to_owned(),
+        loader: loader.to_owned(),
+        reach: reach.into(),
+        failure,
+        findings: Vec::new(),
+    }
 }

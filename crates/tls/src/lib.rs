@@ -15,12 +15,14 @@
 //! * [`signature`]: CA signatures on memberships.
 //! * [`server_certificate`]: the data port, where only the server has a certificate.
 //! * [`expected`]: requirements for the certificates of other servers, such as loaders.
+//! * [`database`]: verifies the certificates of database servers.
 //! * [`token`]: bearer tokens for clients of the data port.
 //! * [`authority`]: issues certificates; needs the `issue` feature.
 
 #[cfg(feature = "issue")]
 pub mod authority;
 pub mod credentials;
+pub mod database;
 pub mod expected;
 pub mod fingerprint;
 pub mod handshake;

@@ -106,6 +106,28 @@ fn a_query_needs_its_database_and_the_parameter_for_keys() {
     ]);
 }
 
+#[test]
+fn a_database_has_an_address_or_a_url_and_no_password_in_the_object() {
+    let with = |mut database: Value| {
+        database["name"] = json!("shop");
+        [("/spec/databases", json!([database]))]
+    };
+    let (from, url) = (json!({"secretName": "shop-app", "key": "uri"}), "postgresql://cache@db:5432/shop");
+    assert_accepted(&[
+        &with(json!({"urlFrom": from, "tls": {"caFrom": from}, "feedAddress": "db:5432"})),
+        &with(json!({"url": url, "secretName": "login"})),
+    ]);
+    assert_rejected(&[
+        (&with(json!({"secretName": "login"})), "address, url or urlFrom must be set"),
+        (&with(json!({"url": url, "urlFrom": from})), "not both url and urlFrom"),
+        (&with(json!({"url": url})), "secretName must be set"),
+        (
+            &with(json!({"url": "postgres://a:b@db/shop", "secretName": "login"})),
+            "url must not hold a password",
+        ),
+    ]);
+}
+
 /// Catches: a header that the definition accepts and the operator rejects later.
 #[test]
 fn credentials_do_not_replace_what_nodes_send_themselves() {

@@ -137,12 +137,14 @@ fn replace_addresses(
         }
         if let Some(sql) = &loader.sql {
             let queried = databases.iter_mut().filter(|database| database.name == sql.database);
-            queried.for_each(|database| database.address.clone_from(address));
+            queried.for_each(|database| {
+                (database.address, database.feed_address) = (Some(address.clone()), None);
+            });
         }
     }
     // A database may only have a change feed, and no loader that queries it.
     for database in databases.iter_mut().filter(|database| unknown.contains(&database.name.as_str())) {
-        database.address.clone_from(&addresses[&database.name]);
+        (database.address, database.feed_address) = (Some(addresses[&database.name].clone()), None);
     }
     unknown.retain(|name| !databases.iter().any(|database| database.name == *name));
     ensure!(

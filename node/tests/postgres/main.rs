@@ -3,6 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 
+mod connecting;
 mod fed_cluster;
 mod feed_outages;
 mod feed_random;
@@ -14,6 +15,7 @@ mod fixtures;
 mod movable_address;
 mod postgres_server;
 mod queries;
+mod query_checks;
 #[expect(dead_code, reason = "the node's other tests use the rest")]
 #[path = "../node/support.rs"]
 mod support;

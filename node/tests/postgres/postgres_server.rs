@@ -18,7 +18,7 @@ use groupcache_sources::loaders::Loaders;
 use groupcache_sources::loaders::budget::MemoryBudget;
 use groupcache_sources::loaders::metrics::LoadMetrics;
 use groupcache_sources::secrets::Secrets;
-use groupcache_tls::expected::ServerRequirements;
+use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -89,25 +89,20 @@ impl Postgres {
     /// How many queries of loaders the server has executed.
     pub(crate) fn queries(&self) -> usize {
         let log = fs::read_to_string(&self.process.log).unwrap();
-        log.lines().filter(|line| line.contains("execute") && line.contains("select r.key::text")).count()
+        log.lines().filter(|line| line.contains("execute") && line.contains(": select r.key::text")).count()
     }
 
     /// The settings of the database.
     pub(crate) fn database(&self) -> Database {
-        Database {
-            name: "shop".to_owned(),
-            address: self.process.client.address.to_string(),
-            name_at_server: "postgres".to_owned(),
-            secret_name: "login".to_owned(),
-            tls: None,
-            max_connections: 4,
-        }
+        let address = self.process.client.address.to_string();
+        let database = json!({"name": "shop", "address": address, "database": "postgres", "secretName": "login", "maxConnections": 4});
+        serde_json::from_value(database).unwrap()
     }
 
     /// The same with TLS.
     pub(crate) fn secured(&self, authority: &str, name: &str) -> Database {
-        let tls = ServerRequirements::parse(Some(authority), Some(name), "").unwrap();
-        Database { tls: Some(tls), ..self.database() }
+        let tls = serde_json::from_value(json!({"caBundle": authority, "serverName": name})).unwrap();
+        Database { tls, ..self.database() }
     }
 }
 
@@ -147,6 +142,11 @@ impl server::Server for Local {
     }
 }
 
+/// A loader that is a query.
+pub(crate) fn sql_kind(database: Database, query: &str) -> LoaderKind {
+    LoaderKind::Sql { database: Box::new(database), query: query.into(), intended: Default::default() }
+}
+
 /// A directory with the Secret `login`.
 pub(crate) fn logins() -> TempDir {
     let logins = tempfile::tempdir().unwrap();
@@ -164,7 +164,7 @@ pub(crate) struct SqlLoader {
 impl SqlLoader {
     /// A loader with this query.
     pub(crate) fn new(database: Database, query: &str) -> Self {
-        let settings = settings(LoaderKind::Sql { database, query: query.into() });
+        let settings = settings(sql_kind(database, query));
         SqlLoader::with_settings(LoaderSettings { timeout: Duration::from_secs(60), ..settings })
     }
 
@@ -178,7 +178,11 @@ impl SqlLoader {
     }
 
     pub(crate) fn set_password(&self, password: &str) {
-        fs::write(self.logins.path().join("login_password"), password).unwrap();
+        self.set_secret("login_password", password);
+    }
+
+    pub(crate) fn set_secret(&self, file: &str, content: &str) {
+        fs::write(self.logins.path().join(file), content).unwrap();
     }
 
     /// Loads one key.

@@ -5,12 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::join_all;
-use groupcache_member::configuration::LoaderKind;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::fixtures::settings;
-use crate::postgres_server::{LoadResult, NAME, PASSWORD, Postgres, SqlLoader, value};
+use crate::postgres_server::{LoadResult, NAME, PASSWORD, Postgres, SqlLoader, sql_kind, value};
 
 const INVALID_ARGUMENT: i32 = 3;
 const FAILED_PRECONDITION: i32 = 9;
@@ -212,7 +211,7 @@ fn keep_loading(loader: &Arc<SqlLoader>, callers: usize) -> (JoinSet<()>, Arc<At
 async fn loads_succeed_again_after_an_outage_under_load() {
     let mut server = Postgres::start(USERS);
     let query = "select id as key, name from users where id = any($1)";
-    let mut settings = settings(LoaderKind::Sql { database: server.database(), query: query.into() });
+    let mut settings = settings(sql_kind(server.database(), query));
     settings.timeout = Duration::from_secs(1);
     settings.breaker.open = Duration::from_secs(1);
     let loader = Arc::new(SqlLoader::with_settings(settings));

@@ -196,6 +196,10 @@ fn update_report(report: &mut Report, snapshot: &VersionedSnapshot, answer: Resu
     report.taking_over = answer.taking_over;
     report.secrets.clone_from(&answer.secrets);
     report.loaders = loader_reports(&answer, &report.loaders);
+    let findings = answer.loaders.iter().flat_map(|loader| {
+        loader.findings.iter().map(|finding| truncate(&format!("group {}: {finding}", loader.group)))
+    });
+    report.query_findings = findings.take(MAX_FEEDS).collect();
     let feed = |FeedState { database, whole, findings }: &FeedState| {
         let findings = findings.iter().take(MAX_FEEDS).map(|finding| truncate(finding)).collect();
         (truncate(database), FeedReport { whole: *whole, findings })
@@ -255,7 +259,13 @@ mod tests {
     fn a_failing_loader_keeps_its_first_error() {
         let answer = |reach: LoaderReach, failure: &str| {
             let (group, loader) = ("users".to_owned(), "people".to_owned());
-            let state = LoaderState { group, loader, reach: reach.into(), failure: failure.to_owned() };
+            let state = LoaderState {
+                group,
+                loader,
+                reach: reach.into(),
+                failure: failure.to_owned(),
+                findings: Vec::new(),
+            };
             ApplyResponse { loaders: vec![state], ..ApplyResponse::default() }
         };
         let first = loader_reports(&answer(LoaderReach::Fails, "first"), &BTreeMap::new());

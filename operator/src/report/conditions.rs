@@ -24,6 +24,8 @@ pub const CONFIGURATION_APPLIED: &str = "ConfigurationApplied";
 
 /// All guarantees for Removes, Sets and loads hold. Absent on clusters without Go peers.
 pub const PROMISES_HOLD: &str = "PromisesHold";
+/// Present only while nodes have findings about the query of a SQL loader.
+pub const QUERIES_VERIFIED: &str = "QueriesVerified";
 
 /// The cluster matches its spec. A summary of the others, like the next two.
 pub const READY: &str = "Ready";
@@ -112,6 +114,8 @@ pub mod reason {
     pub const NOT_AN_AUTHORITY: &str = "NotAnAuthority";
     /// CertificatesReady: no certificate could be issued.
     pub const NOT_ISSUED: &str = "NotIssued";
+    /// QueriesVerified: rows of a query may be stale or missing.
+    pub const ROWS_AT_RISK: &str = "RowsAtRisk";
     /// PromisesHold: Go processes own keys alongside the nodes, or store values on them.
     pub const GO_PEERS: &str = "GoPeers";
     /// Degraded: the operator repeatedly fails to reconcile this cluster, or cannot read the object.

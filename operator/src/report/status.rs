@@ -81,6 +81,7 @@ pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
         facts.paused(),
     ];
     findings.extend(facts.changes_followed());
+    findings.extend(facts.queries_verified());
     findings.extend(facts.promises());
     findings.extend(readiness::readiness(&findings, before, facts.now));
     let selector = names::selector(facts.cluster);

@@ -1063,6 +1063,9 @@ pub struct LoaderState {
     /// The last error, if the loader is failing. Empty otherwise.
     #[prost(string, tag = "4")]
     pub failure: ::prost::alloc::string::String,
+    /// Why rows of a SQL loader's query may be stale or missing, with the remedies.
+    #[prost(string, repeated, tag = "5")]
+    pub findings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// FetchSnapshotRequest asks for the current snapshot.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

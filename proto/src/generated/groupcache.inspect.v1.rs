@@ -116,6 +116,9 @@ pub struct LoaderStatus {
     /// A latency histogram of recent loads, in ascending order, excluding time in the queue.
     #[prost(message, repeated, tag = "4")]
     pub recent_loads: ::prost::alloc::vec::Vec<LoadTime>,
+    /// Why rows of a SQL loader's query may be stale or missing, with the remedies.
+    #[prost(string, repeated, tag = "5")]
+    pub findings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// LoadTime is a bucket of a histogram.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -290,21 +290,33 @@ spec:
                   description: Connection settings of a PostgreSQL database.
                   properties:
                     address:
-                      description: Host and port of the server, for example `postgres.default.svc:5432`.
+                      description: |-
+                        Host and port of the server or of a pooler, for example `postgres.default.svc:5432`. With a URL, it replaces the
+                        URL's host and port.
                       maxLength: 512
                       minLength: 3
+                      nullable: true
                       type: string
                     database:
-                      description: Name of the database on the server. Defaults to `name`.
+                      description: Name of the database on the server. Defaults to the one in the URL, or else to `name`.
                       maxLength: 63
                       minLength: 1
                       nullable: true
+                      type: string
+                    feedAddress:
+                      description: |-
+                        Host and port at which the change feed reaches the primary server. Set it if loaders use a pooler, which cannot
+                        carry replication. Defaults to the address of the loaders.
+                      maxLength: 512
+                      minLength: 3
+                      nullable: true
+                      pattern: ^[^\s/]+:[0-9]{1,5}$
                       type: string
                     maxConnections:
                       default: 8
                       description: |-
                         Maximum size of each node's connection pool for this database, shared by all loaders. Connections are opened on
-                        demand.
+                        demand, and count until the server has closed them.
                       format: int32
                       maximum: 100.0
                       minimum: 1.0
@@ -317,30 +329,54 @@ spec:
                       type: string
                     secretName:
                       description: |-
-                        Name of a Secret in the same namespace with the keys `username` and `password`. A rotated password is used for
-                        all new connections. Neither rotation nor changing this field restarts pods.
+                        Name of a Secret in the same namespace with the keys `username` and `password`. They replace the login in
+                        `urlFrom`. If `url` has a user, only `password` is read. A rotated password is used for all new connections.
+                        Neither rotation nor changing this field restarts pods.
                       maxLength: 189
                       minLength: 1
+                      nullable: true
                       pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                       type: string
                     tls:
                       description: |-
-                        How nodes verify the server's certificate. Setting this field, even to `{}`, enables TLS. If unset, connections
-                        are not encrypted.
+                        How nodes verify the server's certificate. Setting this field, even to `{}`, enables TLS. If unset, the URL's
+                        `sslmode` applies, and connections without a URL are not encrypted.
                       nullable: true
                       properties:
                         caBundle:
                           description: |-
-                            PEM-encoded CA certificates to trust, up to 16 KiB. They are public, so they are given inline instead of in a
-                            Secret. Defaults to the Mozilla root certificates built into the node.
+                            PEM-encoded certificates to trust, up to 16 KiB: those of CAs, or the server's own self-signed certificate.
+                            Defaults to the Mozilla root certificates built into the node.
                           maxLength: 16384
                           minLength: 1
                           nullable: true
                           type: string
+                        caFrom:
+                          description: |-
+                            Reference to a Secret key that holds these certificates, such as `ca.crt`. A renewed certificate is used for all
+                            new connections.
+                          nullable: true
+                          properties:
+                            key:
+                              description: Key in the Secret that holds the value. A trailing newline in the value is ignored.
+                              maxLength: 63
+                              minLength: 1
+                              pattern: ^[A-Za-z0-9._-]+$
+                              type: string
+                            secretName:
+                              description: Name of a Secret in the same namespace.
+                              maxLength: 189
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                              type: string
+                          required:
+                          - key
+                          - secretName
+                          type: object
                         serverName:
                           description: |-
-                            DNS name or IP address that the certificate must be valid for, for example `users.example`. Defaults to the host
-                            of `http.url`, of `grpc.authority` (or else `grpc.target`), or of the database's `address`.
+                            DNS name or IP address that the certificate must be valid for, for example `postgres.example`. Defaults to the
+                            host that nodes connect to.
                           maxLength: 253
                           minLength: 1
                           nullable: true
@@ -354,15 +390,54 @@ spec:
                       - fieldPath: .caBundle
                         message: 'caBundle must not hold a private key: anyone who can read the object would see it'
                         rule: '!has(self.caBundle) || !self.caBundle.contains(''PRIVATE KEY-----'')'
+                      - fieldPath: .caFrom
+                        message: caFrom must not be set together with caBundle
+                        rule: '!has(self.caBundle) || !has(self.caFrom)'
+                    url:
+                      description: Connection URL without a password, for example `postgresql://cache@db.example/shop?sslmode=verify-full`.
+                      maxLength: 2048
+                      minLength: 12
+                      nullable: true
+                      pattern: ^postgres(ql)?://
+                      type: string
+                    urlFrom:
+                      description: |-
+                        Reference to a Secret key that holds a connection URL, such as `uri` in the Secrets of CloudNativePG. A changed
+                        URL is used for all new connections.
+                      nullable: true
+                      properties:
+                        key:
+                          description: Key in the Secret that holds the value. A trailing newline in the value is ignored.
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[A-Za-z0-9._-]+$
+                          type: string
+                        secretName:
+                          description: Name of a Secret in the same namespace.
+                          maxLength: 189
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - key
+                      - secretName
+                      type: object
                   required:
-                  - address
                   - name
-                  - secretName
                   type: object
                   x-kubernetes-validations:
                   - fieldPath: .address
                     message: 'address must end with a port of 1 to 65535: host:port, such as postgres.default.svc:5432'
-                    rule: self.address.matches('^[^\\s/:]([^\\s/]*[^\\s/:])?:[0-9]{1,5}$') && !self.address.matches(':(0+|6553[6-9]|655[4-9][0-9]|65[6-9][0-9]{2}|6[6-9][0-9]{3}|[7-9][0-9]{4})$')
+                    rule: '!has(self.address) || (self.address.matches(''^[^\\s/:]([^\\s/]*[^\\s/:])?:[0-9]{1,5}$'') && !self.address.matches('':(0+|6553[6-9]|655[4-9][0-9]|65[6-9][0-9]{2}|6[6-9][0-9]{3}|[7-9][0-9]{4})$''))'
+                  - fieldPath: .address
+                    message: address, url or urlFrom must be set, and not both url and urlFrom
+                    rule: 'has(self.url) ? !has(self.urlFrom) : (has(self.address) || has(self.urlFrom))'
+                  - fieldPath: .secretName
+                    message: secretName must be set, unless the login is in the URL of urlFrom
+                    rule: has(self.secretName) || has(self.urlFrom)
+                  - fieldPath: .url
+                    message: 'url must not hold a password, because anyone who can read the object would see it: use urlFrom or secretName'
+                    rule: '!has(self.url) || !self.url.matches(''^[^/]*//[^/]*:[^/]+@|[?&]password='')'
                 maxItems: 8
                 type: array
                 x-kubernetes-list-map-keys:
@@ -943,6 +1018,45 @@ spec:
                           maxLength: 63
                           minLength: 1
                           type: string
+                        intended:
+                          description: |-
+                            Nodes check the query against the database, and report what could leave rows stale or hide them. This lists the
+                            findings that are intended.
+                          nullable: true
+                          properties:
+                            functions:
+                              description: |-
+                                Names of functions that the query calls, and whose tables need no check. PostgreSQL cannot tell which tables a
+                                function reads.
+                              items:
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: set
+                            keys:
+                              description: |-
+                                Set this if the query's `key` column is right and the change feed builds the same keys, although the nodes
+                                cannot confirm it.
+                              nullable: true
+                              type: boolean
+                            rowLevelSecurity:
+                              description: Set this if row-level security is meant to hide rows from the cache.
+                              nullable: true
+                              type: boolean
+                            unfollowedTables:
+                              description: |-
+                                Tables that the query reads, and whose changes need not invalidate entries, such as `countries` or
+                                `sales.regions`. The default schema is `public`.
+                              items:
+                                maxLength: 127
+                                minLength: 1
+                                type: string
+                              maxItems: 64
+                              type: array
+                              x-kubernetes-list-type: set
+                          type: object
                         query:
                           description: |-
                             Query text, for example `select id as key, name, email from users where id = any($1)`. `$1` is the array of
@@ -984,7 +1098,7 @@ spec:
                         serverName:
                           description: |-
                             DNS name or IP address that the certificate must be valid for, for example `users.example`. Defaults to the host
-                            of `http.url`, of `grpc.authority` (or else `grpc.target`), or of the database's `address`.
+                            of `http.url` or of `grpc.authority` (or else `grpc.target`).
                           maxLength: 253
                           minLength: 1
                           nullable: true
@@ -1017,7 +1131,7 @@ spec:
                   - fieldPath: .credentials.clientCertificate
                     message: clientCertificate must be used with tls, or with an http.url that begins with https://
                     rule: '!has(self.credentials) || !has(self.credentials.clientCertificate) || has(self.tls) || (has(self.http) && self.http.url.startsWith(''https://''))'
-                maxItems: 16
+                maxItems: 64
                 type: array
                 x-kubernetes-list-map-keys:
                 - name
@@ -2530,8 +2644,9 @@ spec:
               conditions:
                 description: |-
                   Conditions of the cluster: Available, RingConverged, Progressing, Degraded, ConfigurationApplied,
-                  CertificatesReady, LoadersReachable, Paused, ChangesFollowed (with `changeFeeds`) and PromisesHold (with
-                  `goPeers`). Ready summarizes them; while it is False, Reconciling or Stalled is set.
+                  CertificatesReady, LoadersReachable, Paused, ChangesFollowed (with `changeFeeds`), QueriesVerified (while it is
+                  False) and PromisesHold (with `goPeers`). Ready summarizes them; while it is False, Reconciling or Stalled is
+                  set.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

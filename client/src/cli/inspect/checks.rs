@@ -51,6 +51,7 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
         ));
         checks.extend(of_ring(&nodes.answers));
         checks.extend(of_groups(&nodes.answers));
+        checks.extend(of_queries(&nodes.answers));
         checks.extend(of_feeds(&nodes.answers));
     }
     checks
@@ -136,6 +137,23 @@ fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
             "the nodes that it names may serve the old value: repeat it once they answer, with a deadline of 8 s or more",
         ),
     ]
+}
+
+/// Returns a check only if it fails, because a status does not say whether a loader is a query.
+fn of_queries(nodes: &[StatusResponse]) -> Option<Check> {
+    let of_group = |group: &GroupStatus| {
+        let findings = group.loader.iter().flat_map(|loader| &loader.findings);
+        findings.map(|finding| format!("group {}: {finding}", group.name)).collect::<Vec<_>>()
+    };
+    let findings: BTreeSet<String> = nodes.iter().flat_map(|node| &node.groups).flat_map(of_group).collect();
+    (!findings.is_empty()).then(|| {
+        Check::new(
+            ["every query is verified", "rows of a query may be stale or missing"],
+            Failed,
+            findings,
+            "correct the settings as the finding says, or mark it as intended",
+        )
+    })
 }
 
 /// Returns no checks for a cluster without change feeds.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use groupcache_proto::cluster::{self, AbandonedLoads, GroupMode, QuorumLoss, loader::Kind};
 use groupcache_settings::Settings;
+use groupcache_settings::database::Database;
 use groupcache_settings::group::{self, Group, Mode, OnQuorumLoss};
 use groupcache_settings::invalidation::Invalidation;
 use groupcache_settings::loader::{HttpLoader, Loader};
@@ -44,6 +45,24 @@ pub(super) fn restore_kind(loader: &mut Loader, urls: &Value) {
     } else if let Some(url) = urls[&loader.name].as_str() {
         loader.http = Some(HttpLoader { url: url.to_owned() });
     }
+}
+
+/// Placeholders for the fields of a database that older releases require, and that a URL replaces.
+const UNKNOWN_ADDRESS: &str = "database-of-a-later-release.invalid:5432";
+const UNKNOWN_LOGIN: &str = "login-of-a-later-release.invalid";
+
+/// Returns the database in a form that nodes of every release accept.
+pub(super) fn with_address(database: &Database) -> Database {
+    let mut database = database.clone();
+    database.address.get_or_insert_with(|| UNKNOWN_ADDRESS.to_owned());
+    database.secret_name.get_or_insert_with(|| UNKNOWN_LOGIN.to_owned());
+    database
+}
+
+/// Undoes [`with_address`].
+pub(super) fn restore_address(database: &mut Database) {
+    database.address.take_if(|address| address == UNKNOWN_ADDRESS);
+    database.secret_name.take_if(|name| name == UNKNOWN_LOGIN);
 }
 
 /// Converts a group for nodes of the first release.

@@ -198,6 +198,33 @@ fn nodes_of_the_first_release_do_not_get_replicated_groups() {
     assert!(groups[0].is_key_value() && !groups[1].is_key_value(), "{groups:?}");
 }
 
+/// Catches: a node of an older release that rejects the whole membership because a required field is missing.
+#[test]
+fn nodes_of_earlier_releases_get_an_address_and_a_login_in_place_of_a_url() {
+    let spec =
+        parse(&format!("{VALID}databases: [{{ name: shop, urlFrom: {{ secretName: app, key: uri }} }}]"));
+    let wire = configuration(&spec).unwrap();
+    assert_eq!(settings(&wire).unwrap().databases, spec.databases);
+    let mut written: Value = serde_json::from_str(&wire.settings).unwrap();
+    written["databases"][0].as_object_mut().unwrap().remove("urlFrom");
+    assert_eq!(serde_json::from_value::<Settings>(written).unwrap().faults(), Vec::<String>::new());
+}
+
+#[test]
+fn every_group_can_have_a_loader_unless_they_overflow_the_ledger() {
+    let with = |query: &str| {
+        let mut spec =
+            parse(&format!("{VALID}databases: [{{ name: shop, address: 'a:1', secretName: login }}]"));
+        let loader =
+            |number| json!({"name": format!("q{number}"), "sql": {"database": "shop", "query": query}});
+        spec.loaders = (0..64).map(|number| serde_json::from_value(loader(number)).unwrap()).collect();
+        spec.groups.clear();
+        configuration(&spec).map(drop)
+    };
+    assert_eq!(with(&"x".repeat(2000)), Ok(()));
+    assert!(with(&"x".repeat(8000)).unwrap_err()[0].contains("more than 16 loaders may have 262144"));
+}
+
 /// Catches: a node of an older release that rejects the whole membership because of an unknown loader kind.
 #[test]
 fn nodes_of_earlier_releases_get_a_known_kind_in_place_of_a_query() {
@@ -241,15 +268,15 @@ fn change_feeds_reach_nodes_beside_what_earlier_releases_read() {
 }
 
 #[test]
-fn the_certificate_of_a_database_has_the_name_of_its_host() {
-    let with = |tls: &str| {
-        let database = format!("{{ name: shop, address: 'postgres:5432', secretName: login, tls: {tls} }}");
-        let expected = database_certificate(&serde_yaml::from_str(&database).unwrap());
-        expected.map(|expected| expected.unwrap().name().to_str().into_owned())
+fn the_tls_settings_of_a_database_are_checked() {
+    let with = |address: &str, tls: &str| {
+        let database = format!("{{ name: shop, address: '{address}', secretName: login, tls: {tls} }}");
+        database_faults(&serde_yaml::from_str(&database).unwrap()).concat()
     };
-    assert_eq!(with("{}").as_deref(), Ok("postgres"));
-    assert_eq!(with("{ serverName: db.example }").as_deref(), Ok("db.example"));
-    assert!(with("{ caBundle: x }").unwrap_err()[0].starts_with("databases[shop].tls.caBundle holds no"));
+    assert_eq!(with("postgres:5432", "{}"), "");
+    assert!(with("-postgres:5432", "{}").starts_with("databases[shop].tls.serverName must be set"));
+    assert_eq!(with("-postgres:5432", "{ serverName: db.example }"), "");
+    assert!(with("postgres:5432", "{ caBundle: x }").starts_with("databases[shop].tls.caBundle holds no"));
 }
 
 /// Fails if older nodes get `{+key}`, for which they would reject the whole membership.

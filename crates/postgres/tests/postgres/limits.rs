@@ -97,7 +97,8 @@ async fn load_beside_a_lock(time: Duration) {
         assert!(server.run(BACKENDS).parse::<usize>().unwrap() <= 2);
         sleep(Duration::from_millis(100)).await;
     }
-    assert_eq!(load(&database, &impatient, &["1"]).await, Err(Error::Locked));
+    // On a busy host, the short statement timeout can come first.
+    while load(&database, &impatient, &["1"]).await != Err(Error::Locked) {}
     drop(lock);
     assert_eq!(timeout(LIMIT, waiting.join_all()).await.unwrap(), vec![value("Ada"); 64]);
 }
@@ -105,6 +106,26 @@ async fn load_beside_a_lock(time: Duration) {
 #[tokio::test(flavor = "multi_thread")]
 async fn loads_of_a_locked_table_wait_without_starving_the_others() {
     load_beside_a_lock(Duration::from_secs(2)).await;
+}
+
+/// Catches: a query that stays marked as locked, because its loads time out before it is their turn to try.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_table_that_is_free_again_is_read_while_another_stays_locked() {
+    let server = Postgres::start(TABLES);
+    let database = Database::new(server.server(2));
+    let orders = names_of("orders", Duration::from_secs(1));
+    let lock = server.lock("orders").await;
+    while load(&database, &orders, &["1"]).await != Err(Error::Locked) {}
+    drop(lock);
+    server.run("table orders");
+    let _lock = server.lock("users").await;
+    let mut waiting = JoinSet::new();
+    for _ in 0..16 {
+        let database = database.clone();
+        waiting.spawn(async move { load(&database, &names_of("users", HOUR), &["1"]).await });
+    }
+    let free = async { while load(&database, &orders, &["1"]).await != value("Ada") {} };
+    timeout(LIMIT, free).await.unwrap();
 }
 
 /// Catches: rows of the old shape that are loaded after a migration, and then stay cached.

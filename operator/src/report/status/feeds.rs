@@ -1,10 +1,10 @@
-//! The condition ChangesFollowed.
+//! The conditions ChangesFollowed and QueriesVerified.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Facts;
 use crate::report::conditions::ConditionStatus::{False, True};
-use crate::report::conditions::{CHANGES_FOLLOWED, Finding, reason};
+use crate::report::conditions::{CHANGES_FOLLOWED, Finding, QUERIES_VERIFIED, reason};
 
 /// The reports about one feed: the nodes on which it is not caught up, and its problems.
 #[derive(Default)]
@@ -14,6 +14,15 @@ struct FeedFacts<'a> {
 }
 
 impl Facts<'_> {
+    /// `None` if no node has a finding.
+    pub(super) fn queries_verified(&self) -> Option<Finding> {
+        let reports = self.live().filter_map(|endpoint| self.reports.get(&endpoint.pod_uid));
+        let findings: BTreeSet<&str> =
+            reports.flat_map(|report| &report.query_findings).map(String::as_str).collect();
+        let message = Vec::from_iter(findings).join("; ");
+        (!message.is_empty()).then(|| Finding::new(QUERIES_VERIFIED, False, reason::ROWS_AT_RISK, message))
+    }
+
     /// `None` if no node follows a database.
     pub(super) fn changes_followed(&self) -> Option<Finding> {
         let mut feeds: BTreeMap<&str, FeedFacts<'_>> = BTreeMap::new();

@@ -32,3 +32,19 @@ fn a_feed_that_is_not_caught_up_is_named_with_its_nodes_and_the_fix() {
         Some("False ChangesMissed: shop: invalidations are delayed or missed on c-0, c-2; it is down")
     );
 }
+
+#[test]
+fn findings_about_queries_are_a_condition_while_there_are_any() {
+    assert!(
+        World::healthy().status().conditions.iter().all(|condition| condition.type_ != "QueriesVerified")
+    );
+    let finding = "group users: the query reads public.plans";
+    let world = World::healthy().with(|w| {
+        for node in ["c-0", "c-1"] {
+            w.report(node).query_findings.push(finding.to_owned());
+        }
+    });
+    let conditions = world.status().conditions;
+    let found = conditions.iter().find(|condition| condition.type_ == "QueriesVerified").unwrap();
+    assert_eq!((&*found.status, &*found.reason, &*found.message), ("False", "RowsAtRisk", finding));
+}
