@@ -10,6 +10,7 @@ pub mod go_fleet;
 pub mod host;
 pub mod interrupt;
 pub mod languages;
+pub mod pgbouncer;
 pub mod previous_release;
 pub mod run;
 

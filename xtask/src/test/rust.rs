@@ -7,7 +7,9 @@ use std::{io, thread};
 
 use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
-use groupcache_local_kubernetes::tools::{self, cargo};
+use groupcache_local_kubernetes::tools::{self, cargo, conda, pgbouncer};
+use groupcache_postgres_server::client::PROGRAMS_VARIABLE;
+use groupcache_postgres_server::pooler;
 
 use crate::test::batch::Batch;
 use crate::test::compiled::{self, Build, TestProgram};
@@ -24,6 +26,8 @@ const WORKERS: usize = 2;
 const MODEL: &str = "model";
 /// The modules of tests that run under many thread interleavings, in a separate binary.
 const SCHEDULES: &str = "schedules";
+/// The conda-forge package that `--all` tests besides Debian's.
+const RECENT_POSTGRES: &str = "postgresql=18";
 /// The modules of tests that run only with `--all`.
 const LONG: &str = "long::";
 /// Files in `tests/` that have tiers of their own.
@@ -35,7 +39,8 @@ pub(crate) fn unit(world: &mut World<'_>) -> Result<()> {
     run("unit", compiled.tests.iter(), "", world)
 }
 
-/// Runs the tests with PostgreSQL, and all tests that belong to no other tier.
+/// Runs the tests with PostgreSQL, and all tests that belong to no other tier. With `--all`, the former run again
+/// with recent versions of PostgreSQL and PgBouncer.
 pub(crate) fn services(world: &mut World<'_>) -> Result<()> {
     tools::ensure_test_tools(world.progress)?;
     let [unit, main, postgres] =
@@ -47,7 +52,17 @@ pub(crate) fn services(world: &mut World<'_>) -> Result<()> {
             || program.folder.ends_with(MODEL)
     };
     let others = main.tests.iter().filter(|program| !has_another_tier(program));
-    run("services", postgres.tests.iter().chain(others), "", world)
+    run("services", postgres.tests.iter().chain(others), "", world)?;
+    if !world.all {
+        return Ok(());
+    }
+    let variables = [
+        (PROGRAMS_VARIABLE.to_owned(), conda::ensure(RECENT_POSTGRES, world.progress)?.into()),
+        (pooler::PROGRAM_VARIABLE.to_owned(), pgbouncer::ensure_recent(world.progress)?.into()),
+    ];
+    let mut batches = batches(postgres.tests.iter(), "", world)?;
+    batches.iter_mut().for_each(|batch| batch.variables = &variables);
+    run_batches("services-recent", &batches, world)
 }
 
 /// Runs the tests that explore thread interleavings.
@@ -69,6 +84,17 @@ fn run<'a>(
     module: &str,
     world: &World<'_>,
 ) -> Result<()> {
+    let batches = batches(programs, module, world)?;
+    let word = world.only.as_deref().unwrap_or_default();
+    ensure!(!batches.is_empty(), "no test of tier {tier} has {word:?} in its name");
+    run_batches(tier, &batches, world)
+}
+
+fn batches<'a>(
+    programs: impl Iterator<Item = &'a TestProgram>,
+    module: &str,
+    world: &World<'_>,
+) -> Result<Vec<Batch<'a>>> {
     let word = world.only.as_deref().unwrap_or_default();
     let mut batches = Vec::new();
     for program in programs {
@@ -77,12 +103,15 @@ fn run<'a>(
         batches.push(batch(program, names));
     }
     batches.retain(|batch| !batch.tests.is_empty());
-    ensure!(!batches.is_empty(), "no test of tier {tier} has {word:?} in its name");
-    let logs = fresh_logs(tier)?;
+    Ok(batches)
+}
+
+fn run_batches(name: &str, batches: &[Batch<'_>], world: &World<'_>) -> Result<()> {
+    let logs = fresh_logs(name)?;
     if world.repeat.is_wanted() {
-        return world.repeat.run(&batches, &logs, &world.interrupt);
+        return world.repeat.run(batches, &logs, &world.interrupt);
     }
-    run_once(&batches, &logs, &world.interrupt)
+    run_once(batches, &logs, &world.interrupt)
 }
 
 /// The tests of a binary, with the number of threads that suits them.
