@@ -70,7 +70,7 @@ pub struct LookupError {
     pub is_about_key: bool,
     /// The status of an HTTP source.
     pub http_status: Option<u16>,
-    /// The `Location` of a redirect, as the source sent it.
+    /// The `Location` of a redirect, as an absolute URL.
     pub location: Option<Box<str>>,
     /// How long the source or the node has asked callers to wait.
     pub retry_after: Option<Duration>,

@@ -26,7 +26,7 @@ pub(crate) fn error_response(error: &CallError) -> Response {
     }
     let mut response: Response = problem_response(codes.status, &document);
     response.headers_mut().extend(source_status.map(|status| (SOURCE_STATUS, status.into())));
-    // A client would resolve a relative location against this port, and take its 404 for "no such key".
+    // A client would resolve a relative location against this port, and open other schemes in other programs.
     let absolute =
         location.filter(|location| location.starts_with("http://") || location.starts_with("https://"));
     if let Some(Ok(location)) = absolute.filter(|_| codes.status.is_redirection()).map(HeaderValue::from_str)

@@ -21,7 +21,7 @@ async fn start() -> Cluster {
         let status: StatusCode = uri.path()[1..4].parse().unwrap();
         let header = match status.as_u16() {
             301 => ("location", "http://127.0.0.1:1/new"),
-            302 => ("location", "/login"),
+            302 => ("location", "app:login"),
             429 => ("retry-after", "20"),
             _ => ("content-type", "application/json"),
         };
@@ -57,7 +57,7 @@ async fn http_callers_get_the_status_of_the_source() {
             assert_eq!(header(&response, "retry-after").is_some(), said == "429", "{response}");
             let expected = match said {
                 "204" => "",
-                "302" => r#""location":"/login""#,
+                "302" => r#""location":"app:login""#,
                 "410" => "/no-such-key",
                 _ => "/loader-failed",
             };

@@ -142,7 +142,7 @@ pub struct SourceStatus {
     /// The status of an HTTP source. 0: none.
     #[prost(uint32, tag = "2")]
     pub http_status: u32,
-    /// The Location of a redirect, as the source sent it. Empty: none.
+    /// The Location of a redirect, as an absolute URL. Empty: none.
     #[prost(string, tag = "3")]
     pub location: ::prost::alloc::string::String,
 }
