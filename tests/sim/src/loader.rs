@@ -1,10 +1,14 @@
 //! A simulated node's loader. A load returns the key's counter as of its start, or fails, hangs or panics.
+//!
+//! In every second run, values have a validator that misses every change. Only a purge then ends an old value, so a
+//! revalidation that revives one violates P1.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_group::loader::{LoadError, LoadRequest, Loaded, Loader};
+use groupcache_group::loader::{LoadError, LoadRequest, Loaded, Loader, SourceAnswer, SourceError};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::simulation;
 use tokio::time::sleep;
 
@@ -83,6 +87,23 @@ impl Loader for SourceLoader {
                 return Ok(Loaded::not_found());
             }
             Ok(Loaded::value(counter.to_le_bytes().to_vec()))
+        })
+    }
+
+    fn load_with_metadata(
+        &self,
+        request: LoadRequest,
+        cached: Metadata,
+    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+        Box::pin(async move {
+            let mut answer = SourceAnswer::from(self.load(request).await?);
+            if cached.has_validators() {
+                return Ok(SourceAnswer::not_modified(None, cached));
+            }
+            if self.shared.plan.seed % 2 == 1 {
+                answer.metadata.set_etag("same").expect("the tag is valid");
+            }
+            Ok(answer)
         })
     }
 }
