@@ -349,6 +349,20 @@ async fn a_large_value_that_is_not_cached_is_loaded_once_for_each_fetch() {
     assert_eq!(source.loads_of("huge"), 2);
 }
 
+/// A large value takes a second call, which finds it in the cache.
+#[tokio::test]
+async fn a_fetch_is_a_hit_only_if_the_owner_did_not_load_for_it() {
+    let source = Source::start().await;
+    source.put("small", "v");
+    source.put("large", &"v".repeat(200 << 10));
+    let (_cluster, a) = start_node(&source).await;
+    let peers = peers(long_idle_timeout());
+    for (key, is_hit) in [("small", false), ("small", true), ("large", false), ("large", true)] {
+        let outcome = peers.ask(&a, fetch_request(key)).await.unwrap().answer;
+        assert!(matches!(outcome, FetchOutcome::Found(served) if served.is_hit == is_hit), "{key}, {is_hit}");
+    }
+}
+
 /// Fails if other calls count towards the limit for fetches, or wait behind them at the other node.
 #[tokio::test]
 async fn other_calls_do_not_wait_behind_a_thousand_slow_fetches() {

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_ring::Member;
+use groupcache_store::metadata::Metadata;
 use groupcache_store::value::Entry;
 use proptest::prelude::*;
 
 use super::*;
 use crate::generation::PurgeState;
-use crate::loader::{FnLoader, Loaded};
+use crate::loader::{FnLoader, LoadRequest, Loaded, SourceAnswer, SourceError};
 use crate::peer::{Call, PeerError, PurgeTarget, Reply};
 
 #[derive(Clone, Debug)]
@@ -142,6 +143,50 @@ impl Model {
         }
         assert_eq!(self.group.sizes().main_entries, self.expected.len() as u64);
     }
+}
+
+/// A Flush raises the generations and then replaces the caches. A load that is sent in between finds the old value, and
+/// passes the generation check.
+#[tokio::test(start_paused = true)]
+async fn a_revalidation_that_starts_during_a_flush_is_not_cached() {
+    struct Unchanged(Arc<Semaphore>);
+
+    impl Loader for Unchanged {
+        fn name(&self) -> &str {
+            "unchanged"
+        }
+
+        fn load(&self, _: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
+            unreachable!("the group calls load_with_metadata")
+        }
+
+        fn load_with_metadata(
+            &self,
+            _: LoadRequest,
+            cached: Metadata,
+        ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
+            Box::pin(async move {
+                drop(self.0.acquire().await);
+                Ok(SourceAnswer::not_modified(None, cached))
+            })
+        }
+    }
+
+    let answers = Arc::new(Semaphore::new(0));
+    let group = Group::alone(Settings::new("g", 8 << 20), Arc::new(Unchanged(answers.clone())));
+    let (mut metadata, ttl) = (Metadata::default(), Duration::from_secs(1));
+    metadata.set_etag("1").unwrap();
+    group
+        .set_with_metadata(key(0), "old".into(), metadata, Some(ttl), None, Instant::now() + ttl)
+        .await
+        .unwrap();
+    tokio::time::advance(ttl).await;
+    let mut get = std::pin::pin!(group.get(key(0), Origin::Client, Instant::now() + ttl));
+    assert!(tokio::time::timeout(ttl / 10, &mut get).await.is_err(), "the load is in flight");
+    group.drop_everything(|_raised_before_the_load| ());
+    answers.add_permits(1);
+    assert_eq!(get.await.unwrap().entry.value(), Some(&b"old"[..]));
+    assert_eq!(group.cached(key(0).as_bytes(), Origin::Client), None);
 }
 
 /// The key's previous flight may end between a Get's lookup and the start of its own flight.
