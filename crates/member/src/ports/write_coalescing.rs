@@ -38,7 +38,8 @@ struct Inner<S> {
     is_unflushed: bool,
     /// Something was read since the last call of [`CoalescingStream::take_has_read`].
     has_read: bool,
-    /// Respond to the calls just read before reading more.
+    /// Nothing more is read until the next [`CoalescingStream::poll_send`], by which time all calls that were read
+    /// have been accepted or rejected. The HTTP/2 library tries to read before it accepts each single call.
     answers_first: bool,
 }
 
@@ -64,6 +65,7 @@ impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
     /// Sends everything that was written.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
+        inner.answers_first = false;
         ready!(inner.poll_write_buffered(cx))?;
         if inner.is_unflushed {
             ready!(Pin::new(&mut inner.stream).poll_flush(cx))?;
@@ -101,7 +103,7 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
 impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let (mut inner, before) = (self.0.lock(), buf.filled().len());
-        if mem::take(&mut inner.answers_first) {
+        if inner.answers_first {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
