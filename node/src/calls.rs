@@ -137,7 +137,7 @@ impl CallerCalls<'_> {
             None => ask().await,
         };
         traces::note_get(group, first.as_ref().ok());
-        unsent.reserve_for(first?, deadline, ask).await
+        unsent.reserve_for(group, first?, deadline, ask).await
     }
 
     /// Gets one key without acquiring a send permit.

@@ -73,6 +73,14 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
     ),
     (
         Metric::read(
+            "groupcache_responses_shed_total",
+            &[],
+            "Large responses rejected because they would not have been sent before their deadline",
+        ),
+        |node| one(node.parts.outgoing.rejected()),
+    ),
+    (
+        Metric::read(
             "groupcache_held_bytes",
             &[],
             "Bytes of large values waiting for their response to be sent",

@@ -21,6 +21,7 @@ use crate::cluster::control::Control;
 use crate::cluster::exchange::Exchange;
 use crate::cluster::parked::ParkedAnswers;
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
+use crate::cluster::permits::{with_permit, without_permit};
 use crate::ports::connection::Connection;
 use crate::ports::deadlines::{self, call_deadline};
 use crate::ports::outgoing::buffered::Sendable;
@@ -34,6 +35,7 @@ mod framed;
 mod many;
 mod parked;
 mod pending_answer;
+mod permits;
 mod roles;
 
 /// Maximum number of keys in one GetMany or RemoveMany.
@@ -139,7 +141,7 @@ impl ClusterServer {
         unsent: &UnsentResponses,
     ) -> Result<(Reply, Option<SendPermit>), PeerError> {
         let again = || self.answer(caller, call.clone(), usize::MAX);
-        unsent.reserve_for(again().await?, call.deadline, again).await
+        with_permit(unsent, call, again().await?, again).await
     }
 
     /// Encodes a reply as a response message.
@@ -179,8 +181,10 @@ impl ClusterService for ClusterServer {
         let answer = async move {
             let answered = match server.parked.collect(ticket) {
                 Some(reply) => {
-                    let permit = connection.unsent.reserve(reply.value_bytes(), call.deadline).await;
-                    permit.map(|permit| (reply, permit)).map_err(PeerError::from)
+                    match connection.unsent.reserve(&call.group, reply.value_bytes(), call.deadline).await {
+                        Ok(permit) => Ok((reply, permit)),
+                        Err(error) => without_permit(&call, reply.version, error),
+                    }
                 }
                 None => server.answer_with_permit(&caller, &call, &connection.unsent).await,
             };

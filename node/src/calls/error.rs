@@ -7,7 +7,7 @@ use groupcache_group::loader::SourceStatus;
 use groupcache_group::operation::AddError;
 use groupcache_group::value::KeyError;
 use groupcache_member::ports::deadlines::Refusal;
-use groupcache_member::ports::outgoing::PermitTimeout;
+use groupcache_member::ports::outgoing::PermitError;
 use thiserror::Error;
 
 use crate::access::Denied;
@@ -144,9 +144,12 @@ impl From<ReceiveError> for CallError {
     }
 }
 
-impl From<PermitTimeout> for CallError {
-    fn from(_: PermitTimeout) -> Self {
-        GetError::DeadlineExceeded.into()
+impl From<PermitError> for CallError {
+    fn from(error: PermitError) -> Self {
+        match error {
+            PermitError::Overloaded => BudgetExhausted.into(),
+            PermitError::Timeout => GetError::DeadlineExceeded.into(),
+        }
     }
 }
 

@@ -37,7 +37,8 @@ impl CallerCalls<'_> {
         let key = Key::new(key, group.settings().max_key_bytes)?;
         match group.get_or_lock(key, deadline).await? {
             GetOrLock::Answer(answer) => {
-                let permit = unsent.reserve(answer.entry.value_bytes(), deadline).await?;
+                let permit =
+                    unsent.reserve(&group.settings().name, answer.entry.value_bytes(), deadline).await?;
                 Ok((to_get_response(&answer.into(), self.calls.now()), permit))
             }
             GetOrLock::Turn(lock) => {

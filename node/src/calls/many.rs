@@ -36,7 +36,7 @@ impl CallerCalls<'_> {
     ) -> Result<(Vec<Result<Served, CallError>>, Option<SendPermit>), CallError> {
         let ManyResults { results, bytes, buffer: _buffer } =
             self.collect_many(group, &keys, deadline, unsent).await?;
-        Ok((results, unsent.reserve(bytes, deadline).await?))
+        Ok((results, unsent.reserve(group, bytes, deadline).await?))
     }
 
     /// Like [`Self::get_many`], but without acquiring a send permit.
@@ -50,9 +50,9 @@ impl CallerCalls<'_> {
         deadline: Instant,
         unsent: &UnsentResponses,
     ) -> Result<ManyResults, CallError> {
+        let mut buffer = unsent.buffer_reservation(group, MAX_MANY_BYTES);
         let group = self.readable(group)?;
         check_key_count(keys.len())?;
-        let mut buffer = unsent.buffer_reservation(MAX_MANY_BYTES);
         let limit = group.settings().max_key_bytes;
         // The group always answers its first key, even if the budget is exhausted, so skip leading invalid keys.
         let invalid = keys.iter().take_while(|&key| Key::check(key.borrow(), limit).is_err()).count();

@@ -74,8 +74,10 @@ impl GalaxyCache for GoPeerServer {
         let entry = calls.peek(&galaxy, &key).map_err(|error| peer_status(&error))?;
         match entry.as_ref().map(|entry| (entry, &entry.outcome)) {
             Some((entry, Outcome::Value(value))) => {
-                let permit =
-                    unsent.reserve(value.len(), deadline).await.map_err(|timeout| status(&timeout.into()))?;
+                let permit = unsent
+                    .reserve(&galaxy, value.len(), deadline)
+                    .await
+                    .map_err(|error| status(&error.into()))?;
                 Ok(response_with(PeekResponse { value: value.clone(), expiry: self.expiry(entry) }, permit))
             }
             _ => Err(Status::not_found("this node does not hold the key")),

@@ -198,7 +198,7 @@ impl Batch {
                     if bytes < SMALL_BYTES {
                         return message.add(id, bytes, Answer::Get(response));
                     }
-                    if let Some(permit) = self.reserve(bytes) {
+                    if let Some(permit) = self.connection.unsent.try_reserve(name, bytes) {
                         return self.to_send.push_back(AnswerParts::get(id, response_of(response), permit));
                     }
                 }
@@ -211,7 +211,7 @@ impl Batch {
                 let (name, cached) = (Arc::clone(name), CachedAnswers::of(group, &keys, packed, now));
                 let mut rest = &keys[..];
                 if cached.len() > 0
-                    && let Some(permit) = self.reserve(cached.bytes)
+                    && let Some(permit) = self.connection.unsent.try_reserve(&name, cached.bytes)
                 {
                     rest = &keys[cached.len()..];
                     self.to_send.push_back(cached.into_parts(id, permit));
@@ -226,12 +226,6 @@ impl Batch {
                 message.add(id, 0, Answer::Failure(failure(&CallError::Invalid(reason.to_owned()))));
             }
         }
-    }
-
-    /// The permit to send an answer of this size. `None` if there is not enough memory now; a small answer needs no
-    /// permit.
-    fn reserve(&self, bytes: usize) -> Option<Option<SendPermit>> {
-        self.connection.unsent.reserve(bytes, deadlines::deadline(None)).now_or_never()?.ok()
     }
 
     /// Starts a call. Its keys are copied, because slices would keep the whole message in memory.

@@ -27,7 +27,8 @@ pub(super) async fn answer(
         former_value: effect.former.filter(|_| request.former_value_wanted),
         sum: effect.sum,
     };
-    let permit = unsent.reserve(response.former_value.as_ref().map_or(0, Bytes::len), deadline).await?;
+    let bytes = response.former_value.as_ref().map_or(0, Bytes::len);
+    let permit = unsent.reserve_after_write(&request.group, bytes, deadline).await?;
     Ok((response, permit))
 }
 

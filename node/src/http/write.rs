@@ -83,7 +83,7 @@ pub(super) async fn serve(
         WriteKind::Delete | WriteKind::Take => Action::Remove,
     };
     let effect = caller_calls.apply(group, key, &action.only_if(conditions), metadata, deadline).await?;
-    respond(kind, effect, &head, deadline).await
+    respond(group, kind, effect, &head, deadline).await
 }
 
 /// Parses the headers.
@@ -122,6 +122,7 @@ fn amount(body: &[u8]) -> Result<i64, CallError> {
 }
 
 async fn respond(
+    group: &str,
     kind: WriteKind,
     effect: Effect,
     head: &Parts,
@@ -136,7 +137,8 @@ async fn respond(
         (WriteKind::Expire | WriteKind::Take, None, _) => return Ok(no_such_key()),
         _ => return Ok(no_content()),
     };
-    let permit = Connection::of(&head.extensions).unsent.reserve(body.len(), deadline).await?;
+    let permit =
+        Connection::of(&head.extensions).unsent.reserve_after_write(group, body.len(), deadline).await?;
     let mut response = new_response(StatusCode::OK, body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     AttachedPermits::attach(response.extensions_mut(), permit);

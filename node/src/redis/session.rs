@@ -268,7 +268,8 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         let CommandResult { mut reply, bytes, buffers, mut permit, copies } =
             result.unwrap_or_else(|failure| Reply::from(failure).into());
         if bytes >= SMALL_BYTES {
-            let reserved = self.connection.unsent.reserve(bytes, deadlines::deadline(None));
+            let reserved =
+                self.connection.unsent.reserve_buffered(&buffers, bytes, deadlines::deadline(None));
             match self.work.meanwhile(reserved).await? {
                 Ok(reserved) => permit = reserved,
                 Err(timeout) => reply = Reply::failure(&timeout.into()),

@@ -36,6 +36,7 @@ mod many;
 mod membership;
 mod names;
 mod only_if_cached;
+mod overload;
 mod owner_headers;
 mod proxy;
 mod redis;

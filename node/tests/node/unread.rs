@@ -31,7 +31,7 @@ type MakeRequest = fn(&str) -> Request<Body>;
 const LARGE: usize = 1 << 20;
 
 /// Opens a connection whose flow-control windows grow only when responses are read. The task ends with the connection.
-async fn connect(address: SocketAddr) -> (SendRequest<Body>, JoinHandle<()>) {
+pub(crate) async fn connect(address: SocketAddr) -> (SendRequest<Body>, JoinHandle<()>) {
     connect_with_windows(address, 65_535, 1 << 30).await
 }
 
@@ -48,11 +48,11 @@ async fn connect_with_windows(
     (sender, tokio::spawn(async move { drop(connection.await) }))
 }
 
-fn over_http(key: &str) -> Request<Body> {
+pub(crate) fn over_http(key: &str) -> Request<Body> {
     Request::get(format!("http://x/v1/groups/users/keys/{key}")).body(Body::empty()).unwrap()
 }
 
-fn over_grpc(key: &str) -> Request<Body> {
+pub(crate) fn over_grpc(key: &str) -> Request<Body> {
     let message = get(key.to_owned()).encode_to_vec();
     let framed = [&[0], &u32::try_from(message.len()).unwrap().to_be_bytes()[..], &message].concat();
     let request = Request::post("http://x/groupcache.v1.CacheService/Get");
@@ -60,7 +60,7 @@ fn over_grpc(key: &str) -> Request<Body> {
 }
 
 /// A gRPC request with these messages. If `open` is true, the stream of messages does not end.
-fn grpc_request(path: &str, messages: &[Vec<u8>], open: bool) -> Request<Body> {
+pub(crate) fn grpc_request(path: &str, messages: &[Vec<u8>], open: bool) -> Request<Body> {
     let framed = messages.iter().map(|message| {
         let length = u32::try_from(message.len()).unwrap().to_be_bytes();
         [&[0], &length[..], message].concat()
@@ -91,7 +91,7 @@ fn over_batch(key: &str) -> Request<Body> {
     grpc_request("groupcache.v1.CacheService/Batch", &[message.encode_to_vec()], true)
 }
 
-fn fetch(key: &str) -> cluster::FetchRequest {
+pub(crate) fn fetch(key: &str) -> cluster::FetchRequest {
     let (group, key) = ("users".into(), Bytes::from(key.to_owned()));
     cluster::FetchRequest { group, key, deadline_ms: 30_000, ..Default::default() }
 }

@@ -22,6 +22,7 @@ use tonic::Status;
 use crate::cluster::ClusterServer;
 use crate::cluster::parked::Ticket;
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
+use crate::cluster::permits::with_permit;
 use crate::ports::connection::Connection;
 use crate::ports::outgoing::buffered::Sendable;
 use crate::ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit};
@@ -155,7 +156,7 @@ impl Exchange {
                 Ok(reply) if reply.value_bytes() > LARGE_BYTES => return server.large_reply(reply),
                 // Most replies are small, and need no allocation for the wait below.
                 Ok(reply) if reply.value_bytes() < SMALL_BYTES => Ok((reply, None)),
-                Ok(reply) => Box::pin(unsent.reserve_for(reply, call.deadline, again)).await,
+                Ok(reply) => Box::pin(with_permit(&unsent, call, reply, again)).await,
                 Err(error) => Err(error),
             };
             let (reply, permit) = match answered {

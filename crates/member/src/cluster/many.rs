@@ -42,7 +42,7 @@ impl ClusterServer {
     ) -> Answers<wire::FetchManyResponse> {
         let server = self.clone();
         let batch = async move {
-            let mut buffer = unsent.buffer_reservation(MAX_BYTES);
+            let mut buffer = unsent.buffer_reservation(&call.group, MAX_BYTES);
             let reply = server.answer(&caller, call, &mut buffer).await?;
             Ok((FetchManyRequest::answer(reply.answer).unwrap_or_default(), buffer))
         };

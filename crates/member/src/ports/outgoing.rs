@@ -1,30 +1,35 @@
 //! Memory accounting for responses: a large one needs a permit from a budget, and a client that does not read is
 //! disconnected.
 //!
-//! Otherwise a few such clients could fill unbounded memory with encoded responses. `buffered` bounds the values that
-//! wait for a permit or for the rest of their call. `calls` bounds small responses and calls that have no response yet.
+//! Otherwise a few such clients could fill unbounded memory with encoded responses. `scheduler` grants the permits.
+//! `buffered` bounds the values that wait for a permit or for the rest of their call. `calls` bounds small responses
+//! and calls that have no response yet.
 
-use std::pin::pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use futures::FutureExt;
 use http::{Extensions, Response};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
-use crate::memory::{ByteBudget, Reserved};
+use crate::memory::ByteBudget;
 use crate::ports::outgoing::body::TrackedBody;
+use crate::ports::outgoing::buffer_budget::BufferBudget;
 use crate::ports::outgoing::calls::RunningCall;
+use crate::ports::outgoing::scheduler::{Grant, GroupId, IfLate, Scheduler};
 
 mod body;
+mod buffer_budget;
 pub mod buffered;
 pub(super) mod calls;
+mod scheduler;
 mod write;
+
+pub use scheduler::PermitError;
 
 /// Smaller responses need no permit, and are only tracked if their client does not read.
 pub const SMALL_BYTES: usize = 4 << 10;
@@ -55,21 +60,26 @@ const CLEAN_UP_AT: usize = 256;
 /// The memory budget for responses. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
-    budget: ByteBudget,
+    budget: Scheduler,
     /// For values that calls buffer until their response has a permit.
-    buffered: ByteBudget,
+    buffered: BufferBudget,
     /// For calls in progress.
     running: ByteBudget,
     share: u64,
-    waiting: Arc<AtomicUsize>,
+    rejected: Arc<AtomicU64>,
 }
 
 impl Outgoing {
     /// Creates three budgets of `bytes` each: for responses being sent, for buffered values and for calls in progress.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
-        let [budget, buffered, running] = [(); 3].map(|()| ByteBudget::new(bytes));
-        Outgoing { budget, buffered, running, share: bytes / SHARES, waiting: Arc::default() }
+        Outgoing {
+            budget: Scheduler::new(bytes),
+            buffered: BufferBudget::new(bytes),
+            running: ByteBudget::new(bytes),
+            share: bytes / SHARES,
+            rejected: Arc::default(),
+        }
     }
 
     /// Bytes of the responses that are being sent now.
@@ -84,18 +94,10 @@ impl Outgoing {
         self.buffered.taken()
     }
 
-    async fn reserve(&self, bytes: u64) -> Reserved {
-        let mut reserve = pin!(self.budget.reserve(bytes));
-        if let Some(reserved) = reserve.as_mut().now_or_never() {
-            return reserved;
-        }
-        let _guard = WaitingGuard::begin(&self.waiting);
-        reserve.await
-    }
-
-    /// True while responses wait for a permit.
-    fn is_under_pressure(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0
+    /// The number of responses that were rejected because they would not have been sent in time.
+    #[must_use]
+    pub fn rejected(&self) -> u64 {
+        self.rejected.load(Ordering::Relaxed)
     }
 }
 
@@ -104,8 +106,8 @@ impl Outgoing {
 #[derive(Debug)]
 pub struct SendPermit {
     bytes: usize,
-    _share: Reserved,
-    _budget: Reserved,
+    _share: Grant,
+    _budget: Grant,
 }
 
 /// Permits of responses that were handed to the HTTP server, but are not part of a body yet. They are an extension of
@@ -145,26 +147,6 @@ pub fn response_with<T>(answer: T, permit: Option<SendPermit>) -> tonic::Respons
     response
 }
 
-/// No permit was free before the call's deadline.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PermitTimeout;
-
-/// Counts one more waiting response until it is dropped.
-struct WaitingGuard<'a>(&'a AtomicUsize);
-
-impl<'a> WaitingGuard<'a> {
-    fn begin(waiting: &'a AtomicUsize) -> Self {
-        waiting.fetch_add(1, Ordering::Relaxed);
-        WaitingGuard(waiting)
-    }
-}
-
-impl Drop for WaitingGuard<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 /// The responses that one connection has not fully sent. Cheap to clone; clones share them.
 #[derive(Clone, Debug)]
 pub struct UnsentResponses {
@@ -174,8 +156,9 @@ pub struct UnsentResponses {
 #[derive(Debug)]
 struct Inner {
     outgoing: Outgoing,
-    /// The connection's share of the budget, so that a client that does not read blocks itself first.
-    share: ByteBudget,
+    /// The connection's share of the budget, so that a client that does not read blocks itself first, and a
+    /// connection with many calls takes only a few places in the queues for the whole budget.
+    share: Scheduler,
     /// Locked only briefly, and only by this connection.
     responses: Mutex<Vec<Weak<SendProgress>>>,
     added: Notify,
@@ -217,7 +200,7 @@ impl SendProgress {
 impl UnsentResponses {
     /// The responses of a new connection.
     pub fn new(outgoing: &Outgoing) -> Self {
-        let share = ByteBudget::new(outgoing.share);
+        let share = Scheduler::new(outgoing.share);
         UnsentResponses {
             shared: Arc::new(Inner {
                 outgoing: outgoing.clone(),
@@ -246,20 +229,67 @@ impl UnsentResponses {
         })
     }
 
-    /// Waits for a permit to send a response of this size. A small response needs none.
+    /// The permit to send a response of this size for a group, or `None` if it would have to wait. A small response
+    /// needs no permit.
+    pub fn try_reserve(&self, group: &str, bytes: usize) -> Option<Option<SendPermit>> {
+        if bytes < SMALL_BYTES {
+            return Some(None);
+        }
+        let group = GroupId::of(group);
+        let share = self.shared.share.try_reserve(group, bytes as u64)?;
+        let budget = self.shared.outgoing.budget.try_reserve(group, bytes as u64)?;
+        Some(Some(SendPermit { bytes, _share: share, _budget: budget }))
+    }
+
+    /// Waits for a permit to send a response of this size for a group. A small response needs none.
+    ///
+    /// # Errors
+    /// Immediately if the response would not be sent in time, and otherwise at the deadline.
     pub async fn reserve(
         &self,
+        group: &str,
         bytes: usize,
         deadline: Instant,
-    ) -> Result<Option<SendPermit>, PermitTimeout> {
+    ) -> Result<Option<SendPermit>, PermitError> {
+        match self.try_reserve(group, bytes) {
+            Some(permit) => Ok(permit),
+            // Boxed, so that the future of a call that does not wait is small.
+            None => Box::pin(self.wait(GroupId::of(group), bytes, deadline, IfLate::Reject)).await,
+        }
+    }
+
+    /// Like [`Self::reserve`], for the result of a write that was applied. It is not rejected early, because a
+    /// rejection tells the client that it may repeat the call.
+    ///
+    /// # Errors
+    /// At the deadline.
+    pub async fn reserve_after_write(
+        &self,
+        group: &str,
+        bytes: usize,
+        deadline: Instant,
+    ) -> Result<Option<SendPermit>, PermitError> {
+        self.wait(GroupId::of(group), bytes, deadline, IfLate::Wait).await
+    }
+
+    async fn wait(
+        &self,
+        group: GroupId,
+        bytes: usize,
+        deadline: Instant,
+        if_late: IfLate,
+    ) -> Result<Option<SendPermit>, PermitError> {
         if bytes < SMALL_BYTES {
             return Ok(None);
         }
-        let permit = async {
-            let share = self.shared.share.reserve(bytes as u64).await;
-            SendPermit { bytes, _share: share, _budget: self.shared.outgoing.reserve(bytes as u64).await }
+        let Inner { share, outgoing, .. } = &*self.shared;
+        let count = |error: &PermitError| {
+            outgoing.rejected.fetch_add((*error == PermitError::Overloaded).into(), Ordering::Relaxed);
         };
-        timeout_at(deadline, permit).await.map(Some).map_err(|_| PermitTimeout)
+        let share = share.reserve(group, bytes as u64, deadline, if_late).await.inspect_err(count)?;
+        let budget =
+            outgoing.budget.reserve(group, bytes as u64, deadline, if_late).await.inspect_err(count)?;
+        Ok(Some(SendPermit { bytes, _share: share, _budget: budget }))
     }
 
     /// Returns when the client reads a response too slowly.
@@ -272,7 +302,7 @@ impl UnsentResponses {
             }
             let outgoing = &self.shared.outgoing;
             let (is_under_pressure, is_exhausted) =
-                (outgoing.is_under_pressure(), outgoing.is_call_budget_exhausted());
+                (outgoing.budget.has_waiting(), outgoing.is_call_budget_exhausted());
             // Small responses have no permits, but hold their calls' reservations.
             let is_stalled = |progress: &Arc<SendProgress>| {
                 progress.is_stalled(is_under_pressure || (is_exhausted && progress.permits.is_empty()))
@@ -314,7 +344,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_response_must_be_read_faster_while_others_wait() {
         let unsent = UnsentResponses::new(&Outgoing::new(64 << 20));
-        let permit = unsent.reserve(4 << 20, Instant::now()).await.expect("there is memory");
+        let permit = unsent.reserve("g", 4 << 20, Instant::now()).await.expect("there is memory");
         let progress = unsent.start_sending(permit.into_iter().collect());
         for second in 1..=8 {
             sleep(Duration::from_secs(1)).await;
@@ -322,5 +352,22 @@ mod tests {
             assert_eq!(progress.is_stalled(true), second > 5, "after {second} s");
             assert!(!progress.is_stalled(false), "after {second} s");
         }
+    }
+
+    /// Catches: a connection with many calls that takes all the places in the queue.
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_with_one_call_does_not_wait_for_all_calls_of_the_others() {
+        let (outgoing, start) = (Outgoing::new(8 << 20), Instant::now());
+        let send = |unsent: UnsentResponses| async move {
+            let _permit =
+                unsent.reserve("g", 1 << 20, start + Duration::from_secs(600)).await.expect("in time");
+            sleep(Duration::from_secs(1)).await;
+        };
+        for unsent in [(); 16].map(|()| UnsentResponses::new(&outgoing)) {
+            (0..100).for_each(|_| drop(tokio::spawn(send(unsent.clone()))));
+        }
+        sleep(Duration::from_millis(500)).await;
+        send(UnsentResponses::new(&outgoing)).await;
+        assert_eq!(start.elapsed(), Duration::from_secs(3));
     }
 }

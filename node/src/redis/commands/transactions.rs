@@ -117,16 +117,16 @@ async fn execute_watched(call: Call, watched: Watched, steps: Vec<QueuedCommand>
             return (Update::Keep, Ok(Reply::NilArray.into()));
         }
         let draft = Arc::new(Draft::new(present, Arc::clone(&settings), calls.now()));
-        let result = run_on_draft(&call, &steps, &draft);
+        let result = run_on_draft(&call, group, &steps, &draft);
         (if result.is_ok() { draft.total() } else { Update::Keep }, result)
     };
     call.calls().update(group, key.clone(), decide, deadlines::deadline(None)).await?
 }
 
 /// Runs the commands, and gathers their replies. None of them waits, because a draft needs no other node.
-fn run_on_draft(call: &Call, steps: &[QueuedCommand], draft: &Arc<Draft>) -> CallResult {
+fn run_on_draft(call: &Call, group: &str, steps: &[QueuedCommand], draft: &Arc<Draft>) -> CallResult {
     let (mut replies, mut copies, mut bytes) = (Vec::new(), Vec::new(), 0);
-    let mut reservation = call.connection.unsent.buffer_reservation(usize::MAX);
+    let mut reservation = call.connection.unsent.buffer_reservation(group, usize::MAX);
     for QueuedCommand { run, words, .. } in steps {
         let result =
             match run(&Call { words: Arc::clone(words), draft: Some(Arc::clone(draft)), ..call.clone() }) {

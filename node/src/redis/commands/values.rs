@@ -51,8 +51,8 @@ fn get(call: &Call) -> Running {
     };
     let (group, rest, hit) = match look_up() {
         // Most Gets end here, without an allocation for their future.
-        Ok((.., Some(hit))) if hit.entry.value_bytes() < SMALL_BYTES => {
-            return Either::Left(value_result(call, hit, None));
+        Ok((group, _, Some(hit))) if hit.entry.value_bytes() < SMALL_BYTES => {
+            return Either::Left(value_result(call, &group, hit, None));
         }
         Ok(looked_up) => looked_up,
         Err(error) => return Either::Left(Err(error)),
@@ -68,7 +68,7 @@ fn get(call: &Call) -> Running {
             Some(hit) => (hit, None),
             None => (calls.answer(&group, rest, deadline).await?, None),
         };
-        value_result(&call, answer, permit)
+        value_result(&call, &group, answer, permit)
     })
 }
 
@@ -82,11 +82,11 @@ async fn get_watched(call: Call) -> CallResult {
 }
 
 /// The result of a GET. Without a permit, a large value needs memory until it is sent.
-fn value_result(call: &Call, answer: Served, permit: Option<SendPermit>) -> CallResult {
+fn value_result(call: &Call, group: &str, answer: Served, permit: Option<SendPermit>) -> CallResult {
     let bytes = if permit.is_some() { 0 } else { answer.entry.value_bytes() };
     let mut buffers = Vec::new();
     if bytes >= SMALL_BYTES {
-        buffers.push(call.connection.unsent.buffer_reservation(bytes));
+        buffers.push(call.connection.unsent.buffer_reservation(group, bytes));
         if !buffers[0].grow(bytes) {
             return Err(BudgetExhausted.into());
         }

@@ -1,18 +1,19 @@
 //! Memory accounting for values that wait for the rest of their call, or for a permit to be sent.
 
-use futures::FutureExt;
 use groupcache_group::group::{Answer, Served, ValueBudget};
-use groupcache_group::peer::{self, FetchOutcome, PeerError, Reply};
+use groupcache_group::peer::{self, FetchOutcome, Reply};
 use tokio::time::Instant;
 
-use crate::memory::{ByteBudget, Reserved};
-use crate::ports::outgoing::{PermitTimeout, SMALL_BYTES, SendPermit, UnsentResponses};
+use crate::ports::outgoing::buffer_budget::BufferBudget;
+use crate::ports::outgoing::scheduler::{GroupId, IfLate};
+use crate::ports::outgoing::{PermitError, SMALL_BYTES, SendPermit, UnsentResponses};
 
 /// A reservation for the values that one call buffers, released when dropped.
 #[derive(Debug)]
 pub struct BufferReservation {
-    budget: ByteBudget,
-    reserved: Reserved,
+    budget: BufferBudget,
+    group: GroupId,
+    reserved: u64,
     /// The limit for one response.
     max_bytes: usize,
     is_full: bool,
@@ -21,7 +22,7 @@ pub struct BufferReservation {
 impl BufferReservation {
     /// Grows to this many bytes; false if there is not enough memory now.
     pub fn grow(&mut self, bytes: usize) -> bool {
-        let fits = bytes < SMALL_BYTES || self.budget.grow(&mut self.reserved, bytes as u64);
+        let fits = bytes < SMALL_BYTES || self.budget.grow(self.group, &mut self.reserved, bytes as u64);
         self.is_full |= !fits;
         fits
     }
@@ -29,6 +30,12 @@ impl BufferReservation {
     /// Whether values were dropped for lack of memory.
     pub fn is_full(&self) -> bool {
         self.is_full
+    }
+}
+
+impl Drop for BufferReservation {
+    fn drop(&mut self) {
+        self.budget.release(self.group, self.reserved);
     }
 }
 
@@ -68,16 +75,32 @@ impl Sendable for Reply {
 }
 
 impl UnsentResponses {
-    /// Creates a reservation for the values of one call, which can grow to `max_bytes`.
-    pub fn buffer_reservation(&self, max_bytes: usize) -> BufferReservation {
+    /// Creates a reservation for the values of one call to a group, which can grow to `max_bytes`.
+    pub fn buffer_reservation(&self, group: &str, max_bytes: usize) -> BufferReservation {
         let budget = self.shared.outgoing.buffered.clone();
-        BufferReservation { budget, reserved: Reserved::default(), max_bytes, is_full: false }
+        BufferReservation { budget, group: GroupId::of(group), reserved: 0, max_bytes, is_full: false }
+    }
+
+    /// Waits for a permit to send buffered values, which count for the group of the first buffer. Like
+    /// [`Self::reserve_after_write`], it is not rejected early.
+    ///
+    /// # Errors
+    /// At the deadline.
+    pub async fn reserve_buffered(
+        &self,
+        buffers: &[BufferReservation],
+        bytes: usize,
+        deadline: Instant,
+    ) -> Result<Option<SendPermit>, PermitError> {
+        let group = buffers.first().map(|buffer| buffer.group).unwrap_or_default();
+        self.wait(group, bytes, deadline, IfLate::Wait).await
     }
 
     /// Waits for a permit to send a response. If there is no memory to hold the response meanwhile, drops it and calls
     /// `again` once the permit is granted; most values are cached by then.
     pub async fn reserve_for<T, A, E>(
         &self,
+        group: &str,
         mut answer: T,
         deadline: Instant,
         again: impl Fn() -> A,
@@ -85,30 +108,24 @@ impl UnsentResponses {
     where
         T: Sendable,
         A: Future<Output = Result<T, E>>,
-        E: From<PermitTimeout>,
+        E: From<PermitError>,
     {
         loop {
             let bytes = answer.value_bytes();
-            if let Some(permit) = self.reserve(bytes, deadline).now_or_never() {
-                return Ok((answer, permit?));
+            if let Some(permit) = self.try_reserve(group, bytes) {
+                return Ok((answer, permit));
             }
-            let mut buffer = self.buffer_reservation(bytes);
+            let mut buffer = self.buffer_reservation(group, bytes);
             if buffer.grow(bytes) {
-                return Ok((answer, self.reserve(bytes, deadline).await?));
+                return Ok((answer, self.reserve(group, bytes, deadline).await?));
             }
             drop(answer);
-            let permit = self.reserve(bytes, deadline).await?;
+            let permit = self.reserve(group, bytes, deadline).await?;
             answer = again().await?;
             if answer.value_bytes() <= bytes {
                 return Ok((answer, permit));
             }
         }
-    }
-}
-
-impl From<PermitTimeout> for PeerError {
-    fn from(_: PermitTimeout) -> Self {
-        PeerError::DeadlineExceeded
     }
 }
 
@@ -150,12 +167,13 @@ mod tests {
     async fn an_answer_without_memory_to_wait_is_dropped_and_requested_again() {
         let (outgoing, alive) = (Outgoing::new(ALL as u64), Arc::new(()));
         let deadline = Instant::now() + Duration::from_secs(30);
-        let first = UnsentResponses::new(&outgoing).reserve(ALL, deadline).await.expect("there is memory");
+        let first =
+            [(); 2].map(|()| UnsentResponses::new(&outgoing).try_reserve("g", ALL / 2).expect("it is free"));
         // There is memory for two of these to wait.
         let mut others = join_all((0..5).map(|_| async {
             let unsent = UnsentResponses::new(&outgoing);
-            let again = || ready(Ok::<_, PermitTimeout>(answer(&alive)));
-            let placed = unsent.reserve_for(answer(&alive), deadline, again).await;
+            let again = || ready(Ok::<_, PermitError>(answer(&alive)));
+            let placed = unsent.reserve_for("g", answer(&alive), deadline, again).await;
             placed.is_ok()
         }));
         assert!(futures::poll!(&mut others).is_pending());

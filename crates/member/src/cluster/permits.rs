@@ -1,0 +1,55 @@
+//! Send permits for replies to other nodes, and the reply when there is none.
+
+use std::time::Duration;
+
+use futures::TryFutureExt;
+use groupcache_group::loader::LoadError;
+use groupcache_group::peer::{Answer, Call, FetchOutcome, PeerError, Reply, Request};
+use groupcache_ring::Version;
+
+use crate::ports::outgoing::{PermitError, SendPermit, UnsentResponses};
+
+/// When a client should retry a fetch that was rejected.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+enum Failure {
+    Call(PeerError),
+    Permit(PermitError),
+}
+
+impl From<PermitError> for Failure {
+    fn from(error: PermitError) -> Self {
+        Failure::Permit(error)
+    }
+}
+
+/// Acquires the permit to send the reply to a call. `again` repeats the call, if there was no memory to hold the reply
+/// meanwhile.
+pub(super) async fn with_permit<A: Future<Output = Result<Reply, PeerError>>>(
+    unsent: &UnsentResponses,
+    call: &Call,
+    reply: Reply,
+    again: impl Fn() -> A,
+) -> Result<(Reply, Option<SendPermit>), PeerError> {
+    let (version, again) = (reply.version, || again().map_err(Failure::Call));
+    match unsent.reserve_for(&call.group, reply, call.deadline, again).await {
+        Ok(permitted) => Ok(permitted),
+        Err(Failure::Call(error)) => Err(error),
+        Err(Failure::Permit(error)) => without_permit(call, version, error),
+    }
+}
+
+/// The reply to a call that got no permit. A rejected fetch is reported like a rejected load, which the caller passes
+/// on to its client. After a failure it would load the key itself.
+pub(super) fn without_permit(
+    call: &Call,
+    version: Version,
+    error: PermitError,
+) -> Result<(Reply, Option<SendPermit>), PeerError> {
+    if error == PermitError::Timeout || !matches!(call.request, Request::Fetch(_)) {
+        return Err(PeerError::DeadlineExceeded);
+    }
+    let message = "the owner of the key is overloaded and cannot send the value in time".into();
+    let outcome = FetchOutcome::LoadError(LoadError::Overloaded { message, retry_after: RETRY_AFTER }.into());
+    Ok((Reply { version, answer: Answer::Fetch(outcome) }, None))
+}
