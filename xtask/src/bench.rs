@@ -1,8 +1,9 @@
 //! `cargo xtask bench`: builds and runs the benchmark binary and the systems under test.
 
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
@@ -12,8 +13,14 @@ use groupcache_local_kubernetes::tools::{self, cargo, go_bench, host};
 /// The page whose table `--write` replaces.
 const PAGE: &str = "docs/performance.md";
 
+/// The plot that `--write` replaces.
+const PLOT: &str = "docs/goodput.svg";
+
+/// The benchmark that has a plot instead of rows in the table.
+const GOODPUT: &str = "goodput";
+
 /// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
-const ROWS: [&str; 11] = [
+const ROWS: [&str; 12] = [
     "hit",
     "memory",
     "wire",
@@ -25,25 +32,27 @@ const ROWS: [&str; 11] = [
     "owner",
     "cluster",
     "changes",
+    GOODPUT,
 ];
 
 /// The options of `cargo xtask bench`.
 #[derive(Args)]
 pub(crate) struct BenchCommand {
-    /// Run only these benchmarks (rows of the results table)
+    /// Run only these benchmarks (rows of the results table, or `goodput`)
     #[arg(long, value_name = "ROW", value_delimiter = ',', value_parser = ROWS)]
     only: Vec<String>,
     /// Number of rounds. The caches alternate, and the table shows each one's median
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
-    /// Get rough results within a minute: at most 2 short rounds; skips `cluster` and `languages` unless named
+    /// Get rough results within a minute: at most 2 short rounds;
+    /// skips `cluster`, `languages` and `goodput` unless named
     #[arg(long)]
     quick: bool,
     /// Output format
     #[arg(long, value_enum, default_value_t = Output::Text)]
     output: Output,
-    /// Replace the table in docs/performance.md
-    #[arg(long, conflicts_with_all = ["only", "quick"])]
+    /// Replace the table and the plot in docs/performance.md; with `--only goodput`, only the plot
+    #[arg(long, conflicts_with = "quick")]
     write: bool,
 }
 
@@ -52,19 +61,56 @@ pub(crate) struct BenchCommand {
 /// # Errors
 /// When something cannot be installed or built, or a cache returns a wrong value.
 pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
+    let rows: Vec<&str> = command.only.iter().map(String::as_str).filter(|row| *row != GOODPUT).collect();
+    ensure!(
+        !command.write || rows.is_empty(),
+        "--write replaces the whole table, so --only may name only {GOODPUT}"
+    );
     let interrupt = Interrupt::listen()?;
-    tools::ensure_stores(progress)?;
-    let go = go_bench::ensure_built(progress)?;
     let built = progress.step("building the caches written in Rust", || {
         cargo::local_programs(&[("groupcache-bench", "bench")], true)
     })?;
-    let mut bench = Command::new(built.first().context("cargo reported no binary for groupcache-bench")?);
+    let program = built.first().context("cargo reported no binary for groupcache-bench")?;
+    if command.only.is_empty() || !rows.is_empty() {
+        let mut bench = comparison(program, command, &rows, progress)?;
+        progress.step("running the benchmarks", || interrupt.run(&mut bench))?;
+    }
+    // JSON output is one document, unless both benchmarks are named.
+    let is_default =
+        command.only.is_empty() && !command.quick && (command.write || command.output != Output::Json);
+    if is_default || rows.len() < command.only.len() {
+        progress.step("measuring goodput", || interrupt.run(&mut goodput(program, command)))?;
+    }
+    Ok(())
+}
+
+/// The command that measures the goodput curve.
+fn goodput(program: &Path, command: &BenchCommand) -> Command {
+    let mut bench = Command::new(program);
+    bench.arg(GOODPUT);
+    if command.quick {
+        bench.args(["--seconds", "4"]);
+    }
+    if command.output == Output::Json {
+        bench.args(["--output", "json"]);
+    }
+    if command.write {
+        bench.arg("--plot").arg(host::workspace().join(PLOT));
+    }
+    bench
+}
+
+/// Installs the other caches, and returns the command that compares them in these rows, or in all.
+fn comparison(program: &Path, command: &BenchCommand, rows: &[&str], progress: &Progress) -> Result<Command> {
+    tools::ensure_stores(progress)?;
+    let go = go_bench::ensure_built(progress)?;
+    let mut bench = Command::new(program);
     bench.args(["compare", "--rounds", &command.rounds.to_string()]).arg("--go").arg(go);
     if command.only.iter().any(|row| row == "languages") || (command.only.is_empty() && !command.quick) {
         bench.arg("--languages").arg(tools::ensure_languages(progress)?);
     }
-    if !command.only.is_empty() {
-        bench.args(["--only", &command.only.join(",")]);
+    if !rows.is_empty() {
+        bench.args(["--only", &rows.join(",")]);
     }
     if command.quick {
         bench.arg("--quick");
@@ -75,5 +121,5 @@ pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
     if command.write {
         bench.arg("--page").arg(host::workspace().join(PAGE));
     }
-    progress.step("running the benchmarks", || interrupt.run(&mut bench))
+    Ok(bench)
 }

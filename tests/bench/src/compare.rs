@@ -3,6 +3,7 @@
 //! * `workloads`: the workloads and systems under test. `rounds`: runs the rounds, and computes medians and ratios.
 //! * `process`: starts drivers and servers. `connections` and `calls`: the load generators.
 //! * [`command`]: the command line. `table`: formats the results. `page`: writes the table into the documentation.
+//! * [`goodput`]: a node alone, beyond its capacity.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,6 +17,7 @@ use crate::keys;
 mod calls;
 pub mod command;
 mod connections;
+pub mod goodput;
 mod page;
 mod process;
 mod protocol;

@@ -26,6 +26,7 @@ pub(crate) mod loader;
 pub mod nodes;
 mod rust_groupcache;
 mod sequence;
+pub(crate) mod sized;
 mod stores;
 
 /// The roles that a driver can take.
@@ -63,6 +64,13 @@ pub enum Role {
         /// Where the nodes send spans.
         #[command(flatten)]
         traces: TraceArgs,
+    },
+    /// A node with a memory limit, and with a large and a small value.
+    Sized {
+        /// Its cluster port.
+        member: SocketAddr,
+        /// The size of the large value.
+        mib: u8,
     },
     /// All nodes of a ring, with a key-value group.
     WithoutLoader {
@@ -114,6 +122,7 @@ pub fn run(role: &Role) -> anyhow::Result<()> {
         Role::Nodes { keys, first, count, members, traces } => {
             nodes::run(*keys, *first..*first + *count, members, traces)
         }
+        Role::Sized { member, mib } => sized::run(*member, *mib),
         Role::WithoutLoader { copies, members } => nodes::run_key_value(*copies, members),
     }
 }

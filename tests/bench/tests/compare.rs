@@ -19,3 +19,19 @@ fn every_system_under_test_has_results() {
         assert!(systems.iter().all(|system| system["median"].is_number()), "{workload}");
     }
 }
+
+/// Runs a short goodput benchmark, which fails if a response is wrong.
+#[test]
+fn the_goodput_benchmark_counts_every_get_and_writes_its_plot() {
+    let folder = tempfile::tempdir().unwrap();
+    let (mut bench, plot) = (Command::new(env!("CARGO_BIN_EXE_bench")), folder.path().join("plot.svg"));
+    bench.args(["goodput", "--rates", "5", "--seconds", "1", "--output", "json", "--plot"]).arg(&plot);
+    let output = bench.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let points: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let gets =
+        |name: &str| points[0][name].as_object().unwrap().values().filter_map(Value::as_u64).sum::<u64>();
+    assert_eq!((gets("flood"), gets("bystanders")), (5, 50));
+    let plot = std::fs::read_to_string(plot).unwrap();
+    assert!(plot.matches("<circle").count() == 1 && !plot.contains("NaN"), "{plot}");
+}

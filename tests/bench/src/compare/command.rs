@@ -89,12 +89,16 @@ impl Compare {
     }
 }
 
-/// Describes the host, the number of rounds and the versions of the servers, for the line below the table.
-fn environment(rounds: usize, with_servers: bool) -> String {
+/// The number and model of the cores.
+pub(super) fn host() -> String {
     let cores = available_parallelism().map_or(1, NonZero::get);
     let information = std::fs::read_to_string(Path::new("/proc/cpuinfo")).unwrap_or_default();
     let model = information.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
-    let model = model.map_or("unknown", |(_, model)| model.trim());
+    format!("{cores} cores, {}", model.map_or("unknown", |(_, model)| model.trim()))
+}
+
+/// Describes the host, the number of rounds and the versions of the servers, for the line below the table.
+fn environment(rounds: usize, with_servers: bool) -> String {
     let servers = if with_servers {
         let versions = [("redis-server", "v="), ("memcached", "memcached ")].map(|(program, before)| {
             let output = Command::new(program)
@@ -110,5 +114,5 @@ fn environment(rounds: usize, with_servers: bool) -> String {
     } else {
         String::new()
     };
-    format!("Medians of {rounds} rounds on {cores} cores, {model}{servers}.")
+    format!("Medians of {rounds} rounds on {}{servers}.", host())
 }
