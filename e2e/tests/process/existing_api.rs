@@ -28,7 +28,7 @@ impl Cache {
         let group = |name: &str, loader: &str, ttl: u32| {
             json!({
                 "name": name, "loaderName": loader, "maxBytes": "16Mi",
-                "ttlSeconds": ttl, "negativeTtlSeconds": 3600, "staleIfErrorSeconds": 3600,
+                "ttlSeconds": ttl, "negativeTtlSeconds": ttl, "staleIfErrorSeconds": 3600,
             })
         };
         let loader = |name: &str, url: String| json!({"name": name, "http": {"url": url}, "timeoutMilliseconds": 20_000});
