@@ -36,7 +36,7 @@ pub fn ensure_recent(progress: &Progress) -> Result<PathBuf> {
 fn build(into: &Path) -> Result<()> {
     let temporary = tempfile::tempdir()?;
     let folder = temporary.path();
-    fs::create_dir(folder.join("partial"))?;
+    fs::create_dir_all(folder.join("lists/partial"))?;
     fs::write(folder.join("sources.list"), format!("deb-src [signed-by={KEYRING}] {SOURCES}\n"))?;
     let run = |program: &str, arguments: &[&str]| {
         run::output(Command::new(program).args(arguments).current_dir(folder))
@@ -45,7 +45,7 @@ fn build(into: &Path) -> Result<()> {
     let own = [
         "Dir::Etc::SourceList=./sources.list",
         "Dir::Etc::SourceParts=-",
-        "Dir::State::Lists=.",
+        "Dir::State::Lists=./lists",
         "Dir::Cache=.",
     ];
     let options = own.map(|option| format!("-o={}", option.replace("=.", &format!("={}", folder.display()))));
