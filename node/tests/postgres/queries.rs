@@ -51,7 +51,7 @@ async fn a_key_of_any_kind_has_its_own_row_no_row_or_a_rejection() {
             "i",
             "1",
             &["01", "+1", " 1 ", "1 ", "2", "-1"][..],
-            &[&b"0x1"[..], b"99999999999", b"1; drop table kinds", b"NULL", b"1\0", b"\xff", long.as_bytes()]
+            &[&b"1x0"[..], b"99999999999", b"1; drop table kinds", b"NULL", b"1\0", b"\xff", long.as_bytes()]
                 [..],
         ),
         (
