@@ -118,6 +118,7 @@ mod tests {
             ("groups", "loaderName", json!("api"), "the loaders are [\"people\"]"),
             ("groups", "loader", json!("people"), "write loaderName: people"),
             ("loaders", "http", Value::Null, "http is empty: indent its url below it"),
+            ("loaders", "http", json!({"url": "http://a/{key}", "timeoutMilliseconds": 5}), "indent it less"),
             ("loaders", "url", json!("http://people/{key}"), "url is a field of http"),
             ("loaders", "timeoutMilliseconds", json!("2s"), "such as 2000"),
         ] {
@@ -127,6 +128,14 @@ mod tests {
             assert!(errors.split_once("\n  hint: ").is_some_and(|(_, text)| text.contains(hint)), "{errors}");
             assert!(!errors.contains("Arc<") && !errors.contains("[0-9]"), "{errors}");
         }
+    }
+
+    #[test]
+    fn a_file_without_loaders_is_told_so() {
+        let mut spec = valid_spec();
+        spec["loaders"] = Value::Null;
+        let errors = check(&object(&spec), None).unwrap_err();
+        assert!(errors[0].contains("hint: there are no loaders"), "{errors:?}");
     }
 
     #[test]

@@ -7,7 +7,7 @@ const MIN_SIMILARITY: f64 = 0.85;
 
 /// The hint for a size that is not a Kubernetes quantity.
 pub(super) const SIZE: &str =
-    "write a quantity as in Kubernetes, such as 32Mi, 500M or 2Gi, without a B or a space";
+    "write a quantity as in Kubernetes, such as 32Mi or 2G; the units are k, Ki, M, Mi, G, Gi, T and Ti";
 
 /// Appends a hint to an error.
 pub(super) fn with(error: String, hint: Option<String>) -> String {
@@ -17,8 +17,11 @@ pub(super) fn with(error: String, hint: Option<String>) -> String {
     }
 }
 
-/// The hint for a field that is not among the `known` ones.
-pub(super) fn unknown_field(name: &str, known: &Map<String, Value>) -> Option<String> {
+/// The hint for a field that is not among the `known` ones. `outer` is the schema one level up.
+pub(super) fn unknown_field(name: &str, known: &Map<String, Value>, outer: &Value) -> Option<String> {
+    if outer["properties"].get(name).is_some() {
+        return Some(format!("{name} belongs one level up: indent it less"));
+    }
     if let Some((parent, _)) = known.iter().find(|(_, schema)| schema["properties"].get(name).is_some()) {
         return Some(format!("{name} is a field of {parent}: indent it below that"));
     }
@@ -54,9 +57,15 @@ pub(super) fn broken_rule(path: &str, message: &str, spec: &Value) -> Option<Str
         return None;
     }
     let loaders: Vec<&str> = entries("loaders").filter_map(|loader| loader["name"].as_str()).collect();
-    let (group, name) = entries("groups").find_map(|group| {
+    let unknown = entries("groups").find_map(|group| {
         Some((&group["name"], group["loaderName"].as_str().filter(|name| !loaders.contains(name))?))
-    })?;
+    });
+    if loaders.is_empty() {
+        return Some("there are no loaders: add one, or give the groups loader: None".to_owned());
+    }
+    let Some((group, name)) = unknown else {
+        return Some(format!("give each group a loaderName; the loaders are {loaders:?}"));
+    };
     Some(match closest(name, loaders.iter().copied()) {
         Some(meant) => format!("the group {group} names the loader {name:?}; did you mean {meant:?}?"),
         None => format!("the group {group} names the loader {name:?}; the loaders are {loaders:?}"),

@@ -20,11 +20,12 @@ pub(super) fn errors(schema: &Value, object: &Value) -> Vec<String> {
     if let Some(fields) = fields_to_check.as_object_mut() {
         fields.retain(|name, _| !COMMON_FIELDS.contains(&name.as_str()));
     }
-    check(schema, &fields_to_check, "", &mut errors);
+    check(schema, &Value::Null, &fields_to_check, "", &mut errors);
     errors
 }
 
-fn check(schema: &Value, value: &Value, path: &str, errors: &mut Vec<String>) {
+/// `outer`: the schema of the object that has this value as a field.
+fn check(schema: &Value, outer: &Value, value: &Value, path: &str, errors: &mut Vec<String>) {
     if let Some(expected) = wrong_type(schema, value) {
         let kind = kind(value);
         let error = invalid(path, &format!("{kind:?}"), &format!("must be of type {expected}: {kind:?}"));
@@ -37,7 +38,7 @@ fn check(schema: &Value, value: &Value, path: &str, errors: &mut Vec<String>) {
         errors.push(hints::with(error, hints::wrong_value(path, value)));
     }
     match value {
-        Value::Object(fields) => check_fields(schema, fields, path, errors),
+        Value::Object(fields) => check_fields(schema, outer, fields, path, errors),
         Value::Array(items) => check_items(schema, items, path, errors),
         Value::String(text) => check_text(schema, text, path, errors),
         Value::Number(_) => check_number(schema, value, path, errors),
@@ -80,7 +81,13 @@ fn kind(value: &Value) -> &'static str {
     }
 }
 
-fn check_fields(schema: &Value, fields: &Map<String, Value>, path: &str, errors: &mut Vec<String>) {
+fn check_fields(
+    schema: &Value,
+    outer: &Value,
+    fields: &Map<String, Value>,
+    path: &str,
+    errors: &mut Vec<String>,
+) {
     let at = |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
     for name in schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         if !fields.contains_key(name) {
@@ -95,10 +102,10 @@ fn check_fields(schema: &Value, fields: &Map<String, Value>, path: &str, errors:
         schema["x-kubernetes-preserve-unknown-fields"] == true || (known.is_none() && others.is_none());
     for (name, value) in fields {
         match known.and_then(|known| known.get(name)).or(others) {
-            Some(schema) => check(schema, value, &at(name), errors),
+            Some(inner) => check(inner, schema, value, &at(name), errors),
             None if keeps_all => {}
             None => {
-                let hint = known.and_then(|known| hints::unknown_field(name, known));
+                let hint = known.and_then(|known| hints::unknown_field(name, known, outer));
                 errors.push(hints::with(format!("unknown field \"{}\"", at(name)), hint));
             }
         }
@@ -125,7 +132,7 @@ fn check_items(schema: &Value, items: &[Value], path: &str, errors: &mut Vec<Str
         if let Some(identity) = identity.filter(|identity| !seen.insert(identity.to_string())) {
             errors.push(format!("{at}: Duplicate value: {identity}"));
         }
-        check(&schema["items"], item, &at, errors);
+        check(&schema["items"], &Value::Null, item, &at, errors);
     }
 }
 
