@@ -23,6 +23,7 @@ const CACHE_STATUS: HeaderName = HeaderName::from_static("cache-status");
 
 /// Invalidations reach only this cache, so intermediate caches must revalidate.
 static NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
+static NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 static BYTES: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
 /// A browser gives stored HTML or SVG an origin of its own and runs none of its scripts, and never guesses a type.
@@ -109,19 +110,26 @@ impl<'a> KeyResponse<'a> {
         responses.add(self.status, put_headers, self.body);
     }
 
+    /// False for a value that is loaded without a lifetime or validators, as one that its source marks `no-store` or
+    /// `private` is.
+    fn is_storable(&self) -> bool {
+        let Served { is_hit, entry, metadata, .. } = self.answer;
+        *is_hit || entry.expires.is_none_or(|expires| expires > self.now) || metadata.has_validators()
+    }
+
     fn each_header(&self, mut add: impl FnMut(HeaderName, HeaderText<'_>)) {
         let entry = &self.answer.entry;
+        let cache_status = |text: &mut BytesMut| put_cache_status(text, self.answer, self.now);
         let Outcome::Value(value) = &entry.outcome else {
-            return without_value(self.answer)
-                .headers()
-                .iter()
-                .for_each(|(name, value)| add(name.clone(), HeaderText::Fixed(value)));
+            let headers = without_value(self.answer).headers();
+            headers.iter().for_each(|(name, value)| add(name.clone(), HeaderText::Fixed(value)));
+            return add(CACHE_STATUS, HeaderText::Formatted(&cache_status));
         };
         let age = self.now.saturating_duration_since(entry.loaded).as_secs();
         add(ETAG, HeaderText::Formatted(&|text| put_tag(text, value)));
         add(AGE, HeaderText::Formatted(&|text| put_number(text, age)));
-        add(CACHE_CONTROL, HeaderText::Fixed(&NO_CACHE));
-        add(CACHE_STATUS, HeaderText::Formatted(&|text| put_cache_status(text, self.answer, self.now)));
+        add(CACHE_CONTROL, HeaderText::Fixed(if self.is_storable() { &NO_CACHE } else { &NO_STORE }));
+        add(CACHE_STATUS, HeaderText::Formatted(&cache_status));
         // Also with 304: the ETag covers only the bytes, so the client's copy may have another type.
         if let Some(content_type) = self.answer.metadata.content_type() {
             add(CONTENT_TYPE, HeaderText::Formatted(&|text| text.put_slice(content_type.as_bytes())));

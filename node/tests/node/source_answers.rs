@@ -22,6 +22,7 @@ async fn start() -> Cluster {
         let header = match status.as_u16() {
             301 => ("location", "http://127.0.0.1:1/new"),
             302 => ("location", "app:login"),
+            200 => ("cache-control", "private"),
             429 => ("retry-after", "20"),
             _ => ("content-type", "application/json"),
         };
@@ -99,4 +100,25 @@ async fn grpc_callers_and_the_rust_client_get_it_as_details() {
         Client::builder().deadline(Duration::from_secs(25)).connect(&other.data.to_string()).await.unwrap();
     let busy = rust.lookup("users", cluster.key_of(0, "429")).await.unwrap_err();
     assert!(!busy.is_about_key && busy.retry_after.is_some() && busy.http_status == Some(429), "{busy:?}");
+}
+
+#[tokio::test]
+async fn downstream_caches_learn_what_is_private_and_what_was_a_hit() {
+    let cluster = start().await;
+    for (said, control, statuses) in [
+        ("200", "no-store", ["fwd=miss", "fwd=miss"]),
+        ("203", "no-cache", ["fwd=miss", "hit"]),
+        ("404", "no-store", ["fwd=miss", "hit"]),
+        ("410", "no-store", ["fwd=miss", "hit"]),
+    ] {
+        let path = format!("/v1/groups/users/keys/{}", cluster.key_of(0, said));
+        for (node, status) in cluster.nodes.iter().zip(statuses) {
+            let response = http(node.data, "GET", &path, "").await;
+            assert_eq!(header(&response, "cache-control"), Some(control), "{response}");
+            assert!(
+                header(&response, "cache-status").is_some_and(|text| text.contains(status)),
+                "{response}"
+            );
+        }
+    }
 }
