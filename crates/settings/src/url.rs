@@ -124,6 +124,10 @@ impl UrlTemplate {
                 "has percent-encoded braces in its path, which are not a placeholder",
             ),
             (path.contains("//"), "has `//` in its path"),
+            (
+                path.split_once(RESERVED_KEY).is_some_and(|(before, _)| !before.ends_with('/')),
+                "has no `/` before {+key}, so every key must begin with `/` or `?`",
+            ),
         ];
         typos.into_iter().find_map(|(is_found, typo)| is_found.then_some(typo))
     }

@@ -74,10 +74,7 @@ pub(super) async fn explain(
     let mut screen = Screen::new();
     nodes.show_failures(&mut screen);
     screen.item("Key:        ", &format!("{} in group {group}", printable(key)));
-    screen.item(
-        "Cached:     ",
-        &not_cached.map_or("yes".to_owned(), |reason| format!("no: {}", reason.message)),
-    );
+    screen.item("Cached:     ", &describe_state(not_cached.as_ref(), &nodes.answers));
     screen.item("Owner:      ", &if owners.is_empty() { "none".to_owned() } else { owners.join(", then ") });
     screen.item("Last load:  ", &last_load.map_or("none recorded".to_owned(), describe_load));
     let loading_node = nodes.answers.iter().find(|node| last_load.is_some_and(|(name, _)| name == node.node));
@@ -89,6 +86,23 @@ pub(super) async fn explain(
     screen.table(["NODE", "COPY", ">AGE", ">TTL", ">WAITING", ">SIZE"], nodes.answers.iter().map(node_row));
     screen.print()?;
     Ok(nodes.outcome())
+}
+
+fn describe_state(not_cached: Option<&NotCached>, nodes: &[ExplainResponse]) -> String {
+    let has_value = |node: &ExplainResponse, is_stale: bool| {
+        node.copy.is_some_and(|copy| copy.value_bytes.is_some() && (copy.ttl_ms == Some(0)) == is_stale)
+    };
+    let has_no_such_key = |node: &ExplainResponse| node.copy.is_some_and(|copy| copy.value_bytes.is_none());
+    match not_cached {
+        None if nodes.iter().any(has_no_such_key) && !nodes.iter().any(|node| has_value(node, false)) => {
+            "yes, as \"no such key\"".to_owned()
+        }
+        None => "yes".to_owned(),
+        Some(reason) if nodes.iter().any(|node| has_value(node, true)) => {
+            format!("only a stale value (returned where the stale settings allow): {}", reason.message)
+        }
+        Some(reason) => format!("no: {}", reason.message),
+    }
 }
 
 fn describe_load((node, load): (&str, &LastLoad)) -> String {
@@ -149,4 +163,24 @@ fn node_json(node: &ExplainResponse) -> Value {
         "waiting": node.waiting,
         "reason": node.not_cached.as_ref().map(reason_json),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use groupcache_proto::inspect::CachedCopy;
+
+    use super::*;
+
+    #[test]
+    fn the_summary_tells_a_value_from_a_stale_one_and_from_no_such_key() {
+        let failed = NotCached { code: "load_failed".to_owned(), message: "it failed".to_owned() };
+        let describe = |reason, value_bytes, ttl_ms| {
+            let copy = Some(CachedCopy { value_bytes, ttl_ms: Some(ttl_ms), ..CachedCopy::default() });
+            describe_state(reason, &[ExplainResponse { copy, ..ExplainResponse::default() }])
+        };
+        assert_eq!(describe(None, Some(1), 5), "yes");
+        assert_eq!(describe(None, None, 5), "yes, as \"no such key\"");
+        assert!(describe(Some(&failed), Some(1), 0).starts_with("only a stale value"));
+        assert_eq!(describe(Some(&failed), None, 0), "no: it failed");
+    }
 }

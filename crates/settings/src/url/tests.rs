@@ -115,6 +115,7 @@ fn likely_typos_are_valid_but_get_a_warning() {
         ("http://users/shops/:shop/{key}", "begins with `:`"),
         ("http://users/%7Bgroup%7d/{key}", "percent-encoded braces"),
         ("http://users//{key}", "has `//`"),
+        ("http://users/api{+key}", "has no `/` before {+key}"),
     ] {
         let found = UrlTemplate::parse(url).unwrap().likely_typo();
         assert!(found.is_some_and(|found| found.contains(warning)), "{url}: {found:?}");

@@ -202,7 +202,8 @@ impl HttpLoader {
         let text = self.redact(String::from_utf8_lossy(&text).into_owned(), sent);
         // Drop the tail, which may hold a truncated secret that was not redacted.
         let length = text.len() - if is_cut { MAX_HEADER_BYTES.min(text.len()) } else { 0 };
-        one_line(&text.as_bytes()[..length.min(MAX_QUOTE_BYTES)])
+        let quote = one_line(&text.as_bytes()[..length.min(MAX_QUOTE_BYTES)]);
+        if text.len() > MAX_QUOTE_BYTES { quote + "…" } else { quote }
     }
 
     /// Hides the secrets of a request, which a response may repeat.
