@@ -100,9 +100,14 @@ impl Observer {
         // Only the checkpoint of a shutdown is its own redo point.
         let query = "select (pg_last_wal_replay_lsn() - '0/0')::int8, \
             case when checkpoint_lsn = redo_lsn then (redo_lsn - '0/0')::int8 end from pg_control_checkpoint()";
-        let row = self.row(query, &[]).await?;
+        let identity = self.identity().await?;
+        let row = match self.row(query, &[]).await {
+            // A managed service may withhold these functions. Every restart then flushes the groups.
+            Err(Error::Query(_)) => return Ok(Run { identity, recovered_to: None, shut_down_at: None }),
+            row => row?,
+        };
         let position = |column| row.try_get::<_, Option<i64>>(column).map(|at| at.map(i64::unsigned_abs));
-        Ok(Run { recovered_to: position(0)?, shut_down_at: position(1)?, identity: self.identity().await? })
+        Ok(Run { recovered_to: position(0)?, shut_down_at: position(1)?, identity })
     }
 
     /// Makes the server write out the end of its WAL, by committing an empty transaction.

@@ -111,4 +111,8 @@ async fn a_restart_continues_the_history_and_a_restore_does_not() {
     server.process.restore_snapshot().unwrap();
     server.run("insert into t select generate_series(1, 10000)");
     assert!(!continues(&server).await, "a restore");
+
+    server.run("revoke execute on function pg_control_checkpoint from public");
+    server.process.restart().unwrap();
+    assert!(!continues(&server).await && continues(&server).await, "a server that does not tell");
 }
