@@ -72,6 +72,17 @@ impl DatabaseUrl {
         let url = std::str::from_utf8(url).map_err(|_| "is not UTF-8")?.trim();
         let rest = url.strip_prefix("postgresql://").or_else(|| url.strip_prefix("postgres://"));
         let rest = rest.ok_or("must begin with postgresql:// or postgres://")?;
+        let (_, path) = rest.split_once('/').unwrap_or_default();
+        let parsed = Self::parse_after_scheme(rest);
+        // The rest of a password with a `/` would be taken for the database or a parameter, and appear in messages.
+        let is_in_database = path.split('?').next().is_some_and(|database| database.contains('@'));
+        if is_in_database || (parsed.is_err() && path.contains('@')) {
+            return Err("has an @ after a /: percent-encode the password, for example / as %2F".into());
+        }
+        parsed
+    }
+
+    fn parse_after_scheme(rest: &str) -> Result<Self, String> {
         // As in libpq, a password may contain an unencoded `?`.
         let login_end = rest.split('/').next().and_then(|authority| authority.rfind('@'));
         let (login, rest) = login_end.map_or(("", rest), |end| (&rest[..end], &rest[end + 1..]));
@@ -109,10 +120,7 @@ impl DatabaseUrl {
         url.ssl_mode = url.ssl_mode.max(least);
         url.address = format!("{}:{}", host.unwrap_or_default(), port.as_deref().unwrap_or(DEFAULT_PORT));
         if address::host_and_port(&url.address) != Some(url.address.as_str()) {
-            return Err(
-                "must have one host, and a port of 1 to 65535 or none; write a / in the password as %2F"
-                    .into(),
-            );
+            return Err("must have one host, and a port of 1 to 65535 or none".into());
         }
         Ok(url)
     }
@@ -165,7 +173,9 @@ mod tests {
             ("jdbc:postgresql://h/d?password=secret", "must begin with"),
             ("postgresql://u:secret@a:1,b:2/d", "one host"),
             ("postgresql://u:secret@h:0/d", "one host"),
-            ("postgresql://u:secret/x@h/d", "%2F"),
+            ("postgresql://u:secret/x@h/d", "percent-encode"),
+            ("postgresql://u:p@ss/secret@h/d", "percent-encode"),
+            ("postgresql://u:p@ss/w?secret=&@h/d", "percent-encode"),
             ("postgresql://u:secret@/d?host=/run/postgresql", "one host"),
             ("postgresql://u:secret@h/d?sslmode=secret", "sslmode"),
             ("postgresql://u:secret@h/d?options=-csearch_path%3Dapp", "parameter options"),
