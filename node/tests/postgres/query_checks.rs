@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::fed_cluster::{FedCluster, configuration, settings, sql};
 use crate::postgres_server::Postgres;
-use crate::support::{apply, channel, metric, snapshot};
+use crate::support::{apply, channel, client, get, metric, snapshot};
 
 const TABLES: &str = "create table users (id int primary key, name text, plan_id int);
     create table plans (id int primary key, title text);
@@ -56,6 +56,8 @@ async fn a_query_is_checked_before_the_first_get_and_keeps_serving() {
     })
     .await;
     assert_eq!(metric(&fed.cluster.nodes[0], "groupcache_query_findings{group=\"users\"}").await, 1);
+    client(&fed.cluster.nodes[0]).await.get(get("not a number")).await.unwrap_err();
+    wait_for_loader(&fed, |loader| loader.failure.is_none()).await;
     assert_eq!(fed.value(0, "1").await, "free");
 
     settings["loaders"][0]["sql"]["intended"] = json!({"unfollowedTables": ["plans"]});

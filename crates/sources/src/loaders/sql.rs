@@ -81,7 +81,10 @@ impl SqlLoader {
             RowResult::NoRow => Outcome::NotFound,
             RowResult::Rejected(reason) => {
                 let reason = format!("the database does not accept this key: {reason}");
-                return Err(failure(&self.name, INVALID_ARGUMENT, reason).about_key());
+                // One caller's bad key says nothing against the loader, whose query is checked separately.
+                return Err(failure(&self.name, INVALID_ARGUMENT, reason)
+                    .about_key()
+                    .with_verdict(Verdict::Answered));
             }
         };
         Ok(SourceAnswer::new(Loaded { outcome, ttl: None, version: None }, metadata))
