@@ -193,7 +193,8 @@ impl Loaders {
                 Box::new(SqlLoader::new(name, self.databases.get(database), query, budget))
             }
         };
-        Guard::around(source, group, settings, &self.metrics)
+        let max_queued = settings.max_queued.min(self.budget.max_queued_loads());
+        Guard::around(source, group, &LoaderSettings { max_queued, ..settings.clone() }, &self.metrics)
     }
 }
 

@@ -21,6 +21,11 @@ use crate::loaders::stopwatch::own_wait;
 /// is small.
 const MAX_SHARE_DIVISOR: u64 = 2;
 
+/// A node whose budget is this size (a memory limit of 256 MiB) or less queues up to [`QUEUED_LOADS`] loads per group;
+/// a larger one proportionally more. Each may hold a caller's connection, about 60 KB that no other budget covers.
+const QUEUE_BASE_BYTES: u64 = 8 << 20;
+const QUEUED_LOADS: u64 = 384;
+
 /// The budget of a node. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget {
@@ -83,6 +88,12 @@ impl MemoryBudget {
     #[must_use]
     pub fn group(&self) -> GroupBudget {
         GroupBudget { shared: Arc::clone(&self.shared), account: Arc::default() }
+    }
+
+    /// The number of loads of one group that the node has the memory to queue.
+    pub(crate) fn max_queued_loads(&self) -> usize {
+        let loads = self.shared.total.max(QUEUE_BASE_BYTES).saturating_mul(QUEUED_LOADS) / QUEUE_BASE_BYTES;
+        usize::try_from(loads).unwrap_or(usize::MAX)
     }
 
     /// The number of bytes taken now.
@@ -257,5 +268,11 @@ mod tests {
         assert!((&mut again).now_or_never().is_none());
         drop(first);
         timeout(Duration::from_secs(1), again).await.expect("it is served");
+    }
+
+    #[test]
+    fn the_load_queue_grows_with_the_memory() {
+        let loads = [1, 8, 32].map(|mib| MemoryBudget::new(mib * MIB).max_queued_loads());
+        assert_eq!(loads, [384, 384, 1536]);
     }
 }
