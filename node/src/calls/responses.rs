@@ -132,7 +132,7 @@ fn source_codes(ServeError { error, status: said, .. }: &ServeError) -> (Code, u
         (true, Some(304 | 401 | 405 | 407 | 421 | 426), _) => 502,
         (true, Some(status @ (204 | 300..=499)), _) => status,
         (true, None, Code::PermissionDenied) => 403,
-        (true, None, Code::FailedPrecondition | Code::OutOfRange) => 400,
+        (true, None, Code::FailedPrecondition) => 400,
         (true, ..) => usual,
     };
     (code, status, reason, if said.is_about_key { "The source gave no value for the key" } else { title })

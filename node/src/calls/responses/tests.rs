@@ -73,6 +73,8 @@ fn http_callers_get_the_status_of_the_source_unless_it_would_mislead_them() {
         (true, None, Code::PermissionDenied, None, 403),
         (true, None, Code::Unauthenticated, None, 502),
         (true, None, Code::InvalidArgument, None, 400),
+        // A value over the size limit, which is not the fault of the caller.
+        (true, None, Code::OutOfRange, None, 502),
         (false, Some(500), Code::Unknown, None, 502),
         (false, Some(429), Code::ResourceExhausted, pause, 429),
         (false, None, Code::Unavailable, pause, 503),
