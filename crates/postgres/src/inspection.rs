@@ -47,6 +47,10 @@ const FUNCTIONS: &str = "select distinct proname::text from pg_proc p where pron
     and not exists (select from pg_depend where classid = 'pg_proc'::regclass and objid = p.oid and deptype = 'e') \
     order by 1";
 
+/// The finding for a query with `limit` or `offset`.
+const LIMITED: &str = "existing rows may be reported as not found, because limit and offset apply to all keys of a \
+    batch together: remove them, use distinct on or a lateral subquery, or set sql.intended.keys";
+
 /// What a query is compared with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Expectations {
@@ -121,6 +125,7 @@ impl Inspection<'_> {
         let checks_keys = intended.keys != Some(true);
         if checks_keys {
             findings.extend(self.key_type().await?);
+            findings.extend(plan.has_limit.then(|| LIMITED.to_owned()));
         }
         let Some(followed) = followed else { return Ok(findings) };
         findings.extend(self.unfollowed(&tables, followed));

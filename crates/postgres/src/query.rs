@@ -83,7 +83,11 @@ impl Query {
 
 /// A query without the semicolon that would end the statement around it.
 pub(crate) fn trimmed(query: &str) -> &str {
-    query.trim().trim_end_matches(';')
+    // With a quote in it, the rest may be the end of a literal instead.
+    let is_comment =
+        |line: &str| line.is_empty() || (line.starts_with("--") && !line.contains(['\'', '"', '$']));
+    let statement = query.rsplit_once(';').filter(|(_, rest)| rest.lines().map(str::trim).all(is_comment));
+    statement.map_or(query, |(statement, _)| statement).trim().trim_end_matches(';')
 }
 
 /// A `from` list in which `r` is one row with the query's columns, all NULL. The query is not executed.

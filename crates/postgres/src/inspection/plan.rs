@@ -19,6 +19,8 @@ pub(super) struct Scan {
 pub(super) struct Plan {
     /// The expression of the key column.
     key: String,
+    /// Whether `limit` or `offset` applies to the query as a whole.
+    pub(super) has_limit: bool,
     scans: Vec<Scan>,
     /// Pairs of expressions that a condition compares.
     equalities: Vec<(String, String)>,
@@ -33,6 +35,7 @@ impl Plan {
         let root = &explained[0]["Plan"];
         let mut plan =
             Plan { key: outputs(root).nth(key_column).unwrap_or_default().to_owned(), ..Plan::default() };
+        plan.has_limit = root["Node Type"] == "Limit";
         plan.add(root);
         // Only rows whose key was asked for are used.
         plan.equalities.push((expression::plain(&plan.key), PARAMETER.to_owned()));

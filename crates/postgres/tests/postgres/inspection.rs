@@ -68,6 +68,8 @@ async fn sound_queries_have_no_findings(inspector: &Inspector) {
     for (query, followed) in [
         (BY_ID, "users={id}"),
         (BY_ID, "users={name},public.users={id}"),
+        (&format!("{BY_ID}; -- by id\n"), "users={id}"),
+        ("select id as key, name from users where id = any($1) and name <> '; -- '", "users={id}"),
         (WITH_PLAN, "-"),
         (WITH_PLAN, "users={id},plans"),
         (BY_EMAIL, "users={email}"),
@@ -114,6 +116,7 @@ async fn each_risk_is_one_finding_unless_it_is_intended(inspector: &Inspector) {
     let parts = format!("select tenant || '/' || id as key, name {PARTS}");
     for (query, followed, expected, intended) in [
         (WITH_PLAN, "users={id}", "reads public.plans, which no change feed follows", unfollowed("plans")),
+        (&format!("{BY_ID} limit 1"), "-", "apply to all keys of a batch", keys()),
         (BY_EMAIL, "", "reads public.users,", unfollowed("users")),
         (
             "select id as key, v from items where id = any($1)",
