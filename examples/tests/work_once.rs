@@ -20,8 +20,8 @@ fn one_of_five_processes_does_the_work() {
     let key = folder.path().join("shared.key");
     std::fs::write(&key, "the key of these five\r\n").unwrap();
     // Below the range from which the system chooses ports for connections and for listeners on port 0. It could give
-    // those away again before the processes listen.
-    let candidates = (21_000..22_000).map(|port| format!("127.0.0.1:{port}"));
+    // those away again before the processes listen. Other test binaries run at the same time, and use other ranges.
+    let candidates = (20_000..21_000).map(|port| format!("127.0.0.1:{port}"));
     let ports: Vec<_> = candidates.filter(|port| TcpListener::bind(port).is_ok()).take(5).collect();
     let start = |(name, listen): (char, &String)| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_work-once"));
