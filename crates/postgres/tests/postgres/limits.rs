@@ -53,12 +53,14 @@ async fn an_abandoned_statement_is_cancelled() {
 /// Catches: a new connection for each load that has timed out, while the earlier backends are still there.
 #[tokio::test(flavor = "multi_thread")]
 async fn backends_that_cannot_be_cancelled_count_against_the_limit() {
+    // PostgreSQL sends two signals per cancel request, and the second can interrupt the handler of the first.
     let server = Postgres::start(&format!(
         "{TABLES}; create function stubborn() returns text language plpgsql as $$ begin loop
-           begin
+           begin loop begin
              while not exists (select from orders where id = 2) loop perform pg_sleep(0.1); end loop;
              return 'done';
            exception when query_canceled then null;
+           end; end loop; exception when query_canceled then null;
            end;
          end loop; end $$"
     ));
