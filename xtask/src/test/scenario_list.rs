@@ -18,14 +18,14 @@ struct Entry {
     /// Whether the scenario mostly waits, so that others may run in parallel.
     waits: bool,
     kind: Kind,
-    /// What no other scenario of the tier proves. P1 to P8 are the guarantees in `docs/reliability.md`.
+    /// What no other scenario of the tier proves. P1 and the like are the guarantees in `docs/reliability.md`.
     proves: &'static str,
 }
 
 /// Decides whether a failed scenario is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// The scenario tests one of the guarantees P1 to P8, which includes every check for stale reads. It is never
+    /// The scenario tests one of these guarantees, which includes every check for stale reads. It is never
     /// retried: a violation in one run out of fifty is still a bug.
     Guarantee,
     /// The scenario tests anything else. If it fails and then passes, the run ends with a warning.

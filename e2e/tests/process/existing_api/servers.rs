@@ -77,7 +77,9 @@ impl Server {
             .replace("ADDRESS", &address.to_string())
             .replace("FOLDER", &folder.path().to_string_lossy());
         fs::write(folder.path().join("nginx.conf"), text)?;
-        let mut nginx = Command::new("nginx");
+        // Debian installs it in a directory that is not in every PATH.
+        let mut nginx =
+            Command::new(if fs::exists("/usr/sbin/nginx")? { "/usr/sbin/nginx" } else { "nginx" });
         Self::start(name, nginx.args(["-c", "nginx.conf", "-p"]).arg(folder.path()), address, folder)
     }
 
