@@ -1,8 +1,8 @@
 //! Set: invalidates the key everywhere like a Remove, then stores the value on the key's owner.
 //!
 //! If that takes longer than one window, the value is not stored: a writer may have updated the source and removed the
-//! key in the meantime, and must not see the old value again. The wait behind other writes does not count, and nor
-//! does any delay on a node that is the only member. The value is then stored unless the key was purged here meanwhile.
+//! key in the meantime, and must not see the old value again. A node that is the only member sees every purge,
+//! so it stores a late value unless the key was purged in the meantime.
 //!
 //! The purge on the owner returns the key's new generation, and the value is stored only if that is still current. An
 //! intervening Remove or Set wins, so a delayed value never overwrites the result of a newer purge.
@@ -144,12 +144,10 @@ impl Group {
             let was_queued = removal.wait_for_permit().await?;
             let now = group.leases.clock().now();
             let is_overtaken = group.generations.purge_state(hash, now).last_purge > at_call;
-            // Without a lease this node may have missed a purge.
-            let admitted = if was_queued && group.leases.serves(now) { now } else { called };
             removal.coordinate().await?;
-            Ok((removal, admitted, is_overtaken))
+            Ok((removal, was_queued, is_overtaken))
         });
-        let (removal, admitted, is_overtaken) =
+        let (removal, was_queued, is_overtaken) =
             purge.await.unwrap_or_else(|_| Err(self.task_failed_error()))?;
         cancellation::check_for_cancellation(started).await;
         let view = removal.view().clone();
@@ -160,16 +158,17 @@ impl Group {
         {
             return Err(SetError::NeverStored { owner: owner.name.clone() });
         }
-        // More than a window has passed since the call, because of fencing or a suspended host. A Remove called in the
-        // meantime may have purged the key on its owner before this Set did, so the value may be outdated.
-        let is_late = |since| self.leases.clock().now() >= after(since, self.settings().purge_timeout);
-        if is_late(admitted) && view.in_effect().members.len() > 1 {
-            let reason = "this node took longer than the purge timeout; set it again";
-            return if removal.has_fenced() { Ok(()) } else { not_stored(view.me(), reason) };
-        }
-        // The other write may have been called much later. Either order is allowed, so the next Get loads the key.
-        if is_overtaken && is_late(called) {
-            return Ok(());
+        // More than a window has passed since the call. A Remove called in the meantime may have purged the key on its
+        // owner before this Set did, so the value may be outdated.
+        if self.leases.clock().now() >= after(called, self.settings().purge_timeout) {
+            let has_peers = view.in_effect().members.len() > 1;
+            if has_peers && !was_queued && !removal.has_fenced() {
+                return not_stored(view.me(), "this node took longer than the purge timeout; set it again");
+            }
+            // The old value is gone, and the next Get loads the key.
+            if has_peers || is_overtaken {
+                return Ok(());
+            }
         }
         // Without an owner no member keeps entries.
         let Some(owner) = owner else { return Ok(()) };

@@ -145,7 +145,7 @@ async fn a_delayed_set_on_a_single_node_is_stored_unless_another_write_came_firs
 
 /// A node runs 1,024 Sets at a time, and each takes up to half a window here.
 #[tokio::test(start_paused = true)]
-async fn sets_that_wait_behind_others_for_longer_than_a_window_are_stored() {
+async fn sets_that_wait_behind_others_for_longer_than_a_window_succeed_but_only_invalidate() {
     let cluster = Cluster::start(2).await;
     cluster.network.delay_up_to(Message::Purge, 500);
     let (group, started) = (cluster.group(0), Instant::now());
@@ -153,5 +153,6 @@ async fn sets_that_wait_behind_others_for_longer_than_a_window_are_stored() {
     let sets = keys.iter().map(|key| group.set(key.clone(), value(7), None, None, long_deadline()));
     assert_eq!(join_all(sets).await.into_iter().find(Result::is_err), None);
     assert!(started.elapsed() > settings().purge_timeout);
-    assert!(cluster.get_many(1, &keys).await.iter().all(|answer| counter(answer.as_ref().unwrap()) == 7));
+    assert_eq!(counter(&cluster.get(1, &keys[0]).await.unwrap()), 7);
+    assert_eq!(counter(&cluster.get(1, &keys[6_399]).await.unwrap()), 0);
 }
