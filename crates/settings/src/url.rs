@@ -24,6 +24,9 @@ const GROUP: &str = "{group}";
 /// The placeholder for a part of a URL that may be a secret.
 const HIDDEN: &str = "[hidden]";
 
+/// A shorter query value is hidden only after its name, because elsewhere it is likely an ordinary word.
+const MIN_SECRET_BYTES: usize = 8;
+
 /// A validated URL template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UrlTemplate {
@@ -146,6 +149,12 @@ impl UrlTemplate {
             // In HTML, `&amp;` precedes a parameter.
             for before in ['?', '&', ';'] {
                 text = text.replace(&format!("{before}{pair}"), &format!("{before}{name}{HIDDEN}"));
+            }
+            // A redirect to a login page carries the URL as a parameter, in any of several encodings.
+            let value = &pair[name.len()..];
+            if value.len() >= MIN_SECRET_BYTES {
+                let encoded = percent_encode(value.as_bytes(), ENCODED).to_string();
+                text = text.replace(value, HIDDEN).replace(&encoded, HIDDEN);
             }
         }
         text

@@ -130,5 +130,8 @@ fn callers_never_see_the_literal_values_of_the_query() {
     let template = UrlTemplate::parse("http://u/{key}?token=secret&secret&g={group}").unwrap();
     let shown = template.redact(template.of("users", b"a b").unwrap().to_string());
     assert_eq!(shown, "http://u/a%20b?token=[hidden]&[hidden]&g=users");
+    let long = UrlTemplate::parse("http://u/{key}?api_key=s3cr3t/key").unwrap();
+    let login = "/login?next=%2F1%3Fapi_key%3Ds3cr3t%2Fkey&from=/1%3Fapi_key%3Ds3cr3t/key";
+    assert_eq!(long.redact(login.to_owned()).matches("api_key%3D[hidden]").count(), 2);
     assert!(!template.of("users", b"..").unwrap_err().to_string().contains("secret"));
 }
