@@ -115,7 +115,10 @@ impl GrpcLoader {
                     OUT_OF_RANGE => self.batch_limit.note_too_large(requested),
                     _ => {}
                 }
-                return Err(self.failure(code, reason));
+                // One key may have caused it, so it says nothing about the others, whose stale values stay usable.
+                let mut failure = self.failure(code, reason);
+                failure.status.is_about_key = false;
+                return Err(failure);
             }
         };
         let received = response.results.len();
