@@ -18,9 +18,6 @@ use crate::loaders::freshness::elements;
 /// The memory of a gzip decoder: its window, its tables and its output buffer.
 const DECODER_BYTES: usize = 96 << 10;
 
-/// Memory for a compressed value is first reserved for this many times its size.
-const EXPECTED_RATIO: usize = 8;
-
 /// Why a body cannot be read.
 #[derive(Debug, Error)]
 pub(super) enum BodyError {
@@ -48,9 +45,8 @@ where
     let (mut capacity, overhead) = match (declared, is_gzip(&response)?) {
         (Some(len), false) if len > limit => return Err(BodyError::TooLarge),
         (_, false) => (declared.unwrap_or(usual_bytes), 0),
-        (_, true) => {
-            (declared.unwrap_or(usual_bytes).saturating_mul(EXPECTED_RATIO).min(usual_bytes), DECODER_BYTES)
-        }
+        // Not a guess from the compressed size: a load that outgrows its reservation waits with unaccounted bytes.
+        (_, true) => (usual_bytes, DECODER_BYTES),
     };
     let mut reserved = budget.reserve((capacity + overhead) as u64).await;
     let mut reader = Reader::new(response, declared.unwrap_or_default().min(capacity))?;
@@ -60,7 +56,7 @@ where
             return Err(BodyError::TooLarge);
         }
         if len > capacity {
-            capacity = if len > usual_bytes { limit } else { usual_bytes };
+            capacity = limit;
             // Return the reservation before asking for a larger one. Otherwise two loads could wait for each other.
             drop(reserved);
             reserved = budget.reserve((capacity + overhead) as u64).await;
