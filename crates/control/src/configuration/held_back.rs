@@ -55,21 +55,31 @@ impl<'a> Held<'a> {
                 held.loaders.insert(&loader.name);
             }
         }
+        // A group changes together with its loader and its feed, or it could miss invalidations.
+        while held.spread(wanted) {}
+        held
+    }
+
+    /// Holds the parts that belong with a held one. Returns whether there were any.
+    fn spread(&mut self, wanted: &'a Settings) -> bool {
+        let count = |held: &Self| held.loaders.len() + held.feeds.len() + held.groups.len();
+        let before = count(self);
         for group in &wanted.groups {
-            if wanted.loader_of(group).is_some_and(|loader| held.loaders.contains(&*loader.name)) {
-                held.groups.insert(&group.name);
+            let Some(loader) = wanted.loader_of(group) else { continue };
+            if self.loaders.contains(&*loader.name) || self.groups.contains(&*group.name) {
+                self.loaders.insert(&loader.name);
+                self.groups.insert(&group.name);
             }
         }
-        // A feed and its groups change together, or a group could miss invalidations.
-        while let Some(feed) = wanted.change_feeds.iter().find(|feed| {
-            !held.feeds.contains(&*feed.database)
-                && (held.databases.contains(&*feed.database)
-                    || feed.groups().iter().any(|group| held.groups.contains(group)))
-        }) {
-            held.feeds.insert(&feed.database);
-            held.groups.extend(feed.groups());
+        for feed in &wanted.change_feeds {
+            if self.databases.contains(&*feed.database)
+                || feed.groups().iter().any(|group| self.groups.contains(group))
+            {
+                self.feeds.insert(&feed.database);
+                self.groups.extend(feed.groups());
+            }
         }
-        held
+        count(self) > before
     }
 }
 

@@ -105,6 +105,16 @@ fn a_group_waits_with_its_change_feed() {
     }
 }
 
+/// Catches: a new query that is served with the old feed, which does not follow its tables.
+#[test]
+fn a_loader_waits_with_the_change_feed_of_its_group() {
+    let mut spec = with_two_new_groups();
+    let tables = json!([{"name": "t", "groups": ["users", "rows"]}]);
+    spec["changeFeeds"] = json!([{"database": "shop", "publication": "p", "tables": tables}]);
+    spec["loaders"][0]["sql"]["query"] = json!("select id as key from joined where id = any($1)");
+    assert!(!json!(in_effect(&spec).loaders).to_string().contains("joined"));
+}
+
 #[test]
 fn everything_waits_if_the_rest_is_invalid_by_itself() {
     let mut spec = with_two_new_groups();
