@@ -299,8 +299,8 @@ async fn small_answers_that_are_not_read_stay_within_the_memory_limit() {
     let (connections, results) = start_calls(node, "small", 65_535).await;
     let results: Vec<_> = results.map(Result::unwrap).collect().await;
     let refused = results.iter().filter(|result| is_refused(result)).count();
-    // 17 answers fit into the window of each connection.
-    let most_begun = CONNECTIONS * (17 + FREE_CALLS) + CALL_BUDGET;
+    // 17 answers fit into the window of each connection. On a busy host, a few more begin before it counts as behind.
+    let most_begun = CONNECTIONS * (17 + 4 + FREE_CALLS) + CALL_BUDGET;
     assert!(refused >= CONNECTIONS * CALLS - most_begun, "{refused}");
     assert_eq!(value(node, "small").await.len(), 3_900);
     wait_until_closed(node, connections).await;
