@@ -811,7 +811,9 @@ spec:
                           type: integer
                         maxQueued:
                           default: 4096
-                          description: Maximum number of loads waiting in the queue. Further loads fail immediately.
+                          description: |-
+                            Maximum number of loads waiting in the queue. Further loads fail immediately. A node also queues at most 384
+                            loads per 256 MiB of its memory limit, or 384 if the limit is lower.
                           format: int32
                           maximum: 100000.0
                           minimum: 1.0
@@ -1029,15 +1031,19 @@ spec:
                               type: array
                               x-kubernetes-list-type: set
                             keys:
-                              description: |-
-                                Set this if the query's `key` column is right and the change feed builds the same keys, although the nodes
-                                cannot confirm it.
+                              description: Whether the nodes report their findings about this property of the query. Defaults to `Reported`.
+                              enum:
+                              - Reported
+                              - Accepted
                               nullable: true
-                              type: boolean
+                              type: string
                             rowLevelSecurity:
-                              description: Set this if row-level security is meant to hide rows from the cache.
+                              description: Whether the nodes report their findings about this property of the query. Defaults to `Reported`.
+                              enum:
+                              - Reported
+                              - Accepted
                               nullable: true
-                              type: boolean
+                              type: string
                             unfollowedTables:
                               description: |-
                                 Tables that the query reads, and whose changes need not invalidate entries, such as `countries` or

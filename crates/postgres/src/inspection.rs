@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use groupcache_settings::change_feed::Table;
-use groupcache_settings::intended::Intended;
+use groupcache_settings::intended::{Acceptance, Intended};
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, Type};
 
@@ -49,7 +49,7 @@ const FUNCTIONS: &str = "select distinct proname::text from pg_proc p where pron
 
 /// The finding for a query with `limit` or `offset`.
 const LIMITED: &str = "existing rows may be reported as not found, because limit and offset apply to all keys of a \
-    batch together: remove them, use distinct on or a lateral subquery, or set sql.intended.keys";
+    batch together: remove them, use distinct on or a lateral subquery, or set sql.intended.keys to Accepted";
 
 /// What a query is compared with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -119,10 +119,12 @@ impl Inspection<'_> {
         let Expectations { followed, intended } = self.expected;
         let (mut plan, mut tables) = self.plan(&[]).await?;
         let mut findings = Vec::new();
-        if intended.row_level_security != Some(true) && tables.iter().any(|table| table.has_policies) {
+        if intended.row_level_security != Some(Acceptance::Accepted)
+            && tables.iter().any(|table| table.has_policies)
+        {
             findings.extend(self.row_level_security().await?);
         }
-        let checks_keys = intended.keys != Some(true);
+        let checks_keys = intended.keys != Some(Acceptance::Accepted);
         if checks_keys {
             findings.extend(self.key_type().await?);
             findings.extend(plan.has_limit.then(|| LIMITED.to_owned()));
@@ -165,7 +167,7 @@ impl Inspection<'_> {
             Ok(_) => Ok(None),
             Err(Error::Query(reason)) => Ok(Some(format!(
                 "existing rows may be reported as not found: {reason}; give the role BYPASSRLS, or set \
-                 sql.intended.rowLevelSecurity"
+                 sql.intended.rowLevelSecurity to Accepted"
             ))),
             Err(error) => Err(error),
         }
@@ -189,7 +191,7 @@ impl Inspection<'_> {
         Ok(name.map(|name| {
             format!(
                 "equal keys of this {name} column can be spelled in several ways, and only one spelling finds and \
-                 invalidates a row: use another column as key, or set sql.intended.keys"
+                 invalidates a row: use another column as key, or set sql.intended.keys to Accepted"
             )
         }))
     }
@@ -249,7 +251,7 @@ fn other_keys(plan: &Plan, scan: &Scan, tables: &[ReadTable], followed: &[Table]
     let templates: Vec<&str> = entries.iter().filter_map(|entry| entry.key.as_deref()).collect();
     Some(format!(
         "changed rows of {} may stay cached, because the query's key is {:.100} and the feed removes {}: correct or omit \
-         the table's key in changeFeeds, or set sql.intended.keys",
+         the table's key in changeFeeds, or set sql.intended.keys to Accepted",
         entries.first()?.name,
         plan.key(),
         templates.join(" and ")

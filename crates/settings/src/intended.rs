@@ -21,12 +21,21 @@ pub struct Intended {
     #[schemars(extend("x-kubernetes-list-type" = "set"))]
     pub functions: Vec<String>,
 
-    /// Set this if the query's `key` column is right and the change feed builds the same keys, although the nodes
+    /// `Accepted` if the query's `key` column is right and the change feed builds the same keys, although the nodes
     /// cannot confirm it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub keys: Option<bool>,
+    pub keys: Option<Acceptance>,
 
-    /// Set this if row-level security is meant to hide rows from the cache.
+    /// `Accepted` if row-level security is meant to hide rows from the cache.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub row_level_security: Option<bool>,
+    pub row_level_security: Option<Acceptance>,
+}
+
+/// Whether the nodes report their findings about this property of the query. Defaults to `Reported`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Acceptance {
+    /// They fail the checks.
+    Reported,
+    /// They are intended, and not reported.
+    Accepted,
 }

@@ -110,7 +110,7 @@ async fn sound_queries_have_no_findings(inspector: &Inspector) {
 
 async fn each_risk_is_one_finding_unless_it_is_intended(inspector: &Inspector) {
     let unfollowed = |table: &str| json!({"unfollowedTables": [table]});
-    let keys = || json!({"keys": true});
+    let keys = || json!({"keys": "Accepted"});
     let with_boss =
         "select u.id as key, b.name from users u join users b on b.id = u.boss where u.id = any($1)";
     let parts = format!("select tenant || '/' || id as key, name {PARTS}");
@@ -159,7 +159,7 @@ async fn each_risk_is_one_finding_unless_it_is_intended(inspector: &Inspector) {
             "select id as key, v from notes where id = any($1)",
             "-",
             "policy for table \"notes\"",
-            json!({"rowLevelSecurity": true}),
+            json!({"rowLevelSecurity": "Accepted"}),
         ),
         (
             "select id as key, title_of(plan_id) from users where id = any($1)",
