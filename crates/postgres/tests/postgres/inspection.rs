@@ -111,6 +111,7 @@ async fn sound_queries_have_no_findings(inspector: &Inspector) {
 async fn each_risk_is_one_finding_unless_it_is_intended(inspector: &Inspector) {
     let unfollowed = |table: &str| json!({"unfollowedTables": [table]});
     let keys = || json!({"keys": "Accepted"});
+    let by_id = |table: &str| format!("select id as key, v from {table} where id = any($1)");
     let with_boss =
         "select u.id as key, b.name from users u join users b on b.id = u.boss where u.id = any($1)";
     let parts = format!("select tenant || '/' || id as key, name {PARTS}");
@@ -118,12 +119,7 @@ async fn each_risk_is_one_finding_unless_it_is_intended(inspector: &Inspector) {
         (WITH_PLAN, "users={id}", "reads public.plans, which no change feed follows", unfollowed("plans")),
         (&format!("{BY_ID} limit 1"), "-", "apply to all keys of a batch", keys()),
         (BY_EMAIL, "", "reads public.users,", unfollowed("users")),
-        (
-            "select id as key, v from items where id = any($1)",
-            "items={id}",
-            "reads app.items,",
-            unfollowed("app.items"),
-        ),
+        (&by_id("items"), "items={id}", "reads app.items,", unfollowed("app.items")),
         (
             "select kind as key, v from events where kind = any($1)",
             "",
@@ -148,12 +144,7 @@ async fn each_risk_is_one_finding_unless_it_is_intended(inspector: &Inspector) {
             "key is lower(",
             keys(),
         ),
-        (
-            "select id as key, v from events where id = any($1)",
-            "events={kind}",
-            "changed rows of events",
-            keys(),
-        ),
+        (&by_id("events"), "events={kind}", "changed rows of events", keys()),
         ("select seen as key, name from users where seen = any($1)", "-", "timestamptz column", keys()),
         (
             "select id as key, v from notes where id = any($1)",
