@@ -13,7 +13,7 @@ use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::run;
 
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
-const SOURCES: &str = "http://deb.debian.org/debian trixie main";
+const SUITE: &str = "trixie main";
 
 const PACKAGES: &[Package] = &[
     Package { name: "debian-archive-keyring", probe: KEYRING, why: "verifies PgBouncer's sources" },
@@ -28,7 +28,7 @@ const PACKAGES: &[Package] = &[
 /// When the sources cannot be downloaded or built.
 pub fn ensure_recent(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(PACKAGES, progress)?;
-    let version = cached_build::fingerprint(&[], &[SOURCES])?;
+    let version = cached_build::fingerprint(&[], &[SUITE])?;
     let cached = CachedBuild { name: "pgbouncer", version: &version, title: "building a recent PgBouncer" };
     Ok(cached.ensure(progress, build)?.join("pgbouncer"))
 }
@@ -37,10 +37,12 @@ fn build(into: &Path) -> Result<()> {
     let temporary = tempfile::tempdir()?;
     let folder = temporary.path();
     fs::create_dir_all(folder.join("lists/partial"))?;
-    fs::write(folder.join("sources.list"), format!("deb-src [signed-by={KEYRING}] {SOURCES}\n"))?;
     let run = |program: &str, arguments: &[&str]| {
         run::output(Command::new(program).args(arguments).current_dir(folder))
     };
+    let mirrors = run("apt-get", &["indextargets", "--format", "$(SITE)", "Label: Debian"])?;
+    let mirror = mirrors.lines().next().context("apt knows no Debian mirror: run `apt-get update`")?;
+    fs::write(folder.join("sources.list"), format!("deb-src [signed-by={KEYRING}] {mirror} {SUITE}\n"))?;
     // With lists of its own, apt leaves the system's as they are.
     let own = [
         "Dir::Etc::SourceList=./sources.list",
