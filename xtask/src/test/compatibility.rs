@@ -73,6 +73,8 @@ fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<Pa
         .args(["doc", "--locked", "--lib", "--no-deps", "--target-dir"])
         .arg(target);
     command.args(CRATES.iter().flat_map(|name| ["--package", name]));
+    // Leaves out the client's internal `cli` module, whose types change with every new flag.
+    command.arg("--no-default-features");
     // The JSON format is unstable. This is how cargo-semver-checks gets it from a stable compiler, too.
     command.env("RUSTC_BOOTSTRAP", "1").env(
         "RUSTDOCFLAGS",
