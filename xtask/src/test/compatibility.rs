@@ -17,7 +17,9 @@ const CRATES: [&str; 5] =
     ["groupcache-client", "groupcache-embedded", "groupcache-group", "groupcache-ring", "groupcache-store"];
 
 /// buf's strictest rules: they also protect code that applications have generated from the files.
-const BUF_CONFIG: &str = r#"{"version": "v2", "breaking": {"use": ["FILE"]}}"#;
+/// The previous release names no packages for C#, Go and Java, and buf reports even naming the default as a change.
+const BUF_CONFIG: &str = r#"{"version": "v2", "breaking": {"use": ["FILE"], "except": [
+    "FILE_SAME_CSHARP_NAMESPACE", "FILE_SAME_GO_PACKAGE", "FILE_SAME_JAVA_PACKAGE"]}}"#;
 
 /// Runs both comparisons, even after a failure.
 ///
