@@ -8,11 +8,11 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::group::ValueBudget;
 use crate::groups::Groups;
-use crate::peer::{
+use groupcache_cluster::peer::{
     Answer, BarRequest, Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeysRequest,
     PeekManyRequest, PeekRequest, PeerError, Reply, Request, StoreRequest,
 };
-use crate::replica::{ReplicaAnswer, ReplicaQuestion};
+use groupcache_cluster::replica::{ReplicaAnswer, ReplicaQuestion};
 
 /// How long a peek may wait for this node's lease after a view change. Shorter than the sender's peek timeout.
 const PEEK_WAIT: Duration = Duration::from_millis(40);

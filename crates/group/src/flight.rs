@@ -27,9 +27,9 @@ use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::generation::{Generation, PurgeState};
-use crate::simulation::{self, FlightInfo, watch};
 use crate::sync::{self, AtomicBool, AtomicUsize, Mutex, MutexGuard, shards};
-use crate::trace::{self, KeyValue, Span, SpanLink};
+use groupcache_cluster::simulation::{self, FlightInfo, watch};
+use groupcache_cluster::trace::{self, KeyValue, Span, SpanLink};
 
 mod waiting;
 

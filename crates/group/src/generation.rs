@@ -31,9 +31,9 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::Instant;
 
-use crate::expiry::after;
-use crate::rules;
 use crate::sync::{Mutex, shards};
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::rules;
 
 /// Locks of one group: enough that writers on 64 cores rarely wait for each other. They take 128 KiB.
 const STRIPES: usize = shards(1024);

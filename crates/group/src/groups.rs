@@ -16,12 +16,12 @@ use tokio::time::Instant;
 
 use crate::group::{Answer, Group, Origin, Served, Settings};
 use crate::leases::Leases;
-use crate::loader::Loader;
-use crate::named::{GroupName, GroupRef};
-use crate::peer::{HeartbeatOutcome, HeartbeatReply, Peers, PurgeAck, PurgeRequest};
-use crate::purges::{Purge, PurgeNotifier};
-use crate::simulation::watch;
-use crate::view::View;
+use groupcache_cluster::loader::Loader;
+use groupcache_cluster::named::{GroupName, GroupRef};
+use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, Peers, PurgeAck, PurgeRequest};
+use groupcache_cluster::purges::{Purge, PurgeNotifier};
+use groupcache_cluster::simulation::watch;
+use groupcache_cluster::view::View;
 
 /// The groups of one node.
 pub struct Groups {
@@ -39,7 +39,7 @@ pub struct Groups {
 struct GroupTable {
     /// All groups, in order of their names.
     all: BTreeMap<Arc<str>, Arc<Group>>,
-    /// The groups by name and alias, each with the number that it is [known as](crate::named::GroupName::known_as). If
+    /// The groups by name and alias, each with the number that it is [known as](GroupName::known_as). If
     /// a name equals an alias of another group, the name counts.
     by_name: HashMap<String, (u64, Arc<Group>), RandomState>,
     view: Option<Arc<View>>,

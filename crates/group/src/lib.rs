@@ -65,30 +65,17 @@
 //!
 //! The library does no I/O, and knows nothing of Kubernetes, environment variables or wire formats.
 
-mod activity;
-pub mod clock;
 mod deprecated;
 mod dispatch;
-mod expiry;
-pub mod explanation;
 mod flight;
 mod generation;
 pub mod group;
 pub mod groups;
-mod hot;
 pub mod leases;
-pub mod loader;
-pub mod named;
-pub mod operation;
-pub mod peer;
-pub mod purges;
-pub mod replica;
-mod rules;
-pub mod simulation;
-pub mod stats;
 mod sync;
-pub mod trace;
-pub mod view;
 
 pub use deprecated::*;
+pub use groupcache_cluster::{
+    clock, explanation, loader, named, operation, peer, purges, replica, simulation, stats, trace, view,
+};
 pub use groupcache_store::{metadata, value};

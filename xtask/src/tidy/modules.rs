@@ -20,7 +20,6 @@ struct Restricted {
 }
 
 const INDEPENDENT: &[Independent] = &[
-    Independent { unit: "crates/group/src", modules: &["flight", "hot"], joined_by: "group" },
     Independent {
         unit: "crates/member/src",
         modules: &["cluster", "peers", "membership"],
@@ -54,16 +53,15 @@ const IMPURE: &[&str] = &[
 ];
 const PURE: &str = "the module only computes values, so that tests need no environment";
 
+const IO: &[&str] = &["std::env", "std::fs", "std::net", "tokio::net", "tokio::fs"];
+const NO_IO: &str = "the tests of groups run without sockets and files";
+
 const RESTRICTED: &[Restricted] = &[
     Restricted { unit: "operator/src", module: "decide", forbidden: IMPURE, reason: PURE },
     Restricted { unit: "crates/control/src", module: "", forbidden: IMPURE, reason: PURE },
     Restricted { unit: "operator/src", module: "report::status", forbidden: IMPURE, reason: PURE },
-    Restricted {
-        unit: "crates/group/src",
-        module: "",
-        forbidden: &["std::env", "std::fs", "std::net", "tokio::net", "tokio::fs"],
-        reason: "the tests of groups run without sockets and files",
-    },
+    Restricted { unit: "crates/cluster/src", module: "", forbidden: IO, reason: NO_IO },
+    Restricted { unit: "crates/group/src", module: "", forbidden: IO, reason: NO_IO },
     Restricted {
         unit: "crates/ring/src",
         module: "",
@@ -171,12 +169,12 @@ mod tests {
 
     #[test]
     fn a_rule_for_a_missing_module_is_found() {
-        let violations = check(&Tree::of(&[("crates/group/src/hot.rs", "//! A.\n")]));
+        let violations = check(&Tree::of(&[("node/src/redis.rs", "//! A.\n")]));
 
         assert!(
-            violations.iter().any(|violation| violation
-                .to_string()
-                .contains("names the module `flight` of crates/group/src")),
+            violations
+                .iter()
+                .any(|violation| violation.to_string().contains("names the module `http` of node/src")),
             "{violations:?}"
         );
     }

@@ -7,8 +7,8 @@ use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
 use crate::flight::{Flight, Flights, SHARDS, WaitError};
-use crate::simulation::watch;
-use crate::trace;
+use groupcache_cluster::simulation::watch;
+use groupcache_cluster::trace;
 
 impl<T: Clone + Send + Sync + 'static> Flights<T> {
     pub(super) fn waiter(self: &Arc<Self>, flight: Arc<Flight<T>>, joined: bool) -> Waiter<T> {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use crate::expiry::after;
 use crate::group::miss::{Miss, latest_deadline};
-use crate::loader::{Admission, LoadError, LoadRequest, Loader};
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::loader::{Admission, LoadError, LoadRequest, Loader};
 
 /// Waits for the admission of one call for these misses. The caller drops the future when the last Get has left.
 pub(super) async fn admit(

@@ -7,8 +7,8 @@ use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
 use crate::group::{FlightResult, GetError, Group, Origin, ServeError, ValueBudget};
-use crate::loader::SourceError;
-use crate::peer::{Call, FetchOutcome, PeerError};
+use groupcache_cluster::loader::SourceError;
+use groupcache_cluster::peer::{Call, FetchOutcome, PeerError};
 
 impl Group {
     /// A call about this group to another node.
@@ -53,7 +53,7 @@ impl Group {
 }
 
 fn fetch_outcome(result: FlightResult) -> Result<FetchOutcome, PeerError> {
-    result.map(FetchOutcome::Found).or_else(|ServeError { error, status }| match error {
+    result.map(FetchOutcome::Found).or_else(|ServeError { error, status, .. }| match error {
         GetError::Load(error) => Ok(FetchOutcome::LoadError(SourceError::new(error, status))),
         GetError::DeadlineExceeded => Err(PeerError::DeadlineExceeded),
         GetError::NotReady => Err(PeerError::Unreachable(error.to_string().into())),

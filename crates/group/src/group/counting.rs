@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use groupcache_store::value::{Key, Outcome};
 
-use crate::activity::recent::Event;
-use crate::explanation::{FailedRemove, LastLoad, NotCached};
 use crate::group::miss::KeyRequest;
 use crate::group::{FlightResult, GetError, Group, Origin, RemoveError, Served, Source};
-use crate::peer::PurgeTarget;
-use crate::stats::{Count, GetInProgress};
+use groupcache_cluster::activity::recent::Event;
+use groupcache_cluster::explanation::{FailedRemove, LastLoad, NotCached};
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::stats::{Count, GetInProgress};
 
 /// Recorded loader errors are truncated to this length.
 const MAX_FAILURE_CHARS: usize = 200;
@@ -100,7 +100,7 @@ impl Group {
             PurgeTarget::Keys(keys) => keys.first().map(Key::compact),
             PurgeTarget::Group => None,
         };
-        let failed = FailedRemove { at: self.leases.clock().now(), key, reason: error.to_string() };
+        let failed = FailedRemove::new(self.leases.clock().now(), key, error.to_string());
         self.activity.with_notes(|notes| notes.failed_remove = Some(failed));
     }
 }

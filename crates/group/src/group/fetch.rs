@@ -13,16 +13,16 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::expiry::after;
 use crate::flight::{JoinPolicy, WaitError, Waiter, spawn_flights, start_span, while_active};
 use crate::group::fetch::call_time::CallTime;
 use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
 use crate::group::state::GroupState;
 use crate::group::{CacheKind, FlightResult, GetError, Group, Origin, Served, Source};
-use crate::peer::{FetchManyRequest, FetchOutcome, FetchRequest, PeerError};
-use crate::rules;
-use crate::stats::Count;
-use crate::view::{Place, View};
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::peer::{FetchManyRequest, FetchOutcome, FetchRequest, PeerError};
+use groupcache_cluster::rules;
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::view::{Place, View};
 
 mod call_time;
 
@@ -282,7 +282,9 @@ impl Group {
                 if !kept && !stale {
                     self.remove_older(&request.key, request.hash, &entry, request.purge_state.generation);
                 }
-                Some(Ok(Served { is_hit, ..Served::new(entry, source, keep) }))
+                let mut served = Served::new(entry, source, keep);
+                served.is_hit = is_hit;
+                Some(Ok(served))
             }
             FetchOutcome::LoadError(error) => Some(Err(error.into())),
             FetchOutcome::UnknownGroup => None,

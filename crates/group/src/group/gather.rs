@@ -2,22 +2,10 @@
 
 use futures::future::{AbortHandle, abortable};
 use futures::stream::{FuturesUnordered, StreamExt};
+pub use groupcache_cluster::budget::ValueBudget;
 
 use crate::group::{FlightResult, Served};
-use crate::stats::Count;
-
-/// A memory budget for the values of one call, from their arrival until the response is sent.
-pub trait ValueBudget: Send {
-    /// Reserves a total of `bytes` for values. Returns false if the budget is exhausted.
-    fn holds(&mut self, bytes: usize) -> bool;
-}
-
-/// A fixed limit of bytes.
-impl ValueBudget for usize {
-    fn holds(&mut self, bytes: usize) -> bool {
-        bytes <= *self
-    }
-}
+use groupcache_cluster::stats::Count;
 
 /// The bytes of the value and its metadata in a result.
 pub(super) fn value_bytes(result: &FlightResult) -> usize {

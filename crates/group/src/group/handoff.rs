@@ -18,14 +18,14 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::expiry::after;
 use crate::generation::PurgeState;
 use crate::group::previous_rings::PREVIOUS_RING_LIFETIME;
 use crate::group::{CacheKind, Group, is_mine};
-use crate::peer::{KeysRequest, PeekManyRequest, PeerError, Reply};
-use crate::rules;
-use crate::stats::Count;
-use crate::view::View;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::peer::{KeysRequest, PeekManyRequest, PeerError, Reply};
+use groupcache_cluster::rules;
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::view::View;
 
 /// The maximum number of keys in the list of one member; it also holds at most 4 MiB of keys. Keys beyond that are
 /// peeked when they are requested.

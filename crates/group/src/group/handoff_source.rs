@@ -11,8 +11,8 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key};
 
 use crate::group::{Group, Origin};
-use crate::simulation::USES_BLOCKING_THREADS;
-use crate::view::{Place, View};
+use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
+use groupcache_cluster::view::{Place, View};
 
 /// The size limit for the values in an answer for several keys; a single value may be larger.
 const MAX_VALUE_BYTES: usize = 256 << 10;

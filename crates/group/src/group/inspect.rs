@@ -6,11 +6,11 @@ use bytes::Bytes;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::activity::recent::{KeyRates, MAX_KEY_BYTES};
-use crate::explanation::{Explanation, FailedRemove, HotKey, LastLoad, NotCached};
 use crate::group::fetch::OWNERS_ASKED;
 use crate::group::{Group, is_mine};
-use crate::view::{Place, View};
+use groupcache_cluster::activity::recent::{KeyRates, MAX_KEY_BYTES};
+use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey, LastLoad, NotCached};
+use groupcache_cluster::view::{Place, View};
 
 impl Group {
     /// The keys with the most Gets, waits and loads on this node in the last 30 to 60 seconds, unordered. Includes at
@@ -27,7 +27,15 @@ impl Group {
                 None => known.last_load?.result.ok()?,
             });
             key.truncate(MAX_KEY_BYTES);
-            HotKey { key, is_cut, gets, waits, loads, owner, value_bytes }
+            let mut hot = HotKey::default();
+            hot.key = key;
+            hot.is_cut = is_cut;
+            hot.gets = gets;
+            hot.waits = waits;
+            hot.loads = loads;
+            hot.owner = owner;
+            hot.value_bytes = value_bytes;
+            hot
         };
         self.activity.hot_keys(self.leases.clock().now()).into_iter().map(describe).collect()
     }
@@ -56,15 +64,15 @@ impl Group {
             (None, None) if state.view().is_some_and(|view| is_mine(view, key)) => Some(NotCached::NotLoaded),
             (None, None) => Some(NotCached::NotOwner),
         };
-        Explanation {
-            owners: state.view().map(|view| owners(view, key)).unwrap_or_default(),
-            copy,
-            is_hot: is_hot.unwrap_or_default(),
-            last_load,
-            // A fetch that has fallen back to a load waits for it, and must not count again.
-            waiting: flights.into_iter().flatten().max().unwrap_or_default(),
-            not_cached,
-        }
+        let mut explanation = Explanation::default();
+        explanation.owners = state.view().map(|view| owners(view, key)).unwrap_or_default();
+        explanation.copy = copy;
+        explanation.is_hot = is_hot.unwrap_or_default();
+        explanation.last_load = last_load;
+        // A fetch that has fallen back to a load waits for it, and must not count again.
+        explanation.waiting = flights.into_iter().flatten().max().unwrap_or_default();
+        explanation.not_cached = not_cached;
+        explanation
     }
 
     /// A histogram of load latencies over the last 30 to 60 seconds, shortest first. Durations are rounded up by at

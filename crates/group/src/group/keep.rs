@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::generation::Generation;
 use crate::group::{CacheKind, Group};
-use crate::stats::Count;
+use groupcache_cluster::stats::Count;
 
 impl Group {
     /// True if a value of that length is within the group's limit.

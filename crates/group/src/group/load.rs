@@ -11,8 +11,6 @@ use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::expiry::{NON_OWNER_TTL, after, expiry_time};
-use crate::explanation::NotCached;
 use crate::flight::{JoinPolicy, spawn_flights, start_span, while_active};
 use crate::generation::PurgeState;
 use crate::group::admission::admit;
@@ -20,10 +18,14 @@ use crate::group::miss::{JoinedFlight, KeyRequest, Miss, flights};
 use crate::group::revalidation::Revalidation;
 use crate::group::state::GroupState;
 use crate::group::{AbandonedLoads, CacheKind, GetError, Group, Origin, Served, Source, is_asked_by_peers};
-use crate::loader::{LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError};
-use crate::rules;
-use crate::stats::Count;
-use crate::trace;
+use groupcache_cluster::expiry::{NON_OWNER_TTL, after, expiry_time};
+use groupcache_cluster::explanation::NotCached;
+use groupcache_cluster::loader::{
+    LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+};
+use groupcache_cluster::rules;
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::trace;
 
 /// The gRPC status code DEADLINE_EXCEEDED.
 const DEADLINE_EXCEEDED: i32 = 4;

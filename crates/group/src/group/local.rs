@@ -7,7 +7,7 @@ use bytes::Bytes;
 use groupcache_store::value::Key;
 
 use crate::group::{Group, is_mine};
-use crate::peer::PurgeTarget;
+use groupcache_cluster::peer::PurgeTarget;
 
 impl Group {
     /// Purges keys on this node only, including results that are still in flight.

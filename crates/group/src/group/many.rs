@@ -9,15 +9,15 @@ use futures::{StreamExt, stream};
 use groupcache_store::value::{IntoKey, Key, KeyError};
 use tokio::time::Instant;
 
-use crate::activity::recent::Event;
-use crate::group::answer::{FromHit, without_metadata};
 use crate::group::gather::{Batch, ValueBudget, value_bytes};
-use crate::group::key_list::KeyList;
 use crate::group::{
     Answer, FlightResult, GetError, Group, Origin, ServeError, Served, count_for_answer, miss_count,
 };
-use crate::loader::LoadError;
-use crate::stats::{Count, GetInProgress};
+use groupcache_cluster::activity::recent::Event;
+use groupcache_cluster::hit::{FromHit, without_metadata};
+use groupcache_cluster::key_list::KeyList;
+use groupcache_cluster::loader::LoadError;
+use groupcache_cluster::stats::{Count, GetInProgress};
 
 /// Concurrent Gets of one call in a key-value group.
 const CONCURRENT_GETS: usize = 64;

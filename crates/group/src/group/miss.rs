@@ -6,15 +6,15 @@ use std::time::Duration;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::Instant;
 
-use crate::expiry::after;
 use crate::flight::{FlightLeader, Flights, JoinPolicy, TooManyFlights, WaitError, Waiter};
 use crate::generation::PurgeState;
 use crate::group::stale::FoundEntry;
 use crate::group::{
     FlightResult, GetError, Group, MAX_FLIGHTS, Origin, PendingGet, ServeError, count_for_result,
 };
-use crate::loader::LoadError;
-use crate::stats::Count;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::loader::LoadError;
+use groupcache_cluster::stats::Count;
 
 /// The retry delay for callers that were rejected because of too many flights.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -15,14 +15,14 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
-use crate::expiry::after;
 use crate::group::fetch::OWNERS_ASKED;
 use crate::group::miss::Miss;
 use crate::group::{CacheKind, GetError, Group, Origin, ServeError, Served, Source, is_mine};
-use crate::peer::{PeekManyRequest, PeekRequest, PeerError};
-use crate::rules;
-use crate::stats::Count;
-use crate::view::{Place, View};
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::peer::{PeekManyRequest, PeekRequest, PeerError};
+use groupcache_cluster::rules;
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::view::{Place, View};
 
 /// The longest that peeks may delay a load: the time after which an unresponsive owner counts as unreachable.
 const MAX_PEEK_TIME: Duration = Duration::from_millis(50);

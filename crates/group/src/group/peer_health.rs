@@ -5,8 +5,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::expiry::after;
-use crate::peer::PeerError;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::peer::PeerError;
 
 /// How long an observation counts. A peer that does not answer is skipped for this time, because waiting for a dead
 /// peer would slow every load down.

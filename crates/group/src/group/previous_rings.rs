@@ -7,8 +7,8 @@ use groupcache_ring::{Member, Placement, State};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::expiry::after;
-use crate::view::View;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::view::View;
 
 /// How long a previous ring is remembered. A pod that leaves lives for about 40 seconds, and keys in use were requested
 /// again by then.

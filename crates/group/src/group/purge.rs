@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 use crate::generation::{Generation, Generations, PurgeEffect, TooManyChanges};
 use crate::group::{CacheKind, Group};
-use crate::peer::PurgeTarget;
-use crate::purges::{Purge, PurgeNotifier};
-use crate::rules;
-use crate::stats::Count;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::purges::{Purge, PurgeNotifier};
+use groupcache_cluster::rules;
+use groupcache_cluster::stats::Count;
 
 impl Group {
     /// Drops keys on this node and opens their windows, for a purge of this or another node (K1, K2).

@@ -10,14 +10,14 @@ use std::time::Duration;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::expiry::after;
 use crate::flight::{JoinPolicy, Waiter, spawn_flights};
 use crate::group::fetch::{FETCH_MARGIN, FetchContext};
 use crate::group::miss::Miss;
 use crate::group::stale::FoundEntry;
 use crate::group::state::GroupState;
 use crate::group::{FlightResult, Group, Origin, Source, is_mine};
-use crate::stats::Count;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::stats::Count;
 
 /// The limit on concurrent refreshes per group and node: half of a loader's default concurrency, which leaves capacity
 /// for loads that callers are waiting for.

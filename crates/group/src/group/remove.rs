@@ -13,10 +13,10 @@ use tokio::time::{Instant, timeout_at};
 use crate::group::Group;
 use crate::group::remove::coordinator::{AttemptError, Removal};
 use crate::group::remove::failure::{NodeFailure, RemoveError};
-use crate::peer::PurgeTarget;
-use crate::rules;
-use crate::stats::Count;
-use crate::trace;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::rules;
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::trace;
 
 pub(super) mod cancellation;
 pub(super) mod coordinator;

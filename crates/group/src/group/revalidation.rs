@@ -12,10 +12,10 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::expiry::after;
 use crate::group::Origin;
 use crate::group::state::GroupState;
-use crate::loader::SourceAnswer;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::loader::SourceAnswer;
 
 /// How long after its expiry a value is still revalidated, unless it is evicted, which happens to expired entries
 /// first.

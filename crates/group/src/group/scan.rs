@@ -12,7 +12,7 @@ use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep_until};
 
 use crate::group::{Group, Origin};
-use crate::simulation::USES_BLOCKING_THREADS;
+use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
 
 /// The values that are read at the same time while keys are counted may have this size together.
 const COUNTING_BYTES: usize = 8 << 20;

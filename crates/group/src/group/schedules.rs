@@ -11,9 +11,9 @@ use shuttle::{check_pct, check_random, future, thread};
 use tokio::runtime::Builder;
 
 use super::*;
-use crate::clock::Clock;
-use crate::loader::{FnLoader, Loaded};
-use crate::peer::PurgeTarget;
+use groupcache_cluster::clock::Clock;
+use groupcache_cluster::loader::{FnLoader, Loaded};
+use groupcache_cluster::peer::PurgeTarget;
 
 /// Random schedules per test.
 const SCHEDULES: usize = 1_000;

@@ -11,52 +11,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use groupcache_cluster::failure::SetError;
 use groupcache_ring::SharedRing;
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key, Outcome};
-use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
-use crate::expiry::{after, expiry_time};
 use crate::group::Group;
 use crate::group::remove::cancellation;
 use crate::group::remove::failure::{NodeFailure, RemoveError};
-use crate::peer::{PeerError, PurgeTarget, StoreRequest};
-use crate::stats::Count;
-use crate::trace;
-use crate::view::Place;
-
-/// Why a Set failed. Entries that it has purged stay purged: the next Get loads the key.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum SetError {
-    /// The value is over the group's limit, or over half of its cache.
-    #[error("the value is {bytes} bytes long; a value of this group is at most {limit} bytes")]
-    TooLarge {
-        /// The value's length.
-        bytes: usize,
-        /// The group's limit.
-        limit: usize,
-    },
-    /// The value is outdated: a Remove or Set has specified a higher version of the source.
-    #[error(
-        "version {version} is older than that of an earlier Remove or Set of this key; if the source's versions were reset, remove the key without a version first"
-    )]
-    Outdated {
-        /// The value's version.
-        version: u64,
-    },
-    /// The key belongs to a Go process that can never store it.
-    #[error(
-        "this key can never be Set, so do not try again: its owner {owner} is a Go process whose library does not support Set. The nodes have removed the old value, as by a Remove"
-    )]
-    NeverStored {
-        /// The URL of the process.
-        owner: String,
-    },
-    /// A node could not be reached.
-    #[error(transparent)]
-    Remove(#[from] RemoveError),
-}
+use groupcache_cluster::expiry::{after, expiry_time};
+use groupcache_cluster::peer::{PeerError, PurgeTarget, StoreRequest};
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::trace;
+use groupcache_cluster::view::Place;
 
 impl Group {
     /// Replaces a cached value on all nodes by `deadline`. The group's TTL applies if it is shorter than `ttl`.

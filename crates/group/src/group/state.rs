@@ -10,22 +10,22 @@ use groupcache_store::value::Key;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::expiry::after;
 use crate::flight::JoinPolicy;
 use crate::generation::Generations;
-use crate::group::answer::FromHit;
 use crate::group::previous_rings::PreviousRings;
-use crate::group::settings::QuorumLoss;
 use crate::group::whole::KeyValueEngine;
 use crate::group::{Group, Origin, Settings, Source, is_mine};
 use crate::leases::Leases;
-use crate::loader::Loader;
-use crate::named::GroupName;
-use crate::peer::PurgeTarget;
-use crate::rules;
-use crate::simulation::USES_BLOCKING_THREADS;
-use crate::stats::Count;
-use crate::view::View;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::hit::FromHit;
+use groupcache_cluster::loader::Loader;
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::rules;
+use groupcache_cluster::settings::QuorumLoss;
+use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::view::View;
 
 /// How long after a change of the loader a value may still come from the previous one: through a queued load, or from a
 /// node that has not adopted the change yet.

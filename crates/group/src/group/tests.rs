@@ -13,8 +13,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::generation::PurgeState;
-use crate::loader::{FnLoader, LoadRequest, Loaded, SourceAnswer, SourceError};
-use crate::peer::{Call, PeerError, PurgeTarget, Reply};
+use groupcache_cluster::loader::{FnLoader, LoadRequest, Loaded, SourceAnswer, SourceError};
+use groupcache_cluster::peer::{Call, PeerError, PurgeTarget, Reply};
 
 #[derive(Clone, Debug)]
 enum GroupEvent {

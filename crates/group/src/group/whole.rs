@@ -31,9 +31,9 @@ use crate::group::whole::key_queues::KeyQueues;
 use crate::group::whole::share::Share;
 use crate::group::whole::turns::{GivenTurns, answer_time};
 use crate::group::{Group, Origin, Settings};
-use crate::loader::Loader;
-use crate::replica::{ReplicaAnswer, ReplicaQuestion};
-use crate::rules;
+use groupcache_cluster::loader::Loader;
+use groupcache_cluster::replica::{ReplicaAnswer, ReplicaQuestion};
+use groupcache_cluster::rules;
 
 mod answer;
 mod apply;

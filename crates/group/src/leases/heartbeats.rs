@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::groups::Groups;
-use crate::peer::{Call, HeartbeatOutcome, HeartbeatRequest, Reply};
-use crate::rules;
+use groupcache_cluster::peer::{Call, HeartbeatOutcome, HeartbeatRequest, Reply};
+use groupcache_cluster::rules;
 
 /// Heartbeats in one staleness bound. Copies are dropped only if almost that many are lost in a row.
 const HEARTBEATS_PER_BOUND: u32 = 6;

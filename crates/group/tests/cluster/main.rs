@@ -1,6 +1,6 @@
 //! In-process clusters, with a source that counts its loads and a network on which tests can hold messages.
 //!
-//! Some test names start with what they check: `k1_` and the like are rules in `crates/group/src/rules.rs`, and `p1_`
+//! Some test names start with what they check: `k1_` and the like are rules in `crates/cluster/src/rules.rs`, and `p1_`
 //! and `p2_` are guarantees in `docs/reliability.md`.
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::group::GetError;
 use crate::group::miss::{Miss, latest_deadline};
-use crate::loader::LoadError;
+use groupcache_cluster::loader::LoadError;
 
 /// No node waits longer for a call of a peer.
 const MAX_CALL_TIME: Duration = Duration::from_secs(30);

@@ -13,10 +13,10 @@ use crate::group::Group;
 use crate::group::remove::failure::NodeFailure;
 use crate::group::remove::round_result::Round;
 use crate::group::whole::proposal::{Proposal, Refusal};
-use crate::peer::{BarRequest, PurgeTarget, RemoveId};
-use crate::rules;
-use crate::simulation::random_state;
-use crate::view::{MembershipsInEffect, View};
+use groupcache_cluster::peer::{BarRequest, PurgeTarget, RemoveId};
+use groupcache_cluster::rules;
+use groupcache_cluster::simulation::random_state;
+use groupcache_cluster::view::{MembershipsInEffect, View};
 
 /// The timeout for unfencing. A failure is harmless, because a fence soon expires by itself.
 const UNFENCE_TIMEOUT: Duration = Duration::from_secs(1);

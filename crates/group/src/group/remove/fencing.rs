@@ -10,11 +10,11 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use groupcache_ring::Member;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::expiry::after;
 use crate::group::remove::coordinator::{AttemptError, Removal};
 use crate::group::remove::failure::NodeFailure;
-use crate::peer::{BarRequest, PeerError, Reply};
-use crate::rules;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::peer::{BarRequest, PeerError, Reply};
+use groupcache_cluster::rules;
 
 /// The delay before an unreachable voter is tried again.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -11,11 +11,11 @@ use groupcache_ring::Member;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::expiry::after;
 use crate::group::remove::coordinator::Removal;
 use crate::group::remove::failure::NodeFailure;
-use crate::peer::{PeerError, PurgeTarget};
-use crate::view::Place;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::peer::{PeerError, PurgeTarget};
+use groupcache_cluster::view::Place;
 
 /// Stands for the generation of a key at a Go process, which has none. It is not 0, which would mean that the value is
 /// rejected.

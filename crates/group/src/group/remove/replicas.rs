@@ -11,12 +11,12 @@ use futures::future::join_all;
 use groupcache_ring::Member;
 use tokio::time::{Instant, sleep_until};
 
-use crate::expiry::after;
 use crate::group::remove::coordinator::{AttemptError, Removal};
 use crate::group::remove::failure::{NodeFailure, TOO_LATE};
-use crate::peer::{PeerError, PurgeAck, PurgeTarget};
-use crate::replica::Step;
-use crate::rules;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::peer::{PeerError, PurgeAck, PurgeTarget};
+use groupcache_cluster::replica::Step;
+use groupcache_cluster::rules;
 
 /// The delay before the next attempt if no node can hold the value.
 const PAUSE: Duration = Duration::from_millis(50);

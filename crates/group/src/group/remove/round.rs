@@ -10,14 +10,14 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use groupcache_ring::Member;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::expiry::after;
 use crate::group::remove::coordinator::Removal;
 use crate::group::remove::failure::{OLD_RELEASE, TOO_LATE};
 use crate::group::remove::round_result::Round;
 use crate::group::whole::proposal::Refusal;
-use crate::peer::{PeerError, PurgeAck, PurgeRequest, PurgeTarget, Reply};
-use crate::rules;
-use crate::view::{MembershipsInEffect, Place};
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::peer::{PeerError, PurgeAck, PurgeRequest, PurgeTarget, Reply};
+use groupcache_cluster::rules;
+use groupcache_cluster::view::{MembershipsInEffect, Place};
 
 /// The delay before a node that rejects the purge or is unreachable is tried again. It may be starting, so it has until
 /// the end of the window (R1).

@@ -10,9 +10,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::group::state::GroupState;
 use crate::group::whole::KeyValueEngine;
 use crate::group::{FlightResult, GetError, Group, Origin, Served, Source};
-use crate::peer::{FetchOutcome, FetchRequest};
-use crate::replica::{Basis, Reading};
-use crate::stats::Count;
+use groupcache_cluster::peer::{FetchOutcome, FetchRequest};
+use groupcache_cluster::replica::{Basis, Reading};
+use groupcache_cluster::stats::Count;
 
 impl GroupState {
     /// True if this node may answer Gets of the group from its own entries: always if the group has a loader, else only

@@ -15,10 +15,10 @@ use crate::group::state::GroupState;
 use crate::group::whole::KeyValueEngine;
 use crate::group::whole::changes::{ChangeLog, Verdict};
 use crate::group::{CacheKind, Group};
-use crate::peer::{PurgeAck, PurgeTarget};
-use crate::replica::{Change, Step};
-use crate::stats::Count;
-use crate::view::View;
+use groupcache_cluster::peer::{PurgeAck, PurgeTarget};
+use groupcache_cluster::replica::{Change, Step};
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::view::View;
 
 /// The result of a change at this node, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -251,7 +251,7 @@ mod tests {
 
     use super::*;
     use crate::group::{Mode, Settings};
-    use crate::loader::NoLoader;
+    use groupcache_cluster::loader::NoLoader;
 
     /// Fails if a removed value comes back, or if a change can never be completed.
     #[test]

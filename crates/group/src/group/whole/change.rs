@@ -28,10 +28,10 @@ use crate::group::remove::failure::RemoveError;
 use crate::group::whole::filling::HeldTurn;
 use crate::group::whole::proposal::{ChangeError, Proposal};
 use crate::group::{Group, SetError};
-use crate::peer::PurgeTarget;
-use crate::replica::{Basis, Step};
-use crate::stats::Count;
-use crate::trace;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::replica::{Basis, Step};
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::trace;
 
 /// A change whose number all members know.
 pub(super) struct AnnouncedChange(Removal);

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::expiry::after;
-use crate::replica::{Basis, Change, RecentChanges};
-use crate::rules;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::replica::{Basis, Change, RecentChanges};
+use groupcache_cluster::rules;
 
 /// Most keys whose latest change is remembered, also after their entries are gone. That takes about 5 MiB.
 const MAX_REMEMBERED: usize = 65_536;
@@ -246,7 +246,7 @@ pub(super) fn number_above(highest: u64, random: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::replica::Step;
+    use groupcache_cluster::replica::Step;
 
     const WINDOW: Duration = Duration::from_secs(1);
 

@@ -19,11 +19,11 @@ use crate::group::keep::cache_of;
 use crate::group::whole::KeyValueEngine;
 use crate::group::whole::share::Holdings;
 use crate::group::{CacheKind, Group, Origin};
-use crate::peer::PeerError;
-use crate::replica::{Part, ReplicaAnswer, ReplicaQuestion, WantedShare};
-use crate::simulation::{USES_BLOCKING_THREADS, random_state};
-use crate::stats::Count;
-use crate::view::View;
+use groupcache_cluster::peer::PeerError;
+use groupcache_cluster::replica::{Part, ReplicaAnswer, ReplicaQuestion, WantedShare};
+use groupcache_cluster::simulation::{USES_BLOCKING_THREADS, random_state};
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::view::View;
 
 /// Bytes of keys and values in one part; a single entry may be larger.
 pub(super) const PART_BYTES: usize = 512 << 10;
@@ -305,7 +305,7 @@ mod tests {
 
     use super::*;
     use crate::group::{Mode, Settings};
-    use crate::loader::NoLoader;
+    use groupcache_cluster::loader::NoLoader;
 
     /// Fails if an entry goes into a cache that a new configuration has just replaced.
     #[test]

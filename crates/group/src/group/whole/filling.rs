@@ -13,22 +13,22 @@ use thiserror::Error;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::expiry::after;
 use crate::flight::{
     FlightLeader, Flights, JoinPolicy, TooManyFlights, WaitError, spawn_flights, while_active,
 };
-use crate::group::answer::without_metadata;
 use crate::group::whole::KeyValueEngine;
 use crate::group::whole::turns::TOKEN_HEAD;
 use crate::group::{
     Answer, FlightResult, GetError, Group, MAX_FLIGHTS, NodeFailure, Origin, RemoveError, Served, SetError,
     Source, count_for_answer, count_for_result,
 };
-use crate::loader::{LoadError, Loaded};
-use crate::peer::PeerError;
-use crate::replica::{Filling, ReplicaAnswer, ReplicaQuestion, Turn};
-use crate::stats::Count;
-use crate::view::{Place, View};
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::hit::without_metadata;
+use groupcache_cluster::loader::{LoadError, Loaded};
+use groupcache_cluster::peer::PeerError;
+use groupcache_cluster::replica::{Filling, ReplicaAnswer, ReplicaQuestion, Turn};
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::view::{Place, View};
 
 /// How many owners of a key are asked for a turn, one after the other.
 const MAX_OWNERS: usize = 2;

@@ -14,12 +14,12 @@ use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::expiry::after;
 use crate::group::Group;
 use crate::group::whole::proposal::ChangeError;
-use crate::peer::PurgeTarget;
-use crate::replica::{ReplicaQuestion, Step};
-use crate::rules;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::replica::{ReplicaQuestion, Step};
+use groupcache_cluster::rules;
 
 /// Most changes on record. Beyond that the oldest is forgotten.
 const MAX_CHANGES: usize = 262_144;
@@ -222,7 +222,7 @@ mod tests {
 
     use super::*;
     use crate::group::{Mode, Settings};
-    use crate::loader::NoLoader;
+    use groupcache_cluster::loader::NoLoader;
 
     #[tokio::test]
     async fn a_process_that_is_its_own_cluster_records_no_changes() {

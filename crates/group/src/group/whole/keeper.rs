@@ -21,17 +21,17 @@ use futures::future::join_all;
 use groupcache_ring::Member;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::expiry::after;
 use crate::generation::Generations;
 use crate::group::whole::KeyValueEngine;
 use crate::group::whole::share::Share;
 use crate::group::{Group, Origin};
-use crate::peer::PeerError;
-use crate::replica::{ReplicaAnswer, ReplicaQuestion, Standing};
-use crate::rules;
-use crate::simulation::random_state;
-use crate::stats::Count;
-use crate::view::View;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::peer::PeerError;
+use groupcache_cluster::replica::{ReplicaAnswer, ReplicaQuestion, Standing};
+use groupcache_cluster::rules;
+use groupcache_cluster::simulation::random_state;
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::view::View;
 
 /// The interval between two checks.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);

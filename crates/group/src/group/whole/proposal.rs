@@ -2,9 +2,9 @@
 
 use crate::group::remove::failure::RemoveError;
 use crate::group::whole::changes;
-use crate::peer::PurgeAck;
-use crate::replica::{Basis, Change, Step};
-use crate::rules;
+use groupcache_cluster::peer::PurgeAck;
+use groupcache_cluster::replica::{Basis, Change, Step};
+use groupcache_cluster::rules;
 
 /// A change, as its coordinator sees it.
 #[derive(Clone, Debug)]

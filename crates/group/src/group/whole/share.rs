@@ -19,9 +19,9 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::group::Group;
-use crate::replica::{Change, Step};
-use crate::rules;
-use crate::view::View;
+use groupcache_cluster::replica::{Change, Step};
+use groupcache_cluster::rules;
+use groupcache_cluster::view::View;
 
 mod catch_up;
 mod get;

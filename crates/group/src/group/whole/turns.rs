@@ -16,13 +16,13 @@ use groupcache_store::value::{Entry, Key, Outcome};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use crate::expiry::{after, expiry_time};
 use crate::group::{GetError, Group, Origin};
-use crate::peer::PurgeTarget;
-use crate::replica::{Filling, ReplicaAnswer, Step, Turn};
-use crate::rules;
-use crate::simulation::{random_state, watch};
-use crate::trace;
+use groupcache_cluster::expiry::{after, expiry_time};
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::replica::{Filling, ReplicaAnswer, Step, Turn};
+use groupcache_cluster::rules;
+use groupcache_cluster::simulation::{random_state, watch};
+use groupcache_cluster::trace;
 
 /// Most turns that one node gives at the same time.
 const MAX_TURNS: usize = 16_384;

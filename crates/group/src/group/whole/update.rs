@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+pub use groupcache_cluster::operation::{Expiry, Update};
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key};
 use thiserror::Error;
@@ -16,34 +16,14 @@ use crate::group::set::SetError;
 use crate::group::whole::filling::{HeldTurn, OwnerAnswer};
 use crate::group::whole::proposal::ChangeError;
 use crate::group::{Group, RemoveError};
-use crate::peer::PurgeTarget;
-use crate::replica::{Reading, ReplicaQuestion, Step};
-use crate::stats::Count;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::replica::{Reading, ReplicaQuestion, Step};
+use groupcache_cluster::stats::Count;
 
 /// The first and the longest pause after an attempt that another change has hindered. That change usually arrives here
 /// soon, but takes a second if its coordinator has died.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(128);
-
-/// What to do with a key after its present value was read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Update {
-    /// Nothing.
-    Keep,
-    /// Stores this value.
-    Store(Bytes, Expiry),
-    /// Removes the key.
-    Remove,
-}
-
-/// How long an updated value may be used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expiry {
-    /// As long as the present one.
-    Keep,
-    /// This long. The group's ttl applies if it is shorter, or if there is no other.
-    After(Option<Duration>),
-}
 
 /// Why a key was not updated.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

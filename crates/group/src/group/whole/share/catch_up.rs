@@ -15,10 +15,10 @@ use crate::group::whole::KeyValueEngine;
 use crate::group::whole::keeper::{GAP_MARGIN, is_majority, may_have_missed};
 use crate::group::whole::share::Share;
 use crate::group::whole::share::search::keepers;
-use crate::replica::{RecentChanges, ReplicaAnswer, ReplicaQuestion, Standing};
-use crate::rules;
-use crate::simulation::USES_BLOCKING_THREADS;
-use crate::view::View;
+use groupcache_cluster::replica::{RecentChanges, ReplicaAnswer, ReplicaQuestion, Standing};
+use groupcache_cluster::rules;
+use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
+use groupcache_cluster::view::View;
 
 /// What the other members know of the changes during a gap.
 enum Missed {

@@ -8,16 +8,9 @@ use tokio::time::{Instant, timeout_at};
 use crate::group::whole::KeyValueEngine;
 use crate::group::whole::answer::answer_with;
 use crate::group::{CacheKind, FlightResult, GetError, Group, Origin, Source};
-use crate::peer::{FetchOutcome, FetchRequest};
-use crate::replica::{Reading, ReplicaAnswer, ReplicaQuestion};
-use crate::stats::Count;
-
-impl Reading {
-    /// True if no other node needs to be asked.
-    fn is_final(&self) -> bool {
-        self.entry.is_some() || self.is_certain
-    }
-}
+use groupcache_cluster::peer::{FetchOutcome, FetchRequest};
+use groupcache_cluster::replica::{Reading, ReplicaAnswer, ReplicaQuestion};
+use groupcache_cluster::stats::Count;
 
 impl Group {
     /// Answers a Get that is no plain hit.

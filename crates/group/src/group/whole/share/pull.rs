@@ -13,7 +13,7 @@ use crate::group::whole::KeyValueEngine;
 use crate::group::whole::share::Share;
 use crate::group::whole::share::search::keepers;
 use crate::group::{CacheKind, Group};
-use crate::replica::WantedShare;
+use groupcache_cluster::replica::WantedShare;
 
 /// How long rollouts and readiness wait for members that do not answer. Copying goes on while they are members.
 const PATIENCE: Duration = Duration::from_secs(10);

@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use crate::group::Group;
 use crate::group::whole::KeyValueEngine;
 use crate::group::whole::copy::PART_BYTES;
-use crate::replica::{KeyRange, Reading, ReplicaAnswer, ReplicaQuestion, Standing};
-use crate::view::View;
+use groupcache_cluster::replica::{KeyRange, Reading, ReplicaAnswer, ReplicaQuestion, Standing};
+use groupcache_cluster::view::View;
 
 /// How long a member may take to answer. Its entries then count as missing.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -28,13 +28,6 @@ const SILENT_TIMEOUT: Duration = Duration::from_millis(100);
 /// Most keys in one answer, and the fewest that are requested: each answer takes a visit of all entries.
 const MAX_LISTED: usize = 16_384;
 const MIN_LISTED: usize = 1024;
-
-impl Reading {
-    /// Of two readings of a key the one with the higher rank counts: any value, and the latest.
-    pub(super) fn rank(&self) -> (Option<u64>, u64) {
-        (self.entry.as_ref().and_then(|entry| entry.source_version), self.basis.change)
-    }
-}
 
 /// The other members that may have entries.
 pub(super) fn keepers(view: &View) -> Vec<&Member> {

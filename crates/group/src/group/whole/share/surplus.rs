@@ -12,9 +12,9 @@ use crate::group::Group;
 use crate::group::whole::KeyValueEngine;
 use crate::group::whole::copy::{PART_BYTES, size_in_part};
 use crate::group::whole::share::{Holdings, LOOK_INTERVAL, LOOKS_PER_SWEEP, Share};
-use crate::rules;
-use crate::simulation::USES_BLOCKING_THREADS;
-use crate::view::View;
+use groupcache_cluster::rules;
+use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
+use groupcache_cluster::view::View;
 
 impl Group {
     /// Drops the surplus if all Active members have their shares. A member that leaves keeps its entries to its end.

@@ -26,7 +26,7 @@ pub struct Purge {
 
 /// Sends purges to all listeners. Clones share the same listeners.
 #[derive(Clone, Debug)]
-pub(crate) struct PurgeNotifier(Sender<Arc<Purge>>);
+pub struct PurgeNotifier(Sender<Arc<Purge>>);
 
 impl Default for PurgeNotifier {
     fn default() -> Self {
@@ -35,11 +35,13 @@ impl Default for PurgeNotifier {
 }
 
 impl PurgeNotifier {
-    pub(crate) fn subscribe(&self) -> Receiver<Arc<Purge>> {
+    /// Receives every later purge.
+    pub fn subscribe(&self) -> Receiver<Arc<Purge>> {
         self.0.subscribe()
     }
 
-    pub(crate) fn notify(&self, purge: impl FnOnce() -> Purge) {
+    /// Sends a purge to the listeners. It is built only if there are any.
+    pub fn notify(&self, purge: impl FnOnce() -> Purge) {
         if self.0.receiver_count() > 0 {
             // An error means that the last listener has just gone.
             let _ = self.0.send(Arc::new(purge()));

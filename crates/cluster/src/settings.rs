@@ -130,17 +130,20 @@ impl Settings {
     }
 
     /// Bytes of the largest key and value together.
-    pub(super) fn largest_entry(&self) -> usize {
+    #[doc(hidden)]
+    pub fn largest_entry(&self) -> usize {
         self.max_key_bytes.saturating_add(self.max_value_bytes)
     }
 
     /// True if every node keeps copies of whatever it is asked for.
-    pub(super) fn is_replicated(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_replicated(&self) -> bool {
         self.mode == Mode::Replicated
     }
 
     /// Creates empty caches.
-    pub(super) fn new_caches(&self, is_key_value: bool) -> Caches {
+    #[doc(hidden)]
+    pub fn new_caches(&self, is_key_value: bool) -> Caches {
         let hot = match self.mode {
             // Every entry is in main.
             Mode::Replicated if is_key_value => 0,

@@ -1,6 +1,6 @@
 //! The semantics of atomic operations, shared by gRPC, HTTP, Redis and the embedded library.
 //!
-//! [`Operation::decide`] is pure. [`Group::update`](crate::group::Group::update) calls it with the current entry, and
+//! [`Operation::decide`] is pure. `Group::update` calls it with the current entry, and
 //! ensures that no other write to the key intervenes.
 
 use std::time::Duration;
@@ -10,7 +10,25 @@ pub use groupcache_ring::etag::{ETag, InvalidETag};
 use groupcache_store::value::{Entry, Outcome};
 use thiserror::Error;
 
-use crate::group::{Expiry, Update};
+/// What to do with a key after its present value was read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Update {
+    /// Nothing.
+    Keep,
+    /// Stores this value.
+    Store(Bytes, Expiry),
+    /// Removes the key.
+    Remove,
+}
+
+/// How long an updated value may be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// As long as the present one.
+    Keep,
+    /// This long. The group's ttl applies if it is shorter, or if there is no other.
+    After(Option<Duration>),
+}
 
 /// An action on one key, which is taken only if all conditions hold.
 #[derive(Clone, Debug, PartialEq, Eq)]

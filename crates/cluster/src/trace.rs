@@ -155,7 +155,7 @@ pub struct Span(Option<Box<Context>>);
 
 /// Refers to a span from another trace.
 #[derive(Debug)]
-pub(crate) struct SpanLink(Box<SpanContext>);
+pub struct SpanLink(Box<SpanContext>);
 
 impl Span {
     /// Starts a child of the current span. `name` is called only if that is sampled.
@@ -227,7 +227,7 @@ impl Span {
     }
 
     /// What other spans need to refer to this one; `None` if it is not recorded.
-    pub(crate) fn link(&self) -> Option<SpanLink> {
+    pub fn link(&self) -> Option<SpanLink> {
         self.recorded().map(|span| SpanLink(Box::new(span.span_context().clone())))
     }
 
@@ -246,12 +246,12 @@ impl Drop for Span {
 }
 
 /// Runs work in a task of its own, which stays in the current trace.
-pub(crate) fn spawn<F: Future<Output: Send> + Send + 'static>(work: F) -> JoinHandle<F::Output> {
+pub fn spawn<F: Future<Output: Send> + Send + 'static>(work: F) -> JoinHandle<F::Output> {
     tokio::spawn(inherit(work))
 }
 
 /// Lets work that is polled elsewhere stay in the current trace.
-pub(crate) fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
+pub fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
     within(current_if(SpanContext::is_valid), work)
 }
 
@@ -269,7 +269,7 @@ pub fn event(name: &'static str) {
 
 /// Records in the current span that it has waited for a load or fetch which another call had started. `flight`: the
 /// span of that, if the other call was sampled.
-pub(crate) fn note_joined(flight: Option<&SpanLink>) {
+pub fn note_joined(flight: Option<&SpanLink>) {
     match flight {
         Some(SpanLink(flight)) => {
             Context::map_current(|context| context.span().add_link(SpanContext::clone(flight), Vec::new()));

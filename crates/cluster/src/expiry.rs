@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// The TTL of an entry that this node loaded although it is not one of the key's owners. Peers never ask for it, so it
 /// is cached only briefly.
-pub(crate) const NON_OWNER_TTL: Duration = Duration::from_secs(3);
+pub const NON_OWNER_TTL: Duration = Duration::from_secs(3);
 
 /// Jitter shortens a TTL by up to a tenth, and never extends it.
 const JITTER_SHARE: u32 = 10;
@@ -17,14 +17,14 @@ const JITTER_SHARE: u32 = 10;
 const MAX_DURATION: Duration = Duration::from_secs(30 * 365 * 24 * 3_600);
 
 /// `now + time`, with `time` capped at [`MAX_DURATION`].
-pub(crate) fn after(now: Instant, time: Duration) -> Instant {
+pub fn after(now: Instant, time: Duration) -> Instant {
     now + time.min(MAX_DURATION)
 }
 
 /// When an entry that arrived `now` expires, by the shortest of the limits; `None`: never.
 ///
 /// The jitter depends only on `hash`, the key's hash. So it needs no randomness, and it is different for each key.
-pub(crate) fn expiry_time(now: Instant, limits: [Option<Duration>; 3], hash: u64) -> Option<Instant> {
+pub fn expiry_time(now: Instant, limits: [Option<Duration>; 3], hash: u64) -> Option<Instant> {
     let ttl = limits.into_iter().flatten().min()?;
     // A TTL that overflows the clock means no expiry.
     now.checked_add(ttl - jitter(ttl, hash))

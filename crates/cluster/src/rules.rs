@@ -8,184 +8,213 @@ use tokio::time::Instant;
 use crate::simulation::{Rule, is_off};
 
 /// K1: the purge raises the generation first, and only then drops copies.
-pub(crate) fn raises_generation_first() -> bool {
+#[inline]
+pub fn raises_generation_first() -> bool {
     !is_off(Rule::RaiseAtOnce)
 }
 
 /// K1: may a result be cached? `is_current`: no purge came since its flight began, and no newer version of the source
 /// is known.
 #[inline]
-pub(crate) fn may_keep_result(is_current: bool) -> bool {
+pub fn may_keep_result(is_current: bool) -> bool {
     is_current || is_off(Rule::Fence)
 }
 
 /// K2: is the key's window open?
 #[inline]
-pub(crate) fn is_in_window(is_open: bool) -> bool {
+pub fn is_in_window(is_open: bool) -> bool {
     is_open && !is_off(Rule::Window)
 }
 
 /// K2: may a Get join a running fetch?
-pub(crate) fn may_join_fetch(in_window: bool) -> bool {
+#[inline]
+pub fn may_join_fetch(in_window: bool) -> bool {
     !in_window || is_off(Rule::JoinInWindow)
 }
 
 /// K2: may a peer's copy be peeked at or handed off?
-pub(crate) fn may_peek(in_window: bool) -> bool {
+#[inline]
+pub fn may_peek(in_window: bool) -> bool {
     !in_window || is_off(Rule::WindowedPeeks)
 }
 
 /// K3: may the result of a load be cached? `with_lease`: this node held a lease when the load was sent.
-pub(crate) fn may_keep_started(with_lease: bool) -> bool {
+#[inline]
+pub fn may_keep_started(with_lease: bool) -> bool {
     with_lease || is_off(Rule::KeepWithout)
 }
 
 /// K4: the windows that a process begins with.
-pub(crate) fn initial_window<T: Default>(after_a_purge: T) -> T {
+#[inline]
+pub fn initial_window<T: Default>(after_a_purge: T) -> T {
     if is_off(Rule::FirstWindow) { T::default() } else { after_a_purge }
 }
 
 /// K5: does a node drop its copies when its lease expires?
-pub(crate) fn expiry_drops_copies() -> bool {
+#[inline]
+pub fn expiry_drops_copies() -> bool {
     !is_off(Rule::Lapse)
 }
 
 /// K5: does a node that served stale copies without a lease drop them before it regains one?
-pub(crate) fn regain_drops_copies() -> bool {
+#[inline]
+pub fn regain_drops_copies() -> bool {
     !is_off(Rule::DropMissed)
 }
 
 /// K6: may a hot copy answer?
 #[inline]
-pub(crate) fn may_answer_from_hot(is_client: bool) -> bool {
+pub fn may_answer_from_hot(is_client: bool) -> bool {
     is_client || is_off(Rule::HotIsALeaf)
 }
 
 /// K6: must this node answer itself, whichever member owns the key?
 #[inline]
-pub(crate) fn must_answer_locally(is_peer: bool) -> bool {
+pub fn must_answer_locally(is_peer: bool) -> bool {
     is_peer && !is_off(Rule::ForwardOnce)
 }
 
 /// G1: may copies be served?
 #[inline]
-pub(crate) fn may_serve(has_lease: bool) -> bool {
+pub fn may_serve(has_lease: bool) -> bool {
     has_lease || is_off(Rule::Grants)
 }
 
 /// G1: are renewals needed from a majority of this membership's voters?
-pub(crate) fn needs_majority_of(is_newest: bool) -> bool {
+#[inline]
+pub fn needs_majority_of(is_newest: bool) -> bool {
     is_newest || !is_off(Rule::EveryMajority)
 }
 
 /// G3: the time from which a renewal counts.
-pub(crate) fn lease_runs_from(asked: Instant, answered: impl FnOnce() -> Instant) -> Instant {
+#[inline]
+pub fn lease_runs_from(asked: Instant, answered: impl FnOnce() -> Instant) -> Instant {
     if is_off(Rule::FromSending) { answered() } else { asked }
 }
 
 /// G3: must a voter reject this node?
-pub(crate) fn must_reject(is_fenced: bool) -> bool {
+#[inline]
+pub fn must_reject(is_fenced: bool) -> bool {
     is_fenced && !is_off(Rule::Barred)
 }
 
 /// G4: must a voter withhold all renewals?
-pub(crate) fn must_withhold_leases(has_just_started: bool) -> bool {
+#[inline]
+pub fn must_withhold_leases(has_just_started: bool) -> bool {
     has_just_started && !is_off(Rule::Silence)
 }
 
 /// G6: may a node keep entries while it is joining?
-pub(crate) fn may_keep_while_joining() -> bool {
+#[inline]
+pub fn may_keep_while_joining() -> bool {
     is_off(Rule::JoiningKeeps)
 }
 
 /// R1: does the Remove need an acknowledgement of this member?
-pub(crate) fn must_purge(owns_a_key: impl FnOnce() -> bool) -> bool {
+#[inline]
+pub fn must_purge(owns_a_key: impl FnOnce() -> bool) -> bool {
     !is_off(Rule::PurgeAll) || owns_a_key()
 }
 
 /// R1: does the membership in an acknowledgement extend the Remove?
-pub(crate) fn extends_remove(is_newer: bool) -> bool {
+#[inline]
+pub fn extends_remove(is_newer: bool) -> bool {
     is_newer && !is_off(Rule::Learn)
 }
 
 /// R2: must the Remove keep waiting for leases to expire?
-pub(crate) fn must_wait_for_leases(may_still_run: bool) -> bool {
+#[inline]
+pub fn must_wait_for_leases(may_still_run: bool) -> bool {
     may_still_run && !is_off(Rule::WaitOut)
 }
 
 /// R3: is there a second round?
-pub(crate) fn needs_second_round() -> bool {
+#[inline]
+pub fn needs_second_round() -> bool {
     !is_off(Rule::SecondRound)
 }
 
 /// W1: is a write superseded? `is_earlier`: a later write to its key is known.
-pub(crate) fn is_superseded(is_earlier: bool) -> bool {
+#[inline]
+pub fn is_superseded(is_earlier: bool) -> bool {
     is_earlier && !is_off(Rule::LaterStays)
 }
 
 /// W2: does a write need a new version, because a member knows a higher one?
-pub(crate) fn must_renumber(knows_higher: bool) -> bool {
+#[inline]
+pub fn must_renumber(knows_higher: bool) -> bool {
     knows_higher && !is_off(Rule::Renumber)
 }
 
 /// W3: does a node complete the writes of other coordinators?
-pub(crate) fn finishes_for_others() -> bool {
+#[inline]
+pub fn finishes_for_others() -> bool {
     !is_off(Rule::FinishForOthers)
 }
 
 /// W4: may a node serve Gets locally?
 #[inline]
-pub(crate) fn may_answer_locally(is_whole: bool) -> bool {
+pub fn may_answer_locally(is_whole: bool) -> bool {
     is_whole || is_off(Rule::WholeFirst)
 }
 
 /// W5: must a node that regains its lease resync?
-pub(crate) fn must_resync(was_fenced: bool) -> bool {
+#[inline]
+pub fn must_resync(was_fenced: bool) -> bool {
     was_fenced && !is_off(Rule::CopyMissed)
 }
 
 /// W6: must a caller wait for another caller's fill lock?
-pub(crate) fn must_wait_for_lock(is_taken: bool) -> bool {
+#[inline]
+pub fn must_wait_for_lock(is_taken: bool) -> bool {
     is_taken && !is_off(Rule::OneTurn)
 }
 
 /// S1: how many nodes store a value.
-pub(crate) fn copies_to_store(copies: usize) -> usize {
+#[inline]
+pub fn copies_to_store(copies: usize) -> usize {
     if is_off(Rule::AllCopies) { 1 } else { copies }
 }
 
 /// S2: may a replica report a key as missing?
-pub(crate) fn may_answer_missing(has_share: bool) -> bool {
+#[inline]
+pub fn may_answer_missing(has_share: bool) -> bool {
     has_share || is_off(Rule::ShareFirst)
 }
 
 /// S3: does a replica fetch a value that it lacks?
-pub(crate) fn fetches_skipped() -> bool {
+#[inline]
+pub fn fetches_skipped() -> bool {
     !is_off(Rule::FetchSkipped)
 }
 
 /// S4: may a node drop unowned entries?
-pub(crate) fn may_drop_unowned(all_have_shares: bool) -> bool {
+#[inline]
+pub fn may_drop_unowned(all_have_shares: bool) -> bool {
     all_have_shares || is_off(Rule::KeepSurplus)
 }
 
 /// S6: does a node drop the entries whose writes it has missed?
-pub(crate) fn drops_missed() -> bool {
+#[inline]
+pub fn drops_missed() -> bool {
     !is_off(Rule::DropChanged)
 }
 
 /// Request coalescing, not an invalidation rule: does a Get join a running load of its key?
-pub(crate) fn joins_loads() -> bool {
+#[inline]
+pub fn joins_loads() -> bool {
     !is_off(Rule::OneLoad)
 }
 
 /// Are loads and fetches in separate tables? In one table, a peer's Get could join a fetch that waits for this very
 /// Get.
-pub(crate) fn has_separate_tables() -> bool {
+#[inline]
+pub fn has_separate_tables() -> bool {
     !is_off(Rule::TwoTables)
 }
 
 /// How many owners of a key are asked before this node loads it.
-pub(crate) fn owners_to_ask(ranked: usize) -> usize {
+#[inline]
+pub fn owners_to_ask(ranked: usize) -> usize {
     if is_off(Rule::SecondOwner) { 1 } else { ranked }
 }

@@ -1,4 +1,4 @@
-//! The forms in which [`Group::cached_first`](crate::group::Group::cached_first) accepts its keys.
+//! The forms in which `Group::cached_first` accepts its keys.
 //!
 //! Only a slice can be prefetched, because an iterator can be read just once. Two direct implementations, for slices
 //! and for iterators, would overlap, so [`Prefetch`] tells them apart by their item type.

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 const SLOTS: usize = 16_384;
 
 /// A second request within this time makes a key hot.
-pub(crate) const HOT_WINDOW: Duration = Duration::from_secs(30);
+pub const HOT_WINDOW: Duration = Duration::from_secs(30);
 
 /// The low 31 bits of a slot: milliseconds since the table was created, which wrap after 24 days. Around that moment a
 /// key may wrongly count as hot or not, which is harmless.
@@ -23,7 +23,7 @@ const REPEATED: u64 = 1 << 31;
 
 /// The keys that were requested recently.
 #[derive(Debug)]
-pub(crate) struct RecentKeys {
+pub struct RecentKeys {
     slots: Box<[AtomicU64]>,
     window: Duration,
     started_at: Instant,
@@ -31,17 +31,17 @@ pub(crate) struct RecentKeys {
 
 impl RecentKeys {
     /// An empty table with the window for hot keys.
-    pub(crate) fn new(now: Instant) -> Self {
+    pub fn new(now: Instant) -> Self {
         Self::within(HOT_WINDOW, now)
     }
 
     /// An empty table that remembers keys for `window`.
-    pub(crate) fn within(window: Duration, now: Instant) -> Self {
+    pub fn within(window: Duration, now: Instant) -> Self {
         RecentKeys { slots: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(), window, started_at: now }
     }
 
     /// Records a request. Two concurrent ones may count as one, which is harmless.
-    pub(crate) fn note(&self, hash: u64, now: Instant) {
+    pub fn note(&self, hash: u64, now: Instant) {
         let slot = self.slot(hash);
         let noted = slot.load(Ordering::Relaxed);
         let repeated = if self.is_recent(noted, hash, now) { REPEATED } else { 0 };
@@ -49,12 +49,12 @@ impl RecentKeys {
     }
 
     /// True if the key was recorded within the window. With many keys the oldest are forgotten sooner.
-    pub(crate) fn is_noted(&self, hash: u64, now: Instant) -> bool {
+    pub fn is_noted(&self, hash: u64, now: Instant) -> bool {
         self.is_recent(self.slot(hash).load(Ordering::Relaxed), hash, now)
     }
 
     /// True if the key was recorded at least twice within the window.
-    pub(crate) fn is_hot(&self, hash: u64, now: Instant) -> bool {
+    pub fn is_hot(&self, hash: u64, now: Instant) -> bool {
         let noted = self.slot(hash).load(Ordering::Relaxed);
         noted & REPEATED != 0 && self.is_recent(noted, hash, now)
     }

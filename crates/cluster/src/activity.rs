@@ -14,14 +14,14 @@ use crate::activity::recent::{Event, KeyRates, Recent};
 use crate::activity::sample::stride;
 use crate::explanation::{FailedRemove, LastLoad};
 
-pub(crate) mod recent;
+pub mod recent;
 mod sample;
 
 /// The number of slots for last loads. A key displaces any other key that hashes to the same slot.
 const LAST_LOADS: u64 = 1024;
 
 /// The recent activity of one group on this node.
-pub(crate) struct Activity {
+pub struct Activity {
     /// The [`stride`] of the current sample. Every hit reads this.
     stride: AtomicU8,
     /// Boxed, so that the lock does not share a cache line with fields that hits read.
@@ -29,25 +29,27 @@ pub(crate) struct Activity {
 }
 
 /// The recorded activity.
-pub(crate) struct Notes {
+pub struct Notes {
     recent: Recent,
     /// By slot: the key's hash, and its last load.
     last_loads: HashMap<u64, (u64, LastLoad)>,
     /// When all entries were last dropped together.
-    pub(crate) emptied: Option<Instant>,
-    pub(crate) failed_remove: Option<FailedRemove>,
+    pub emptied: Option<Instant>,
+    /// The last Remove that failed.
+    pub failed_remove: Option<FailedRemove>,
 }
 
 impl Notes {
     /// The last load of the key with this hash.
-    pub(crate) fn last_load(&mut self, hash: u64) -> Option<&mut LastLoad> {
+    pub fn last_load(&mut self, hash: u64) -> Option<&mut LastLoad> {
         let (noted, load) = self.last_loads.get_mut(&(hash % LAST_LOADS))?;
         (*noted == hash).then_some(load)
     }
 }
 
 impl Activity {
-    pub(crate) fn new(hasher: RandomState) -> Self {
+    /// Starts without any activity.
+    pub fn new(hasher: RandomState) -> Self {
         let recent = Recent::new(hasher);
         let notes = Notes { recent, last_loads: HashMap::new(), emptied: None, failed_remove: None };
         Activity { stride: AtomicU8::new(stride(1)), notes: Box::new(Mutex::new(notes)) }
@@ -56,24 +58,24 @@ impl Activity {
     /// Counts a hit, and returns whether it is sampled. If so, call [`Activity::note_sampled_hit`]. `entry` is any
     /// number whose low bits differ between entries.
     #[inline(always)]
-    pub(crate) fn samples_hit(&self, entry: usize) -> bool {
+    pub fn samples_hit(&self, entry: usize) -> bool {
         sample::is_due(entry, self.stride.load(Ordering::Relaxed))
     }
 
     /// Records a sampled hit, which represents all hits on its entry since the previous sample.
-    pub(crate) fn note_sampled_hit(&self, key: &[u8], now: Instant) {
+    pub fn note_sampled_hit(&self, key: &[u8], now: Instant) {
         let present = self.stride.load(Ordering::Relaxed);
         let event = Event::OF_HITS.into_iter().find(|event| stride(event.gets()) == present);
         self.note(event.unwrap_or(Event::Get), key, now);
     }
 
     /// Records one event of a key.
-    pub(crate) fn note(&self, event: Event, key: &[u8], now: Instant) {
+    pub fn note(&self, event: Event, key: &[u8], now: Instant) {
         self.with_recent(now, |recent| recent.add(event, key));
     }
 
     /// Records a load that has ended.
-    pub(crate) fn note_load(&self, key: &[u8], hash: u64, load: LastLoad) {
+    pub fn note_load(&self, key: &[u8], hash: u64, load: LastLoad) {
         if let Some(duration) = load.duration {
             self.with_recent(load.ended, |recent| recent.add_load(key, duration));
         }
@@ -81,17 +83,17 @@ impl Activity {
     }
 
     /// The hottest keys.
-    pub(crate) fn hot_keys(&self, now: Instant) -> Vec<KeyRates> {
+    pub fn hot_keys(&self, now: Instant) -> Vec<KeyRates> {
         self.with_recent(now, |recent| recent.hot_keys(now))
     }
 
     /// A histogram of recent load latencies, shortest first.
-    pub(crate) fn load_times(&self, now: Instant) -> Vec<(Duration, u64)> {
+    pub fn load_times(&self, now: Instant) -> Vec<(Duration, u64)> {
         self.with_recent(now, |recent| recent.load_times())
     }
 
     /// Reads or changes the notes.
-    pub(crate) fn with_notes<T>(&self, visit: impl FnOnce(&mut Notes) -> T) -> T {
+    pub fn with_notes<T>(&self, visit: impl FnOnce(&mut Notes) -> T) -> T {
         visit(&mut self.notes.lock())
     }
 

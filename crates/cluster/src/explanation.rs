@@ -9,7 +9,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 /// Estimated per-second rates for a key on this node, over the last 30 to 60 seconds.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct HotKey {
     /// The key.
@@ -29,7 +29,7 @@ pub struct HotKey {
 }
 
 /// What this node knows about one key.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Explanation {
     /// The names of the owner and the second owner, if they exist.
@@ -56,7 +56,8 @@ pub struct LastLoad {
     /// The length of the value, `None` for "no such key", or the message of the failure.
     pub result: Result<Option<usize>, Arc<str>>,
     /// When its entry expires, or why it was not cached.
-    pub(crate) fate: Result<Option<Instant>, NotCached>,
+    #[doc(hidden)]
+    pub fate: Result<Option<Instant>, NotCached>,
 }
 
 /// A Remove or Flush that this node coordinated, and that failed.
@@ -69,6 +70,14 @@ pub struct FailedRemove {
     pub key: Option<Key>,
     /// The message of its error.
     pub reason: String,
+}
+
+impl FailedRemove {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(at: Instant, key: Option<Key>, reason: String) -> Self {
+        FailedRemove { at, key, reason }
+    }
 }
 
 /// Generates the reasons with their codes and messages.

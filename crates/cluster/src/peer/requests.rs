@@ -6,7 +6,7 @@ use std::time::Duration;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key};
 
-use crate::group::answer::Served;
+use crate::answer::Served;
 use crate::loader::SourceError;
 use crate::replica::Change;
 

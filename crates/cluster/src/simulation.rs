@@ -10,14 +10,14 @@ use ahash::RandomState;
 use tokio::time::Instant;
 
 #[cfg(not(feature = "simulation"))]
-pub(crate) use tokio::sync::watch;
+pub use tokio::sync::watch;
 
 #[cfg(feature = "simulation")]
 pub mod watch;
 
 /// Whether blocking threads are used to free full caches and list their entries. In the simulation they would run at
 /// unpredictable times.
-pub(crate) const USES_BLOCKING_THREADS: bool = cfg!(not(feature = "simulation"));
+pub const USES_BLOCKING_THREADS: bool = cfg!(not(feature = "simulation"));
 
 /// A rule that the simulation can disable, to verify that its checkers notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,23 +117,26 @@ mod inert {
 
     /// Always false: all rules are in effect.
     #[inline]
-    pub(crate) const fn is_off(_: Rule) -> bool {
+    pub const fn is_off(_: Rule) -> bool {
         false
     }
 
     /// Seeded by the operating system.
-    pub(crate) fn random_state() -> RandomState {
+    pub fn random_state() -> RandomState {
         RandomState::new()
     }
 
+    /// Does nothing outside the simulation.
     #[inline]
-    pub(crate) const fn set_leader_deadline(_: Instant) {}
+    pub const fn set_leader_deadline(_: Instant) {}
 
+    /// Does nothing outside the simulation.
     #[inline]
-    pub(crate) const fn record_flight(_: FlightInfo) {}
+    pub const fn record_flight(_: FlightInfo) {}
 
+    /// Runs a flight to its end.
     #[inline]
-    pub(crate) async fn limit_to_leader<T>(run: impl Future<Output = T>) -> Option<T> {
+    pub async fn limit_to_leader<T>(run: impl Future<Output = T>) -> Option<T> {
         Some(run.await)
     }
 }
@@ -159,24 +162,26 @@ mod active {
         OFF.set(rules_off.iter().fold(0, |bits, rule| bits | 1 << *rule as u64));
     }
 
+    /// True if this thread has switched the rule off.
     #[inline]
-    pub(crate) fn is_off(rule: Rule) -> bool {
+    pub fn is_off(rule: Rule) -> bool {
         OFF.get() & (1 << rule as u64) != 0
     }
 
-    pub(crate) fn random_state() -> RandomState {
+    /// Derived from this thread's seed.
+    pub fn random_state() -> RandomState {
         let seed = SEED.get().wrapping_add(0x9E37_79B9_7F4A_7C15);
         SEED.set(seed);
         RandomState::with_seeds(seed, !seed, seed.rotate_left(17), seed.rotate_left(43))
     }
 
     /// Records the deadline of the Get that may start the next flight.
-    pub(crate) fn set_leader_deadline(deadline: Instant) {
+    pub fn set_leader_deadline(deadline: Instant) {
         LEADER.set(Some(deadline));
     }
 
     /// Records the flight whose load begins next.
-    pub(crate) fn record_flight(flying: FlightInfo) {
+    pub fn record_flight(flying: FlightInfo) {
         FLYING.set(Some(flying));
     }
 
@@ -187,7 +192,7 @@ mod active {
     }
 
     /// Runs a flight to its end; or, if [`Rule::OwnDeadline`] is off, only until its first caller's deadline.
-    pub(crate) fn limit_to_leader<T>(run: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
+    pub fn limit_to_leader<T>(run: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
         let leader = LEADER.take().filter(|_| is_off(Rule::OwnDeadline));
         async move {
             match leader {
@@ -201,6 +206,6 @@ mod active {
 #[cfg(feature = "simulation")]
 pub use active::{begin, flying};
 #[cfg(feature = "simulation")]
-pub(crate) use active::{is_off, limit_to_leader, random_state, record_flight, set_leader_deadline};
+pub use active::{is_off, limit_to_leader, random_state, record_flight, set_leader_deadline};
 #[cfg(not(feature = "simulation"))]
-pub(crate) use inert::{is_off, limit_to_leader, random_state, record_flight, set_leader_deadline};
+pub use inert::{is_off, limit_to_leader, random_state, record_flight, set_leader_deadline};

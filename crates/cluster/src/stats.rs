@@ -15,7 +15,8 @@ macro_rules! counters {
     ($($count:ident => $field:ident $(, $name:literal)?: $help:literal;)*) => {
         /// A counted event.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum Count {
+        #[doc(hidden)]
+        pub enum Count {
             /// A client's Get that missed the fast path.
             Misses,
             /// A peer's Get that missed the fast path.
@@ -31,7 +32,7 @@ macro_rules! counters {
             LateMainHits,
             /// The same for the hot cache.
             LateHotHits,
-            $($count,)*
+            $(#[doc = $help] $count,)*
         }
 
         const COUNTS: usize = Count::LateHotHits as usize + 1 + [$(Count::$count),*].len();
@@ -241,7 +242,8 @@ const MAX_SETS: usize = 64;
 /// The counters of a group. Most threads have their own set, so counting a hit needs neither an atomic
 /// read-modify-write nor a cache line that other cores write.
 #[derive(Debug)]
-pub(crate) struct Counters {
+#[doc(hidden)]
+pub struct Counters {
     per_thread: Box<[CounterSet]>,
     shared: CounterSet,
 }
@@ -285,7 +287,8 @@ thread_local! {
 
 impl Counters {
     /// Counters at zero.
-    pub(crate) fn new() -> Self {
+    #[expect(clippy::new_without_default, reason = "it allocates a set for each thread")]
+    pub fn new() -> Self {
         let cores = std::thread::available_parallelism().map_or(8, std::num::NonZero::get);
         Counters {
             per_thread: (0..(cores * 2).min(MAX_SETS)).map(|_| CounterSet::new()).collect(),
@@ -295,13 +298,13 @@ impl Counters {
 
     /// Counts one event.
     #[inline]
-    pub(crate) fn add(&self, count: Count) {
+    pub fn add(&self, count: Count) {
         self.add_many(count, 1);
     }
 
     /// Counts several events.
     #[inline]
-    pub(crate) fn add_many(&self, count: Count, amount: u64) {
+    pub fn add_many(&self, count: Count, amount: u64) {
         // A thread that is ending has no number any more.
         let number = THREAD_NUMBER.try_with(|number| number.0).unwrap_or(usize::MAX);
         if let Some(set) = self.per_thread.get(number) {
@@ -313,7 +316,7 @@ impl Counters {
     }
 
     /// Reads all totals. They are not from the same instant, because Gets continue meanwhile.
-    pub(crate) fn read(&self) -> Stats {
+    pub fn read(&self) -> Stats {
         Stats::read(|count| {
             self.per_thread
                 .iter()
@@ -325,7 +328,9 @@ impl Counters {
 }
 
 /// A Get that missed the fast path, until it ends. If it is dropped without a result, it counts as abandoned.
-pub(crate) struct GetInProgress<'a> {
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct GetInProgress<'a> {
     counters: &'a Counters,
     /// The events that are counted when the Get ends.
     counts: [Option<Count>; 2],
@@ -333,24 +338,24 @@ pub(crate) struct GetInProgress<'a> {
 
 impl<'a> GetInProgress<'a> {
     /// Starts counting a Get.
-    pub(crate) fn new(counters: &'a Counters, first: Count) -> Self {
+    pub fn new(counters: &'a Counters, first: Count) -> Self {
         counters.add(first);
         GetInProgress { counters, counts: [None, Some(Count::Abandoned)] }
     }
 
     /// Starts counting a Get for one key of a batch. Whether it counts is known only at the end: see
     /// [`GetInProgress::discard`].
-    pub(crate) fn one_of_many(counters: &'a Counters, first: Count) -> Self {
+    pub fn one_of_many(counters: &'a Counters, first: Count) -> Self {
         GetInProgress { counters, counts: [Some(first), Some(Count::Abandoned)] }
     }
 
     /// Ends the Get with this event.
-    pub(crate) fn end_with(mut self, end: Count) {
+    pub fn end_with(mut self, end: Count) {
         self.counts[1] = Some(end);
     }
 
     /// Counts nothing: the caller gets no answer for the key, and asks again.
-    pub(crate) fn discard(mut self) {
+    pub fn discard(mut self) {
         self.counts = [None, None];
     }
 }

@@ -31,16 +31,16 @@ pub struct View {
 
 /// The memberships in effect, and their members.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MembershipsInEffect {
+pub struct MembershipsInEffect {
     /// The oldest first.
-    pub(crate) previous_memberships: Vec<PreviousMembership>,
+    pub previous_memberships: Vec<PreviousMembership>,
     /// By name, with their newest known addresses.
-    pub(crate) members: BTreeMap<String, Arc<Member>>,
+    pub members: BTreeMap<String, Arc<Member>>,
 }
 
 impl MembershipsInEffect {
     /// Adds memberships, the oldest first.
-    pub(crate) fn add(&mut self, previous_memberships: &[PreviousMembership]) {
+    pub fn add(&mut self, previous_memberships: &[PreviousMembership]) {
         for previous in previous_memberships {
             self.members.extend(
                 previous.members.iter().map(|member| (member.name.clone(), Arc::new(member.clone()))),
@@ -53,7 +53,7 @@ impl MembershipsInEffect {
     }
 
     /// The versions of the memberships, the oldest first.
-    pub(crate) fn versions(&self) -> impl Iterator<Item = Version> {
+    pub fn versions(&self) -> impl Iterator<Item = Version> {
         self.previous_memberships.iter().map(|previous| previous.version)
     }
 }
@@ -144,12 +144,12 @@ impl View {
     }
 
     /// The key's replicas in an Owned key-value group: the first `count` nodes in its ranking.
-    pub(crate) fn holders(&self, key: &[u8], count: usize) -> impl Iterator<Item = &Member> + use<'_> {
+    pub fn holders(&self, key: &[u8], count: usize) -> impl Iterator<Item = &Member> + use<'_> {
         self.nodes.ranked(key, count).into_iter().map(|at| &self.snapshot.members()[at])
     }
 
     /// A hash of the nodes that [`View::holders`] chooses from.
-    pub(crate) fn holders_hash(&self) -> u64 {
+    pub fn holders_hash(&self) -> u64 {
         self.nodes.hash()
     }
 
@@ -172,12 +172,12 @@ impl View {
     }
 
     /// The current ring.
-    pub(crate) fn ring(&self) -> &Placement {
+    pub fn ring(&self) -> &Placement {
         &self.ring
     }
 
     /// The ring of other members, by the same rules.
-    pub(crate) fn ring_of(&self, members: &[Member]) -> Placement {
+    pub fn ring_of(&self, members: &[Member]) -> Placement {
         Placement::new(members, self.fleet())
     }
 
@@ -218,7 +218,7 @@ impl View {
     }
 
     /// The same with all their members.
-    pub(crate) fn in_effect(&self) -> &Arc<MembershipsInEffect> {
+    pub fn in_effect(&self) -> &Arc<MembershipsInEffect> {
         &self.in_effect
     }
 

@@ -143,6 +143,20 @@ pub struct Reading {
     pub is_certain: bool,
 }
 
+impl Reading {
+    /// True if no other node needs to be asked.
+    #[must_use]
+    pub fn is_final(&self) -> bool {
+        self.entry.is_some() || self.is_certain
+    }
+
+    /// Of two readings of a key the one with the higher rank counts: any value, and the latest.
+    #[must_use]
+    pub fn rank(&self) -> (Option<u64>, u64) {
+        (self.entry.as_ref().and_then(|entry| entry.source_version), self.basis.change)
+    }
+}
+
 /// The value for a fill lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filling {

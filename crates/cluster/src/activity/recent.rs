@@ -32,11 +32,11 @@ const KEYS_IN_BUCKET: usize = 4;
 const DECAY: f64 = 0.9;
 
 /// Longer keys are truncated, which bounds the memory of the sketches.
-pub(crate) const MAX_KEY_BYTES: usize = 1024;
+pub const MAX_KEY_BYTES: usize = 1024;
 
 /// What is counted of a key. Each has a sketch of its own, because a sketch forgets large increments too slowly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
+pub enum Event {
     /// One Get of an application.
     Get,
     /// [`SOME_HITS`] hits of applications.
@@ -65,12 +65,15 @@ impl Event {
 
 /// The events of a key per second.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct KeyRates {
+pub struct KeyRates {
     /// One byte more than [`MAX_KEY_BYTES`] if the key is longer than that.
-    pub(crate) key: Vec<u8>,
-    pub(crate) gets: f64,
-    pub(crate) waits: f64,
-    pub(crate) loads: f64,
+    pub key: Vec<u8>,
+    /// Client Gets.
+    pub gets: f64,
+    /// Client Gets that had to wait.
+    pub waits: f64,
+    /// Loader calls.
+    pub loads: f64,
 }
 
 #[derive(Default)]

@@ -102,7 +102,8 @@ pub type LatestDeadline<'a> = &'a (dyn Fn() -> Instant + Sync);
 /// A permit to send a load, held until the load ends.
 pub struct Admission {
     _place: Option<Box<dyn Send>>,
-    pub(crate) extra_time: Duration,
+    #[doc(hidden)]
+    pub extra_time: Duration,
 }
 
 impl std::fmt::Debug for Admission {
@@ -203,13 +204,15 @@ pub enum LoadError {
 
 impl LoadError {
     /// A bug in this process or in the loader: the gRPC status INTERNAL.
-    pub(crate) fn internal(message: String) -> Self {
+    #[doc(hidden)]
+    pub fn internal(message: String) -> Self {
         const INTERNAL: i32 = 13;
         LoadError::Failed { code: INTERNAL, message: message.into() }
     }
 
     /// An invalid key, which never reaches the loader: the gRPC status INVALID_ARGUMENT.
-    pub(crate) fn invalid_key(error: KeyError) -> Self {
+    #[doc(hidden)]
+    pub fn invalid_key(error: KeyError) -> Self {
         const INVALID_ARGUMENT: i32 = 3;
         LoadError::Failed { code: INVALID_ARGUMENT, message: error.to_string().into() }
     }

@@ -1,6 +1,5 @@
 //! The origin, result and errors of a Get.
 
-use groupcache_store::cache::StoredEntry;
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::Entry;
 use thiserror::Error;
@@ -42,7 +41,7 @@ pub struct Answer {
     pub keep: bool,
 }
 
-/// An [`Answer`] with the value's metadata: the result of [`Group::serve`](crate::group::Group::serve).
+/// An [`Answer`] with the value's metadata: the result of `Group::serve`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Served {
@@ -63,6 +62,14 @@ impl Served {
     #[must_use]
     pub fn new(Item { entry, metadata }: Item, source: Source, keep: bool) -> Self {
         Served { entry, source, keep, metadata, is_hit: source != Source::Loader }
+    }
+
+    /// An answer with this item from a cache.
+    #[doc(hidden)]
+    #[inline(always)]
+    #[must_use]
+    pub fn hit(Item { entry, metadata }: Item, source: Source, keep: bool) -> Self {
+        Served { entry, source, keep, metadata, is_hit: true }
     }
 
     /// Bytes of the value and the metadata.
@@ -93,42 +100,6 @@ impl From<Served> for Answer {
     }
 }
 
-/// A result of the fast path. The path is generic, so that a caller pays for metadata only if it asks for it.
-pub(super) trait FromHit {
-    /// What the result needs of the stored entry, apart from the [`Entry`].
-    type Extra;
-
-    fn extra(entry: &StoredEntry) -> Self::Extra;
-
-    fn from_hit(entry: Entry, source: Source, keep: bool, extra: Self::Extra) -> Self;
-}
-
-impl FromHit for Answer {
-    type Extra = ();
-
-    #[inline(always)]
-    fn extra(_: &StoredEntry) {}
-
-    #[inline(always)]
-    fn from_hit(entry: Entry, source: Source, keep: bool, (): ()) -> Self {
-        Answer { entry, source, keep }
-    }
-}
-
-impl FromHit for Served {
-    type Extra = Metadata;
-
-    #[inline(always)]
-    fn extra(entry: &StoredEntry) -> Metadata {
-        entry.metadata()
-    }
-
-    #[inline(always)]
-    fn from_hit(entry: Entry, source: Source, keep: bool, metadata: Metadata) -> Self {
-        Served { entry, source, keep, metadata, is_hit: true }
-    }
-}
-
 /// Why a Get failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum GetError {
@@ -148,12 +119,13 @@ impl GetError {
     pub const LOST: &'static str = "the call failed inside this node";
 
     /// The error for a flight that ended without a result.
-    pub(super) fn lost(group: &str) -> Self {
+    #[doc(hidden)]
+    pub fn lost(group: &str) -> Self {
         LoadError::internal(format!("group {group}: {}; try again", Self::LOST)).into()
     }
 }
 
-/// A [`GetError`] with what the source said: the error of [`Group::serve`](crate::group::Group::serve).
+/// A [`GetError`] with what the source said: the error of `Group::serve`.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{error}")]
 #[non_exhaustive]
@@ -180,9 +152,4 @@ impl From<SourceError> for ServeError {
     fn from(SourceError { error, status }: SourceError) -> Self {
         ServeError { error: error.into(), status }
     }
-}
-
-/// Drops the metadata and what the source said.
-pub(super) fn without_metadata(result: Result<Served, ServeError>) -> Result<Answer, GetError> {
-    result.map(Answer::from).map_err(|failed| failed.error)
 }

@@ -1,0 +1,349 @@
+//! Read leases: a node serves from its cache only while it holds one, so an unreachable node is known to stop.
+//!
+//! A node holds a lease while a majority of the voters of every membership in effect renew it (G1). If a Remove cannot
+//! reach a node, it has enough voters *fence* the node, and waits for their earlier renewals to expire. It can then
+//! succeed, because the node no longer serves anything that it had cached.
+//!
+//! [`lease_holder`] tracks this node's lease, and [`voter`] the renewals that it grants.
+//! All groups of a node share one lease.
+//!
+//! Internal: shared between this project's crates, with no stable API.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use groupcache_ring::Version;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+use crate::clock::Clock;
+use crate::expiry::after;
+use crate::leases::clock_pause::ClockReadings;
+use crate::leases::lease_holder::{HeartbeatPlan, LeaseHolder};
+use crate::leases::voter::Voter;
+use crate::peer::{HeartbeatReply, RemoveId};
+use crate::rules;
+use crate::view::View;
+
+mod clock_pause;
+pub mod lease_holder;
+pub mod voter;
+
+/// The default staleness bound.
+pub const DEFAULT_BOUND: Duration = Duration::from_secs(5);
+
+/// How long a Get waits for the lease after a view change. This is enough for all voters to respond, even if some must
+/// fetch the view first. Voters that take longer are unreachable rather than slow.
+const MAX_WAIT: Duration = Duration::from_millis(100);
+
+/// The value of [`Leases::serves_until`] in a process that needs no lease.
+const ALWAYS: u64 = u64::MAX;
+
+/// A node's own read lease, and the renewals that it grants as a voter.
+pub struct Leases {
+    clock: Clock,
+    started_at: Instant,
+    /// Nanoseconds after `started_at` until which copies may be served. Every Get reads it.
+    serves_until: AtomicU64,
+    /// Nanoseconds after `started_at` until which a Get may wait for a lease under the current view; 0 if the lease has
+    /// arrived or is not expected.
+    awaited_until: AtomicU64,
+    /// Notified when the awaited lease arrives.
+    arrival: Notify,
+    lease_holder: Mutex<LeaseHolder>,
+    voter: Mutex<Voter>,
+    clocks: Mutex<ClockReadings>,
+    /// Members that Removes had to fence and that have not been heard from since. Later Removes wait only briefly for
+    /// them.
+    unresponsive: Mutex<BTreeSet<String>>,
+}
+
+impl fmt::Debug for Leases {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Grants").field("serves", &self.serves(self.clock.now())).finish_non_exhaustive()
+    }
+}
+
+impl Leases {
+    /// The state of a process that starts now: it has no lease, and grants none for one staleness bound (G4).
+    #[must_use]
+    pub fn new(clock: Clock) -> Arc<Self> {
+        let started_at = clock.now();
+        Arc::new(Leases {
+            started_at,
+            serves_until: AtomicU64::new(0),
+            awaited_until: AtomicU64::new(0),
+            arrival: Notify::new(),
+            lease_holder: Mutex::new(LeaseHolder::new(DEFAULT_BOUND)),
+            voter: Mutex::new(Voter::new(started_at, DEFAULT_BOUND)),
+            clocks: Mutex::default(),
+            unresponsive: Mutex::default(),
+            clock,
+        })
+    }
+
+    /// The state of a standalone process, which may always serve.
+    #[must_use]
+    pub fn standalone() -> Arc<Self> {
+        let leases = Self::new(Clock::runtime());
+        leases.serves_until.store(ALWAYS, Ordering::Release);
+        leases
+    }
+
+    /// The clock that leases expire by.
+    #[must_use]
+    pub fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    /// True if this node may serve copies at `now` (G1). A Get must read the clock itself, not reuse an earlier time.
+    #[must_use]
+    #[inline]
+    pub fn serves(&self, now: Instant) -> bool {
+        rules::may_serve(self.nanos(now) < self.serves_until.load(Ordering::Acquire))
+    }
+
+    /// True if this node may serve copies now: for status and metrics.
+    #[must_use]
+    pub fn serves_now(&self) -> bool {
+        self.serves(self.clock.now())
+    }
+
+    /// True in a standalone process. It needs no lease, so a Get need not read the clock.
+    #[must_use]
+    #[inline]
+    pub fn is_standalone(&self) -> bool {
+        self.serves_until.load(Ordering::Relaxed) == ALWAYS
+    }
+
+    /// Adopts a view (G2). Calls `expire` if this node must drop its copies immediately.
+    pub fn adopt(&self, view: &Arc<View>, expire: impl FnOnce()) {
+        if self.is_standalone() {
+            return;
+        }
+        self.unresponsive.lock().retain(|node| view.member(node).is_some());
+        let mut lease_holder = self.lease_holder.lock();
+        let now = self.clock.now();
+        let served = self.serves(now);
+        let must_expire = lease_holder.adopt(view);
+        if must_expire {
+            // A node that may not cache requests no lease.
+            self.awaited_until.store(0, Ordering::Release);
+            self.serves_until.store(0, Ordering::Release);
+            expire();
+            return;
+        }
+        // Renewals under the new view are requested immediately. A node that was not serving may need far more than one
+        // round trip to get a lease, so Gets do not wait there.
+        if served {
+            self.awaited_until.store(self.nanos(after(now, MAX_WAIT)), Ordering::Release);
+        }
+        self.publish(&mut lease_holder);
+    }
+
+    /// True while a lease under a new view is still expected.
+    #[must_use]
+    pub fn are_awaited(&self) -> bool {
+        let awaited = self.awaited_until.load(Ordering::Acquire);
+        awaited > 0 && self.nanos(self.clock.now()) < awaited
+    }
+
+    /// Waits until `deadline` for the lease under a new view. Returns true if it has arrived.
+    ///
+    /// Gets are correct without this wait, but expensive: they load entries that this node still has cached.
+    pub async fn wait_after_change(&self, deadline: Instant) -> bool {
+        if !self.are_awaited() {
+            return false;
+        }
+        let awaited = self.awaited_until.load(Ordering::Acquire);
+        let remaining = awaited.saturating_sub(self.nanos(self.clock.now()));
+        let until = deadline.min(after(Instant::now(), Duration::from_nanos(remaining)));
+        let arrival = async {
+            loop {
+                let arrival = self.arrival.notified();
+                if self.serves_now() {
+                    return;
+                }
+                arrival.await;
+            }
+        };
+        timeout_at(until, arrival).await.is_ok()
+    }
+
+    /// Sets the staleness bound for new renewals. Older ones, including those granted by this node's predecessor, may
+    /// be valid for up to `longest` (G4).
+    pub fn set_bounds(&self, bound: Duration, longest: Duration) {
+        self.lease_holder.lock().set_bound(bound);
+        self.voter.lock().set_bounds(bound, longest);
+    }
+
+    /// The staleness bound in effect.
+    #[must_use]
+    pub fn bound(&self) -> Duration {
+        self.lease_holder.lock().bound()
+    }
+
+    /// Records a renewal for the heartbeat sent at `sent` in `term`. Calls `expire` first if the lease has expired in
+    /// the meantime (K5).
+    ///
+    /// Calls `regain` before this node may serve from its cache again.
+    pub fn add_lease(
+        &self,
+        by: &str,
+        term: u64,
+        sent: Instant,
+        length: Duration,
+        expire: impl FnOnce(),
+        regain: impl FnOnce(),
+    ) {
+        let mut lease_holder = self.lease_holder.lock();
+        let now = self.clock.now();
+        if lease_holder.expire_if_due(now) {
+            self.serves_until.store(0, Ordering::Release);
+            expire();
+        }
+        lease_holder.add_lease(by, term, sent, length);
+        let served = self.serves_until.load(Ordering::Acquire) > 0;
+        if !served && lease_holder.update_coverage().is_some_and(|until| now < until) {
+            regain();
+        }
+        self.publish(&mut lease_holder);
+    }
+
+    /// Compares clocks with a voter that answered the heartbeat sent at `sent` and reported `uptime`. Calls `expire` if
+    /// this node's clock was paused, because its lease has then expired although its own clock says otherwise.
+    pub fn check_clock(&self, voter: &str, uptime: Duration, sent: Instant, expire: impl FnOnce()) {
+        let (sent, now) = (sent.saturating_duration_since(self.started_at), self.uptime());
+        let least = self.bound() / voter::DRIFT_SHARE;
+        if self.clocks.lock().detect_pause(voter, uptime, (sent, now), least) {
+            let mut lease_holder = self.lease_holder.lock();
+            lease_holder.expire();
+            self.serves_until.store(0, Ordering::Release);
+            expire();
+        }
+    }
+
+    /// How long this process has been running, by its own clock.
+    pub fn uptime(&self) -> Duration {
+        self.clock.now().saturating_duration_since(self.started_at)
+    }
+
+    /// Discards the renewal from a voter that has fenced this node. Copies stay until the lease would have expired
+    /// anyway.
+    pub fn revoke_lease(&self, voter: &str) {
+        if !self.is_standalone() {
+            let mut lease_holder = self.lease_holder.lock();
+            lease_holder.revoke(voter);
+            self.publish(&mut lease_holder);
+        }
+    }
+
+    /// Calls `expire` if the lease has expired (K5).
+    pub fn expire_if_due(&self, expire: impl FnOnce()) {
+        let mut lease_holder = self.lease_holder.lock();
+        if lease_holder.expire_if_due(self.clock.now()) {
+            self.serves_until.store(0, Ordering::Release);
+            expire();
+        }
+    }
+
+    /// When the lease expires unless it is renewed; `None` without a lease.
+    #[must_use]
+    pub fn covered_until(&self) -> Option<Instant> {
+        self.lease_holder.lock().covered_until()
+    }
+
+    /// The voters to send heartbeats to; `None` while no renewal would help.
+    #[must_use]
+    pub fn heartbeat_plan(&self) -> Option<HeartbeatPlan> {
+        self.lease_holder.lock().heartbeat_plan()
+    }
+
+    /// As a voter: answers a heartbeat of a node that has adopted `version` (G3, G4).
+    #[must_use]
+    pub fn answer_heartbeat(&self, lease_holder: &str, version: Version, mine: &View) -> HeartbeatReply {
+        self.note_alive(lease_holder);
+        let outcome = self.voter.lock().answer_heartbeat(lease_holder, version, mine, self.clock.now());
+        HeartbeatReply { outcome, uptime: Some(self.uptime()) }
+    }
+
+    /// As a voter: true while this process is too new to renew leases (G4).
+    #[must_use]
+    pub fn withholds_renewals(&self) -> bool {
+        !self.is_standalone() && !self.voter.lock().remaining_startup_delay(self.clock.now()).is_zero()
+    }
+
+    /// As a voter: fences or unfences nodes for a Remove (R2, R4). Returns how long the last renewal to any of the
+    /// nodes may still be valid.
+    pub fn fence(&self, id: RemoveId, nodes: &[String], unfence: bool) -> Duration {
+        let mut voter = self.voter.lock();
+        let now = self.clock.now();
+        if unfence {
+            voter.unfence(id, nodes, now);
+            return Duration::ZERO;
+        }
+        self.unresponsive.lock().extend(nodes.iter().cloned());
+        voter.fence(id, nodes, now)
+    }
+
+    /// True if a Remove had to fence this member, and it has not been heard from since.
+    pub fn is_unresponsive(&self, node: &str) -> bool {
+        self.unresponsive.lock().contains(node)
+    }
+
+    /// Marks members that a local Remove must fence as unresponsive. Other voters learn of them from the request.
+    pub fn note_unresponsive(&self, nodes: &BTreeSet<String>) {
+        self.unresponsive.lock().extend(nodes.iter().cloned());
+    }
+
+    /// Records that a member is alive: the next Remove waits for it again.
+    pub fn note_alive(&self, node: &str) {
+        self.unresponsive.lock().remove(node);
+    }
+
+    /// As a voter: renews the fences of a Remove, and returns the nodes that are still fenced for it (R3).
+    #[must_use]
+    pub fn confirm_fences(&self, id: RemoveId) -> Vec<String> {
+        self.voter.lock().confirm(id, self.clock.now())
+    }
+
+    /// As a voter: how long ago it last fenced the node, for any Remove; zero if the node is fenced now.
+    pub fn last_fenced(&self, node: &str) -> Option<Duration> {
+        self.voter.lock().last_fenced(node, self.clock.now())
+    }
+
+    /// As a voter: the number of nodes that it currently fences.
+    #[must_use]
+    pub fn fenced(&self) -> usize {
+        self.voter.lock().count_fenced(self.clock.now())
+    }
+
+    /// The age of this process at that moment, in whole seconds.
+    #[inline]
+    pub fn second(&self, at: Instant) -> u32 {
+        u32::try_from(at.saturating_duration_since(self.started_at).as_secs()).unwrap_or(u32::MAX)
+    }
+
+    fn publish(&self, lease_holder: &mut LeaseHolder) {
+        let until = lease_holder.update_coverage().map_or(0, |until| self.nanos(until));
+        self.serves_until.store(until, Ordering::Release);
+        if until > 0 {
+            self.awaited_until.store(0, Ordering::Release);
+            self.arrival.notify_waiters();
+        }
+    }
+
+    fn nanos(&self, at: Instant) -> u64 {
+        // One is added because 0 means "never"; the maximum stays below `ALWAYS`.
+        let nanos =
+            u64::try_from(at.saturating_duration_since(self.started_at).as_nanos()).unwrap_or(ALWAYS - 2);
+        nanos.min(ALWAYS - 2) + 1
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,37 @@
+//! What read-through and key-value groups share: the view of the cluster, leases, the peer protocol and data types.
+//!
+//! Internal: applications use the re-exports in `groupcache-group`.
+//!
+//! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
+//! * [`peer`]: the peer protocol. [`replica`]: its messages for key-value groups. [`named`]: how it identifies a group.
+//! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`]: the
+//!   types in the interface of a group.
+//! * [`hot`]: which keys get a hot copy. [`expiry`]: TTLs. [`purges`]: purge notifications for client-side caches.
+//! * [`hit`], [`key_list`]: the results and the keys of the fast path. [`activity`]: hot keys and recent loads.
+//! * [`rules`]: the rules of the invalidation protocol, which `docs/design/invalidation.md` states.
+//! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
+
+pub mod activity;
+pub mod answer;
+pub mod budget;
+pub mod clock;
+mod deprecated;
+pub mod expiry;
+pub mod explanation;
+pub mod failure;
+pub mod hit;
+pub mod hot;
+pub mod key_list;
+pub mod leases;
+pub mod loader;
+pub mod named;
+pub mod operation;
+pub mod peer;
+pub mod purges;
+pub mod replica;
+pub mod rules;
+pub mod settings;
+pub mod simulation;
+pub mod stats;
+pub mod trace;
+pub mod view;
