@@ -5,10 +5,10 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
-use groupcache_member::ports::connection::Connection;
-use groupcache_member::ports::deadlines;
-use groupcache_member::ports::deadlines::is_grpc;
-use groupcache_member::ports::outgoing::AttachedPermits;
+use groupcache_ports::connection::Connection;
+use groupcache_ports::deadlines;
+use groupcache_ports::deadlines::is_grpc;
+use groupcache_ports::outgoing::AttachedPermits;
 use http::header::ALLOW;
 use http::{HeaderValue, Method, Request, StatusCode};
 

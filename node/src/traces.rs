@@ -11,7 +11,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use groupcache_group::group::{Served, Source};
 use groupcache_group::trace::{self, Failure, Headers, KeyValue, PARENT, STATE, Span};
-use groupcache_member::ports::deadlines::is_grpc;
+use groupcache_ports::deadlines::is_grpc;
 use http::{HeaderMap, HeaderName, Method, Request, StatusCode};
 use tonic::{Code, Status};
 

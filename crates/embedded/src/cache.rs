@@ -18,7 +18,7 @@ use groupcache_member::member::Member;
 use groupcache_member::membership::check_name;
 use groupcache_member::metrics::MemberMetrics;
 use groupcache_member::peers::IdleTimeout;
-use groupcache_member::ports::shared_port::ApplicationPort;
+use groupcache_ports::shared_port::ApplicationPort;
 use groupcache_process::readiness::Readiness;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

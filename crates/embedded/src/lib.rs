@@ -94,4 +94,4 @@ pub use groupcache_group::group::{Mode, Settings};
 pub use groupcache_group::operation::{AddError, ETag};
 pub use groupcache_group::stats::{Sizes, Stats};
 /// Accepts the application's own connections on a port that it shares with the cache.
-pub use groupcache_member::ports::shared_port::ApplicationPort;
+pub use groupcache_ports::shared_port::ApplicationPort;

@@ -22,11 +22,11 @@ use crate::cluster::exchange::Exchange;
 use crate::cluster::parked::ParkedAnswers;
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::permits::{with_permit, without_permit};
-use crate::ports::connection::Connection;
-use crate::ports::deadlines::{self, call_deadline};
-use crate::ports::outgoing::buffered::Sendable;
-use crate::ports::outgoing::{AttachedPermits, SendPermit, UnsentResponses, response_with};
 use crate::wire::{Head, RequestMessage, error_status, span_name};
+use groupcache_ports::connection::Connection;
+use groupcache_ports::deadlines::{self, call_deadline};
+use groupcache_ports::outgoing::buffered::Sendable;
+use groupcache_ports::outgoing::{AttachedPermits, SendPermit, UnsentResponses, response_with};
 
 pub mod control;
 pub mod endpoints;

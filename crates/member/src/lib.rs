@@ -13,13 +13,13 @@
 //!   changes. [`agreement`]: compares static memberships.
 //! * [`join`]: gossip-based discovery and leader election (`--join`).
 //! * [`cluster`]: the server for calls between members. [`peers`]: the client. [`mod@wire`]: message conversion.
-//! * [`ports`]: accepts connections and bounds the cost of hostile ones, for all ports of a node.
 //! * [`mod@clock`]: a clock that keeps running during suspend. [`memory`]: limits and budgets.
 //! * [`metrics`]: the member's counters. [`group_metrics`]: values read from its groups at scrape time.
 //! * `first_lease` and `key_value_readiness`: delay readiness until the node holds a read lease and its key-value
 //!   groups are in sync.
 //!
-//! A member does not talk to Kubernetes: the operator pushes memberships to it.
+//! A member does not talk to Kubernetes: the operator pushes memberships to it. Its connections are handled by
+//! `groupcache-ports`.
 
 pub mod agreement;
 pub mod certificates;
@@ -39,6 +39,7 @@ pub mod memory;
 pub mod metrics;
 pub mod parts;
 pub mod peers;
-pub mod ports;
 pub mod program;
 pub mod wire;
+
+pub use groupcache_ports as ports;

@@ -25,12 +25,12 @@ use crate::membership::file::SnapshotFile;
 use crate::membership::{AdoptedSnapshot, Membership, Outcome};
 use crate::metrics::MemberMetrics;
 use crate::parts::{self, Parts, ProcessIdentity};
-use crate::ports::accepting::Acceptor;
-use crate::ports::listener::Limits;
-use crate::ports::port::{Port, bind};
-use crate::ports::secured;
-use crate::ports::shared_port::{self, ApplicationPort};
 use crate::program::Program;
+use groupcache_ports::accepting::Acceptor;
+use groupcache_ports::listener::Limits;
+use groupcache_ports::port::{Port, bind};
+use groupcache_ports::secured;
+use groupcache_ports::shared_port::{self, ApplicationPort};
 
 /// Concurrent calls on one connection of a peer. Nodes limit themselves to fewer.
 const PEER_STREAMS: u32 = 1024;

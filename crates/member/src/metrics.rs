@@ -1,9 +1,7 @@
 //! The metrics that a member counts: calls to other members, offered snapshots, connections.
 
-use groupcache_process::metrics::Label;
+pub use groupcache_ports::metrics::ConnectionMetrics;
 use groupcache_process::metrics::counted::MetricSet;
-
-const PORT: Label = ("port", &["data", "cluster", "redis"]);
 
 groupcache_process::metrics! {
     /// Calls to other nodes.
@@ -42,29 +40,12 @@ groupcache_process::metrics! {
             "Snapshots offered to this node: adopted, unchanged, older or refused",
         ),
     }
-
-    /// Connections of all ports.
-    pub struct ConnectionMetrics {
-        opened: Counter("groupcache_connections_total", &[PORT], "Connections accepted on a port"),
-        refused: Counter(
-            "groupcache_connections_refused_total",
-            &[PORT],
-            "Connections rejected: over the limit, idle before the first request, or without the required TLS or certificate",
-        ),
-    }
 }
 
 impl SnapshotMetrics {
     /// Counts an offered snapshot.
     pub fn count_outcome(&self, outcome: &'static str) {
         self.outcomes.with([outcome]).inc();
-    }
-}
-
-impl ConnectionMetrics {
-    /// Counts a rejected connection.
-    pub fn count_refused(&self, port: &'static str) {
-        self.refused.with([port]).inc();
     }
 }
 

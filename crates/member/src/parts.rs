@@ -20,13 +20,13 @@ use crate::join::writer::LocalStatus;
 use crate::membership::{Install, Membership, ThisProcess};
 use crate::metrics::MemberMetrics;
 use crate::peers::{PeerVersion, TonicPeers};
-use crate::ports::accepting::Acceptor;
-use crate::ports::listener::{self, Limits};
-use crate::ports::outgoing::Outgoing;
-use crate::ports::port::Port;
-use crate::ports::secured;
-use crate::ports::serving::Endpoints;
 use crate::program::Program;
+use groupcache_ports::accepting::Acceptor;
+use groupcache_ports::listener::{self, Limits};
+use groupcache_ports::outgoing::Outgoing;
+use groupcache_ports::port::Port;
+use groupcache_ports::secured;
+use groupcache_ports::serving::Endpoints;
 
 /// Length of the queue of versions seen from peers. When it is full, versions are dropped; the peer's next call reports
 /// them again.

@@ -30,8 +30,8 @@ use crate::agreement::Agreement;
 use crate::metrics::PeerMetrics;
 use crate::peers::breaker::Breaker;
 use crate::peers::exchange::Exchange;
-use crate::ports::dialing::{CONNECT_TIMEOUT, Dialer, uri};
 use crate::wire::{peer_error, span_name};
+use groupcache_ports::dialing::{CONNECT_TIMEOUT, Dialer, uri};
 
 pub mod breaker;
 mod call_writer;

@@ -93,14 +93,17 @@ fn parse(filter: &str) -> anyhow::Result<EnvFilter> {
 
 /// Extends the filter to modules that have moved out of the crates it names, so that old filters keep working.
 fn with_moved_modules(filter: &str) -> String {
-    const MOVED: [(&str, &str); 2] = [
+    const MOVED: [(&str, &str); 5] = [
+        ("groupcache_node=", "groupcache_ports="),
+        ("groupcache_member=", "groupcache_ports="),
+        ("groupcache_member::ports=", "groupcache_ports="),
         ("groupcache_node=", "groupcache_member="),
         ("groupcache_gossip=", "groupcache_member::join::gossip="),
     ];
     let mut directives: Vec<String> = Vec::new();
     for directive in filter.split(',').map(str::trim) {
         let moved =
-            MOVED.iter().find_map(|(from, to)| Some(format!("{to}{}", directive.strip_prefix(from)?)));
+            MOVED.iter().filter_map(|(from, to)| Some(format!("{to}{}", directive.strip_prefix(from)?)));
         directives.extend(moved);
         directives.push(directive.to_owned());
     }
@@ -136,6 +139,10 @@ mod tests {
             filter.contains("groupcache_member=debug") && filter.contains("groupcache_node=debug"),
             "{filter}"
         );
+        for previous in ["groupcache_node", "groupcache_member", "groupcache_member::ports"] {
+            let filter = parse(&format!("info,{previous}=debug")).unwrap().to_string();
+            assert!(filter.contains("groupcache_ports=debug"), "{filter}");
+        }
     }
 
     /// Catches: a process without a log because of a misspelt level.

@@ -4,7 +4,7 @@ use std::io;
 
 use anyhow::Context;
 use futures::future::BoxFuture;
-use groupcache_member::ports::accepting::{Accepted, Acceptor, Opening};
+use groupcache_ports::accepting::{Accepted, Acceptor, Opening};
 use groupcache_tls::reloader::{Reloader, Renewable};
 use groupcache_tls::server_certificate::{ServerCertificate, accept};
 use tokio::net::TcpListener;

@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::middleware::Next;
 use axum::response::Response;
-use groupcache_member::ports::deadlines::is_grpc;
+use groupcache_ports::deadlines::is_grpc;
 use http::Request;
 
 use crate::access::Access;

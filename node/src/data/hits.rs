@@ -9,11 +9,11 @@ use std::time::SystemTime;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use groupcache_group::group::Served;
-use groupcache_member::ports::deadlines::{self, GRPC_TIMEOUT, is_grpc};
-use groupcache_member::ports::http1_messages::{PlainRequest, Responses};
-use groupcache_member::ports::outgoing::SMALL_BYTES;
-use groupcache_member::ports::peeked_body::PeekedBody;
-use groupcache_member::ports::serving::{Hits, SmallBody};
+use groupcache_ports::deadlines::{self, GRPC_TIMEOUT, is_grpc};
+use groupcache_ports::http1_messages::{PlainRequest, Responses};
+use groupcache_ports::outgoing::SMALL_BYTES;
+use groupcache_ports::peeked_body::PeekedBody;
+use groupcache_ports::serving::{Hits, SmallBody};
 use groupcache_proto::cache::GetRequest;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, IF_NONE_MATCH};
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};

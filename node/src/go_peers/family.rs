@@ -2,8 +2,8 @@
 //! application.
 
 use groupcache_group::value::Outcome;
-use groupcache_member::ports::connection::Connection;
-use groupcache_member::ports::outgoing::response_with;
+use groupcache_ports::connection::Connection;
+use groupcache_ports::outgoing::response_with;
 use groupcache_proto::family::{self as wire, group_cache_server::GroupCache};
 use tonic::{Request, Response, Status};
 

@@ -4,9 +4,9 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use futures::Stream;
-use groupcache_member::ports::connection::Connection;
-use groupcache_member::ports::deadlines::call_deadline;
-use groupcache_member::ports::outgoing::{AttachedPermits, SendPermit, response_with};
+use groupcache_ports::connection::Connection;
+use groupcache_ports::deadlines::call_deadline;
+use groupcache_ports::outgoing::{AttachedPermits, SendPermit, response_with};
 use groupcache_proto::cache::{self as wire, cache_service_server::CacheService};
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;

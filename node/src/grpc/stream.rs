@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream};
-use groupcache_member::ports::connection::Connection;
-use groupcache_member::ports::deadlines;
-use groupcache_member::ports::outgoing::{AttachedPermits, SendPermit, UnsentResponses};
+use groupcache_ports::connection::Connection;
+use groupcache_ports::deadlines;
+use groupcache_ports::outgoing::{AttachedPermits, SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, stream_request::Call, stream_response::Answer};
 use prost::Message;
 use tokio::time::Instant;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_group::group::Expiry;
 use groupcache_group::operation::{Action, Condition, ETag, Operation};
-use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
+use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, update_request};
 use tokio::time::Instant;
 

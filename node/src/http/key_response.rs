@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use bytes::{BufMut, Bytes, BytesMut};
 use groupcache_group::group::{Served, Source};
 use groupcache_group::value::Outcome;
-use groupcache_member::ports::http1_messages::Responses;
+use groupcache_ports::http1_messages::Responses;
 use http::header::{
     AGE, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, X_CONTENT_TYPE_OPTIONS,
 };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::Condition;
-use groupcache_member::ports::deadlines;
+use groupcache_ports::deadlines;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, IF_MATCH};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 use percent_encoding::percent_decode_str;

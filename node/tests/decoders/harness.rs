@@ -14,11 +14,11 @@ use groupcache_member::configuration::{
 };
 use groupcache_member::membership::{Membership, Outcome, ThisProcess};
 use groupcache_member::metrics::SnapshotMetrics;
-use groupcache_member::ports::deadlines::MAX_DEADLINE;
 use groupcache_member::wire;
 use groupcache_member::wire::fetches::fetched;
 use groupcache_node::http::request::{TIMEOUT_HEADER, Target, parse};
 use groupcache_node::start::config_file;
+use groupcache_ports::deadlines::MAX_DEADLINE;
 use groupcache_proto::cluster::{self, SignedSnapshot};
 use groupcache_proto::{cache, convert, family, loader};
 use groupcache_sources::loaders::freshness;

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use groupcache_member::ports::http1_messages::{PlainRequest, Responses};
-use groupcache_member::ports::peeked_body::PeekedBody;
-use groupcache_member::ports::serving::{Endpoints, Hits, SmallBody};
+use groupcache_ports::http1_messages::{PlainRequest, Responses};
+use groupcache_ports::peeked_body::PeekedBody;
+use groupcache_ports::serving::{Endpoints, Hits, SmallBody};
 use http::{Extensions, Request, Response};
 use regex::Regex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

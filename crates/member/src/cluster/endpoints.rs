@@ -14,8 +14,8 @@ use tonic::service::Routes;
 use crate::cluster::ClusterServer;
 use crate::cluster::control::Control;
 use crate::cluster::roles;
-use crate::ports::deadlines::{Refusal, is_grpc};
-use crate::ports::serving::Endpoints;
+use groupcache_ports::deadlines::{Refusal, is_grpc};
+use groupcache_ports::serving::Endpoints;
 
 /// Maximum size of a message from a peer or the operator. It fits the largest snapshot.
 const MAX_MESSAGE_BYTES: usize = 16 << 20;

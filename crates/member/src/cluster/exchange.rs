@@ -23,10 +23,10 @@ use crate::cluster::ClusterServer;
 use crate::cluster::parked::Ticket;
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::permits::with_permit;
-use crate::ports::connection::Connection;
-use crate::ports::outgoing::buffered::Sendable;
-use crate::ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit};
 use crate::wire::{LARGE_BYTES, RequestMessage, StreamMessage, error_status, requested_group};
+use groupcache_ports::connection::Connection;
+use groupcache_ports::outgoing::buffered::Sendable;
+use groupcache_ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit};
 
 /// Maximum concurrent calls per stream, slightly above a node's own limit per peer. At the limit, reading pauses until
 /// a call completes.

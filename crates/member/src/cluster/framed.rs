@@ -11,11 +11,11 @@ use tokio_util::codec::FramedRead;
 use crate::cluster::ClusterServer;
 use crate::cluster::exchange::Exchange;
 use crate::cluster::roles;
-use crate::ports::connection::Connection;
-use crate::ports::frames::{self, Frames, HELLO};
-use crate::ports::io::BoxedIo;
-use crate::ports::outgoing::AttachedPermits;
-use crate::ports::serving::FramedCalls;
+use groupcache_ports::connection::Connection;
+use groupcache_ports::frames::{self, Frames, HELLO};
+use groupcache_ports::io::BoxedIo;
+use groupcache_ports::outgoing::AttachedPermits;
+use groupcache_ports::serving::FramedCalls;
 
 /// Maximum number of responses per write.
 const MAX_BATCH: usize = 64;
@@ -38,7 +38,7 @@ impl ClusterServer {
         }
         to.write_all(HELLO).await?;
         to.flush().await?;
-        let requests = FramedRead::new(from, Frames::new());
+        let requests = FramedRead::new(from, Frames::default());
         let (unsent, permits) = (connection.unsent.clone(), AttachedPermits::default());
         let mut answers = Exchange::new(self, connection, permits.clone(), requests).ready_chunks(MAX_BATCH);
         let mut bytes = BytesMut::new();

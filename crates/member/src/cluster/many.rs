@@ -9,9 +9,9 @@ use tonic::Status;
 
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::{Answers, ClusterServer};
-use crate::ports::outgoing::UnsentResponses;
-use crate::ports::outgoing::buffered::BufferReservation;
 use crate::wire::{RequestMessage, error_status};
+use groupcache_ports::outgoing::UnsentResponses;
+use groupcache_ports::outgoing::buffered::BufferReservation;
 
 /// Maximum value bytes per call, the same limit as for an application's GetMany.
 const MAX_BYTES: usize = 4 << 20;

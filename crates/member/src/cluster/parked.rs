@@ -8,7 +8,7 @@ use groupcache_group::peer::Reply;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use crate::ports::outgoing::buffered::Sendable;
+use groupcache_ports::outgoing::buffered::Sendable;
 
 /// Maximum bytes held at a time: one value of the maximum size. A response that does not fit is loaded again.
 const MAX_BYTES: usize = 8 << 20;

@@ -7,7 +7,7 @@ use groupcache_group::loader::LoadError;
 use groupcache_group::peer::{Answer, Call, FetchOutcome, PeerError, Reply, Request};
 use groupcache_ring::Version;
 
-use crate::ports::outgoing::{PermitError, SendPermit, UnsentResponses};
+use groupcache_ports::outgoing::{PermitError, SendPermit, UnsentResponses};
 
 /// When a client should retry a fetch that was rejected.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use groupcache_tls::identity::Role;
 use http::{Request, Response};
 use tonic::Status;
 
-use crate::ports::connection::Connection;
+use groupcache_ports::connection::Connection;
 
 /// Rejects a call that the role in the caller's certificate does not allow. Without TLS, every call is allowed.
 pub(crate) async fn authorize(request: Request<Body>, next: Next) -> Response<Body> {

@@ -13,8 +13,8 @@ use tokio::io::{AsyncWrite, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
-use crate::ports::frames;
-use crate::ports::io::BoxedIo;
+use groupcache_ports::frames;
+use groupcache_ports::io::BoxedIo;
 
 /// Maximum bytes per batched write.
 const MAX_BATCH_BYTES: usize = 64 << 10;

@@ -15,8 +15,8 @@ use tonic::{Code, Status};
 use crate::peers::breaker::Breaker;
 use crate::peers::lane::{Connector, Lane};
 use crate::peers::{IdleTimeout, MAX_CONCURRENT_CALLS, acquire};
-use crate::ports::dialing::Dialer;
 use crate::wire::peer_error;
+use groupcache_ports::dialing::Dialer;
 
 /// Enough spare streams for the fetches of a full load queue of the default length.
 const SPARE_LANES: usize = 4;

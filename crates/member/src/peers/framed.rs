@@ -20,9 +20,9 @@ use crate::peers::PING_INTERVAL;
 use crate::peers::breaker::Breaker;
 use crate::peers::call_writer::CallWriter;
 use crate::peers::stream_calls::StreamCalls;
-use crate::ports::dialing::{CONNECT_TIMEOUT, Dialer};
-use crate::ports::frames::{Frames, HELLO};
-use crate::ports::io::BoxedIo;
+use groupcache_ports::dialing::{CONNECT_TIMEOUT, Dialer};
+use groupcache_ports::frames::{Frames, HELLO};
+use groupcache_ports::io::BoxedIo;
 
 /// How long a peer may take to echo the hello; the same as for a ping.
 const HELLO_TIMEOUT: Duration = PING_INTERVAL;
@@ -52,7 +52,7 @@ pub(super) async fn run(
     let (from, to) = tokio::io::split(io);
     let reader = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
     let writer = calls.set_writer(CallWriter::new(to, queue, reader));
-    let why = read(FramedRead::new(from, Frames::new()), writer, calls, breaker).await;
+    let why = read(FramedRead::new(from, Frames::default()), writer, calls, breaker).await;
     writer.close();
     PeerError::Unreachable(why.into())
 }

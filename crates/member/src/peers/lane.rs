@@ -22,7 +22,7 @@ use crate::peers::breaker::Breaker;
 use crate::peers::failure_detector;
 use crate::peers::framed;
 use crate::peers::stream_calls::{RegisteredCall, StreamCalls};
-use crate::ports::dialing::Dialer;
+use groupcache_ports::dialing::Dialer;
 
 /// How to connect to a node.
 #[derive(Clone, Debug)]

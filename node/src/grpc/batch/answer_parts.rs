@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use groupcache_member::ports::outgoing::SendPermit;
+use groupcache_ports::outgoing::SendPermit;
 use groupcache_proto::cache::batch_answer::Answer;
 use groupcache_proto::cache::get_response::Outcome;
 use groupcache_proto::cache::{self as wire, key_result};

@@ -3,9 +3,9 @@
 use std::io;
 
 use futures::future::BoxFuture;
-use groupcache_member::ports::accepting::{Accepted, Acceptor, Opening};
-use groupcache_member::ports::dialing::Dialer;
-use groupcache_member::ports::io::BoxedIo;
+use groupcache_ports::accepting::{Accepted, Acceptor, Opening};
+use groupcache_ports::dialing::Dialer;
+use groupcache_ports::io::BoxedIo;
 use turmoil::net::{TcpListener, TcpStream};
 
 /// The data port of every node.

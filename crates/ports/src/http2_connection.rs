@@ -9,8 +9,8 @@ use hyper_util::server::graceful::GracefulConnection;
 use tokio::io::AsyncWrite;
 use tokio::time::{Sleep, sleep};
 
-use crate::ports::call_tasks::CallTasks;
-use crate::ports::write_coalescing::CoalescingStream;
+use crate::call_tasks::CallTasks;
+use crate::write_coalescing::CoalescingStream;
 
 /// How long a call may wait for its message in the connection's task. Clients send the message together with the head
 /// of the call, or right after it.

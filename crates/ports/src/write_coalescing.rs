@@ -12,8 +12,8 @@ use std::task::{Context, Poll, ready};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::ports::outgoing::calls::HeldAnswer;
-use crate::ports::outgoing::{SMALL_BYTES, UnsentResponses};
+use crate::outgoing::calls::HeldAnswer;
+use crate::outgoing::{SMALL_BYTES, UnsentResponses};
 
 /// Maximum bytes to buffer. Beyond that, writes wait until the kernel accepts the data.
 const MAX_BYTES: usize = 16 << 10;

@@ -16,11 +16,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use crate::memory::ByteBudget;
-use crate::ports::outgoing::body::TrackedBody;
-use crate::ports::outgoing::buffer_budget::BufferBudget;
-use crate::ports::outgoing::calls::RunningCall;
-use crate::ports::outgoing::scheduler::{Grant, GroupId, IfLate, Scheduler};
+use crate::byte_budget::ByteBudget;
+use crate::outgoing::body::TrackedBody;
+use crate::outgoing::buffer_budget::BufferBudget;
+use crate::outgoing::calls::RunningCall;
+use crate::outgoing::scheduler::{Grant, GroupId, IfLate, Scheduler};
 
 mod body;
 mod buffer_budget;

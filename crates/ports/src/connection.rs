@@ -4,7 +4,7 @@ use groupcache_tls::identity::Identity;
 use http::Extensions;
 use tokio_util::sync::CancellationToken;
 
-use crate::ports::outgoing::{Outgoing, UnsentResponses};
+use crate::outgoing::{Outgoing, UnsentResponses};
 
 /// A connection, as its calls see it. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -16,17 +16,17 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::accepting::{Accepted, Acceptor, Opening};
+use crate::call_tasks::CallTasks;
+use crate::connection::Connection;
+use crate::http1_connection;
+use crate::http2_connection::Http2Connection;
 use crate::metrics::ConnectionMetrics;
-use crate::ports::accepting::{Accepted, Acceptor, Opening};
-use crate::ports::call_tasks::CallTasks;
-use crate::ports::connection::Connection;
-use crate::ports::http1_connection;
-use crate::ports::http2_connection::Http2Connection;
-use crate::ports::outgoing::{Outgoing, UnsentResponses};
-use crate::ports::poll_on_wake::poll_on_wake;
-use crate::ports::preface::{self, Protocol};
-use crate::ports::serving::{ConnectionService, Endpoints, LastUse, MAX_HEAD_BYTES, Served};
-use crate::ports::write_coalescing::CoalescingStream;
+use crate::outgoing::{Outgoing, UnsentResponses};
+use crate::poll_on_wake::poll_on_wake;
+use crate::preface::{self, Protocol};
+use crate::serving::{ConnectionService, Endpoints, LastUse, MAX_HEAD_BYTES, Served};
+use crate::write_coalescing::CoalescingStream;
 
 /// How long a new connection may take to open and to send the bytes that identify its protocol.
 pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);

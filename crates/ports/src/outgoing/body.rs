@@ -8,9 +8,9 @@ use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 
-use crate::ports::outgoing::calls::RunningCall;
-use crate::ports::outgoing::{AttachedPermits, CHUNK_BYTES, SMALL_BYTES, SendProgress, UnsentResponses};
-use crate::ports::peeked_body::size_after;
+use crate::outgoing::calls::RunningCall;
+use crate::outgoing::{AttachedPermits, CHUNK_BYTES, SMALL_BYTES, SendProgress, UnsentResponses};
+use crate::peeked_body::size_after;
 
 /// A response body that is sent in pieces, each of which reports when it was sent.
 pub(super) struct TrackedBody {

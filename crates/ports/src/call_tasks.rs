@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker};
 use hyper::rt::Executor;
 use parking_lot::Mutex;
 
-use crate::ports::outgoing::UnsentResponses;
+use crate::outgoing::UnsentResponses;
 
 /// A call in the connection's task.
 type Call = Box<dyn Future<Output = ()> + Send + Unpin>;

@@ -1,4 +1,6 @@
-//! Connection handling shared by all ports.
+//! Connection handling shared by all ports of a node or an embedded member.
+//!
+//! This crate is internal to the project and has no stable API.
 //!
 //! * [`port`]: an open port. [`listener`]: accepts connections and bounds the cost of hostile ones.
 //! * [`accepting`], [`dialing`] and [`io`]: the transport abstraction over TCP, TLS and simulated networks.
@@ -8,19 +10,22 @@
 //! * `http1_connection`: serves HTTP/1.1 cache hits without hyper, using [`http1_messages`].
 //! * `http2_connection`: serves HTTP/2, with `write_coalescing`. `call_tasks`: the executor for its calls.
 //! * [`outgoing`]: the memory budget for responses; disconnects clients that do not read.
-//! * `frames`: length-prefixed messages without HTTP. `preface`: protocol detection.
+//! * [`frames`]: length-prefixed messages without HTTP. `preface`: protocol detection.
+//! * [`byte_budget`]: bounds the bytes in flight. [`metrics`]: counts connections.
 
 pub mod accepting;
+pub mod byte_budget;
 mod call_tasks;
 pub mod connection;
 pub mod deadlines;
 pub mod dialing;
-pub(crate) mod frames;
+pub mod frames;
 mod http1_connection;
 pub mod http1_messages;
 mod http2_connection;
 pub mod io;
 pub mod listener;
+pub mod metrics;
 pub mod outgoing;
 pub mod peeked_body;
 pub mod poll_on_wake;

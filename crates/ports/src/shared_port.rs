@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::ports::accepting::{Acceptor, Opening, accepted_tcp};
+use crate::accepting::{Acceptor, Opening, accepted_tcp};
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;

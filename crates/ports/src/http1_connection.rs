@@ -17,11 +17,11 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWriteExt;
 use tokio_util::sync::CancellationToken;
 
-use crate::ports::http1_messages::{PlainRequest, Responses};
-use crate::ports::outgoing::SMALL_BYTES;
-use crate::ports::poll_on_wake::poll_on_wake;
-use crate::ports::preface::PeekedStream;
-use crate::ports::serving::{ConnectionService, Hits, MAX_HEAD_BYTES, Served};
+use crate::http1_messages::{PlainRequest, Responses};
+use crate::outgoing::SMALL_BYTES;
+use crate::poll_on_wake::poll_on_wake;
+use crate::preface::PeekedStream;
+use crate::serving::{ConnectionService, Hits, MAX_HEAD_BYTES, Served};
 
 mod hyper_fallback;
 

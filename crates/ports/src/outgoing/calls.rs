@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use crate::memory::Reserved;
-use crate::ports::outgoing::{Outgoing, SendProgress, UnsentResponses};
+use crate::byte_budget::Reserved;
+use crate::outgoing::{Outgoing, SendProgress, UnsentResponses};
 
 /// The memory charged per call: its stream, task, request and a small response.
 const CALL_BYTES: u64 = 16 << 10;
@@ -20,7 +20,7 @@ const FREE_CALLS: usize = 2;
 
 /// A call in progress. Its memory counts until this is dropped.
 #[derive(Debug)]
-pub(in crate::ports) struct RunningCall {
+pub(crate) struct RunningCall {
     unsent: UnsentResponses,
     reservation: Reserved,
 }
@@ -40,7 +40,7 @@ impl Drop for RunningCall {
 
 /// A small response that waits for the client to read earlier ones. While one exists, the client is behind.
 #[derive(Debug)]
-pub(in crate::ports) struct HeldAnswer {
+pub(crate) struct HeldAnswer {
     unsent: UnsentResponses,
     progress: Arc<SendProgress>,
     _call: Option<RunningCall>,
@@ -80,7 +80,7 @@ impl Outgoing {
 
 impl UnsentResponses {
     /// Starts a call; `None` if the memory budget is exhausted.
-    pub(in crate::ports) fn begin_call(&self) -> Option<RunningCall> {
+    pub(crate) fn begin_call(&self) -> Option<RunningCall> {
         let before = self.shared.running.fetch_add(1, Ordering::Relaxed);
         let mut call = RunningCall { unsent: self.clone(), reservation: Reserved::default() };
         let fits =
@@ -89,18 +89,18 @@ impl UnsentResponses {
     }
 
     /// Whether more than half of the budget for calls is in use.
-    pub(in crate::ports) fn is_call_budget_low(&self) -> bool {
+    pub(crate) fn is_call_budget_low(&self) -> bool {
         let running = &self.shared.outgoing.running;
         running.taken() > running.free()
     }
 
     /// True while the client has not read enough to be sent another answer.
-    pub(in crate::ports) fn is_behind(&self) -> bool {
+    pub(crate) fn is_behind(&self) -> bool {
         self.shared.held.load(Ordering::Relaxed) > 0
     }
 
     /// Records that a response must wait for the client to read. A client that stalls for too long is disconnected.
-    pub(in crate::ports) fn hold(&self, call: Option<RunningCall>) -> HeldAnswer {
+    pub(crate) fn hold(&self, call: Option<RunningCall>) -> HeldAnswer {
         self.shared.held.fetch_add(1, Ordering::Relaxed);
         HeldAnswer { unsent: self.clone(), progress: self.small_progress(), _call: call }
     }
@@ -116,7 +116,7 @@ impl UnsentResponses {
     }
 
     /// The data of a small response to a client that is behind. Its call counts until the data is sent.
-    pub(in crate::ports) fn hold_data(&self, data: Bytes, call: RunningCall) -> Bytes {
+    pub(crate) fn hold_data(&self, data: Bytes, call: RunningCall) -> Bytes {
         Bytes::from_owner(HeldData { data, _answer: self.hold(Some(call)) })
     }
 }

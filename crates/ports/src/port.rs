@@ -7,7 +7,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-use crate::ports::listener::PortShutdown;
+use crate::listener::PortShutdown;
 
 /// An open port with its server task. Dropping it closes the port and its connections.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::ports::outgoing::scheduler::{GroupId, SMALL_CLASS_BYTES};
+use crate::outgoing::scheduler::{GroupId, SMALL_CLASS_BYTES};
 
 /// The overdraft is 1/8 of the budget for small reservations, and twice that for groups that hold no more than 1/8.
 const OVERDRAFT_DIVISOR: u64 = 8;

@@ -21,14 +21,14 @@ use hyper::service::Service;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-use crate::ports::call_tasks::CallTasks;
-use crate::ports::connection::Connection;
-use crate::ports::deadlines::{self, Refuse};
-use crate::ports::http1_messages::{PlainRequest, Responses};
-use crate::ports::http2_connection::MESSAGE_TIMEOUT;
-use crate::ports::io::BoxedIo;
-use crate::ports::outgoing::calls::RunningCall;
-use crate::ports::peeked_body::PeekedBody;
+use crate::call_tasks::CallTasks;
+use crate::connection::Connection;
+use crate::deadlines::{self, Refuse};
+use crate::http1_messages::{PlainRequest, Responses};
+use crate::http2_connection::MESSAGE_TIMEOUT;
+use crate::io::BoxedIo;
+use crate::outgoing::calls::RunningCall;
+use crate::peeked_body::PeekedBody;
 
 /// Maximum size of a request head.
 pub(super) const MAX_HEAD_BYTES: u32 = 16 << 10;

@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
-use crate::ports::outgoing::{CHUNK_BYTES, SMALL_BYTES, SendPermit, UnsentResponses};
+use crate::outgoing::{CHUNK_BYTES, SMALL_BYTES, SendPermit, UnsentResponses};
 
 impl UnsentResponses {
     /// Writes responses. Their permits are released once the operating system has taken all bytes.

@@ -4,9 +4,9 @@ use groupcache_group::group::{Answer, Served, ValueBudget};
 use groupcache_group::peer::{self, FetchOutcome, Reply};
 use tokio::time::Instant;
 
-use crate::ports::outgoing::buffer_budget::BufferBudget;
-use crate::ports::outgoing::scheduler::{GroupId, IfLate};
-use crate::ports::outgoing::{PermitError, SMALL_BYTES, SendPermit, UnsentResponses};
+use crate::outgoing::buffer_budget::BufferBudget;
+use crate::outgoing::scheduler::{GroupId, IfLate};
+use crate::outgoing::{PermitError, SMALL_BYTES, SendPermit, UnsentResponses};
 
 /// A reservation for the values that one call buffers, released when dropped.
 #[derive(Debug)]
@@ -141,7 +141,7 @@ mod tests {
     use groupcache_group::value::{Entry, Outcome};
 
     use super::*;
-    use crate::ports::outgoing::Outgoing;
+    use crate::outgoing::Outgoing;
 
     const ALL: usize = 1 << 20;
 

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 use bytes::{Buf, BufMut, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-use crate::ports::frames::HELLO;
-use crate::ports::io::BoxedIo;
+use crate::frames::HELLO;
+use crate::io::BoxedIo;
 
 /// The first bytes of every HTTP/2 connection.
 const HTTP2: &[u8; HELLO.len()] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use crate::ports::outgoing::scheduler::backlog::Backlog;
+use crate::outgoing::scheduler::backlog::Backlog;
 
 mod backlog;
 #[cfg(test)]

@@ -8,21 +8,19 @@ use prost::Message;
 use tokio_util::codec::{Decoder, LengthDelimitedCodec};
 
 /// The first bytes of a framed connection, which the server echoes. An older node rejects them as invalid HTTP.
-pub(crate) const HELLO: &[u8; 24] = b"groupcache streams 1\r\n\r\n";
+pub const HELLO: &[u8; 24] = b"groupcache streams 1\r\n\r\n";
 
 /// Maximum message size: a value plus its surrounding fields.
 const MAX_BYTES: usize = 16 << 20;
 
 /// Reads messages of one kind.
-pub(crate) struct Frames<M> {
+pub struct Frames<M> {
     lengths: LengthDelimitedCodec,
     message: PhantomData<fn() -> M>,
 }
 
-impl<M> Frames<M> {
-    /// Decodes messages of this type.
-    #[must_use]
-    pub(crate) fn new() -> Self {
+impl<M> Default for Frames<M> {
+    fn default() -> Self {
         let lengths = LengthDelimitedCodec::builder().max_frame_length(MAX_BYTES).new_codec();
         Frames { lengths, message: PhantomData }
     }
@@ -39,7 +37,7 @@ impl<M: Message + Default> Decoder for Frames<M> {
 }
 
 /// Appends a message with its length.
-pub(crate) fn put(message: &impl Message, to: &mut BytesMut) {
+pub fn put(message: &impl Message, to: &mut BytesMut) {
     let bytes = message.encoded_len();
     to.reserve(size_of::<u32>() + bytes);
     to.put_u32(bytes as u32);
@@ -60,7 +58,7 @@ mod tests {
         let mut bytes = BytesMut::new();
         sent.iter().for_each(|message| put(message, &mut bytes));
         for chunk in 1..=bytes.len() {
-            let (mut frames, mut received) = (Frames::<ExchangeRequest>::new(), BytesMut::new());
+            let (mut frames, mut received) = (Frames::<ExchangeRequest>::default(), BytesMut::new());
             let mut read = Vec::new();
             for chunk in bytes.chunks(chunk) {
                 received.extend_from_slice(chunk);
@@ -74,7 +72,7 @@ mod tests {
 
     #[test]
     fn invalid_and_oversized_messages_are_rejected() {
-        let read = |bytes: &[u8]| Frames::<ExchangeRequest>::new().decode(&mut bytes.into());
+        let read = |bytes: &[u8]| Frames::<ExchangeRequest>::default().decode(&mut bytes.into());
         assert!(read(&[0, 0, 0, 1, 0xff]).is_err());
         assert!(read(&[1, 0, 0, 1]).is_err(), "before any of it has arrived");
     }

@@ -6,9 +6,9 @@ use futures::future::BoxFuture;
 use groupcache_tls::handshake::{accept, connect};
 use groupcache_tls::reloader::Reloader;
 
-use crate::ports::accepting::{Accepted, Acceptor, Opening};
-use crate::ports::dialing::Dialer;
-use crate::ports::io::BoxedIo;
+use crate::accepting::{Accepted, Acceptor, Opening};
+use crate::dialing::Dialer;
+use crate::io::BoxedIo;
 
 /// Accepts callers whose certificate the reloader's current credentials trust. Without a reloader, accepts every
 /// connection without TLS.

@@ -8,7 +8,7 @@ use groupcache_tls::identity::Identity;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::ports::io::BoxedIo;
+use crate::io::BoxedIo;
 
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(20);

@@ -15,8 +15,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::ports::preface::PeekedStream;
-use crate::ports::serving::ConnectionService;
+use crate::preface::PeekedStream;
+use crate::serving::ConnectionService;
 
 /// Lets the router answer the request in the next `bytes` of the stream, and sends the whole response. True if the
 /// connection stays open after it.
