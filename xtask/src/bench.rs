@@ -1,6 +1,6 @@
 //! `cargo xtask bench`: builds and runs the benchmark binary and the systems under test.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -19,8 +19,11 @@ const PLOT: &str = "docs/goodput.svg";
 /// The benchmark that has a plot instead of rows in the table.
 const GOODPUT: &str = "goodput";
 
+/// The row that measures node processes, and needs no Go.
+const COSTS: &str = "costs";
+
 /// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
-const ROWS: [&str; 12] = [
+const ROWS: [&str; 13] = [
     "hit",
     "memory",
     "wire",
@@ -32,6 +35,7 @@ const ROWS: [&str; 12] = [
     "owner",
     "cluster",
     "changes",
+    COSTS,
     GOODPUT,
 ];
 
@@ -45,9 +49,12 @@ pub(crate) struct BenchCommand {
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
     /// Get rough results within a minute: at most 2 short rounds;
-    /// skips `cluster`, `languages` and `goodput` unless named
+    /// skips `cluster`, `costs`, `languages` and `goodput` unless named
     #[arg(long)]
     quick: bool,
+    /// Measure this node binary in the `costs` row, instead of building one
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
+    node: Option<PathBuf>,
     /// Output format
     #[arg(long, value_enum, default_value_t = Output::Text)]
     output: Output,
@@ -103,10 +110,16 @@ fn goodput(program: &Path, command: &BenchCommand) -> Command {
 /// Installs the other caches, and returns the command that compares them in these rows, or in all.
 fn comparison(program: &Path, command: &BenchCommand, rows: &[&str], progress: &Progress) -> Result<Command> {
     tools::ensure_stores(progress)?;
-    let go = go_bench::ensure_built(progress)?;
     let mut bench = Command::new(program);
-    bench.args(["compare", "--rounds", &command.rounds.to_string()]).arg("--go").arg(go);
-    if command.only.iter().any(|row| row == "languages") || (command.only.is_empty() && !command.quick) {
+    bench.args(["compare", "--rounds", &command.rounds.to_string()]);
+    if rows != [COSTS] {
+        bench.arg("--go").arg(go_bench::ensure_built(progress)?);
+    }
+    let includes = |row| rows.contains(&row) || (rows.is_empty() && !command.quick);
+    if includes(COSTS) {
+        bench.arg("--node").arg(command.node.clone().map_or_else(|| build_node(progress), Ok)?);
+    }
+    if includes("languages") {
         bench.arg("--languages").arg(tools::ensure_languages(progress)?);
     }
     if !rows.is_empty() {
@@ -122,4 +135,11 @@ fn comparison(program: &Path, command: &BenchCommand, rows: &[&str], progress: &
         bench.arg("--page").arg(host::workspace().join(PAGE));
     }
     Ok(bench)
+}
+
+fn build_node(progress: &Progress) -> Result<PathBuf> {
+    let built = progress.step("building the node", || {
+        cargo::local_programs(&[("groupcache-node", "groupcache-node")], true)
+    })?;
+    built.into_iter().next().context("cargo reported no binary for groupcache-node")
 }

@@ -50,6 +50,8 @@ pub enum Row {
     Cluster,
     /// SET, INCR and SET NX at three nodes.
     Changes,
+    /// The CPU time of all servers for reads and writes, relative to Redis Cluster.
+    Costs,
 }
 
 /// The settings of a comparison.
@@ -67,6 +69,10 @@ pub struct Settings {
     pub go: Option<PathBuf>,
     /// The directory with the binary and the libraries of `e2e/languages/`.
     pub languages: Option<PathBuf>,
+    /// The node binary for [`Row::Costs`].
+    pub node: Option<PathBuf>,
+    /// The numbers of servers for [`Row::Costs`].
+    pub cluster_sizes: Vec<usize>,
 }
 
 /// The data that all rows need.

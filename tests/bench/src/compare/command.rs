@@ -25,7 +25,7 @@ pub struct Compare {
     /// Measure only these rows
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Row>,
-    /// Get rough results: at most 2 short rounds, and the `cluster` row only if `--only` names it
+    /// Get rough results: at most 2 short rounds, and the rows `cluster` and `costs` only if `--only` names them
     #[arg(long)]
     quick: bool,
     /// Number of rounds. The systems are interleaved, and the table shows the median of each
@@ -40,6 +40,12 @@ pub struct Compare {
     /// The directory with the binary and the libraries of e2e/languages. Without it, the `languages` row is skipped
     #[arg(long, value_name = "FOLDER")]
     languages: Option<PathBuf>,
+    /// The node binary for the `costs` row, which also needs redis-server 7 or later. Without it, the row is skipped
+    #[arg(long, value_name = "PROGRAM")]
+    node: Option<PathBuf>,
+    /// The numbers of servers in the `costs` row
+    #[arg(long, value_delimiter = ',', default_value = "3,12", value_parser = clap::value_parser!(u8).range(2..=32))]
+    cluster_sizes: Vec<u8>,
     /// Replace the table in this page
     #[arg(long, value_name = "FILE")]
     page: Option<PathBuf>,
@@ -58,6 +64,7 @@ impl Compare {
             // Its fifty nodes need half a minute to start and to connect.
             Row::Cluster => self.quick,
             Row::Languages => self.languages.is_none(),
+            Row::Costs => self.quick || self.node.is_none(),
             _ => false,
         };
         let only = match self.only.as_slice() {
@@ -72,6 +79,8 @@ impl Compare {
             length: if self.quick { QUICK_LENGTH } else { LENGTH },
             go: self.go.clone(),
             languages: self.languages.clone(),
+            node: self.node.clone(),
+            cluster_sizes: self.cluster_sizes.iter().copied().map(usize::from).collect(),
         };
         let rounds = settings.rounds;
         let workloads =

@@ -73,27 +73,45 @@ impl Connections {
 
     /// Sends requests until the time is up; returns the number of values.
     pub(super) fn round(&mut self, length: Duration) -> anyhow::Result<Round> {
+        self.run(length, &mut vec![usize::MAX; self.connections.len()])
+    }
+
+    /// Like [`Self::round`], but each connection starts at its first request and sends none twice. `counts` limits the
+    /// requests of each connection, and is set to the numbers that were sent.
+    pub(super) fn pass(&mut self, length: Duration, counts: &mut [usize]) -> anyhow::Result<Round> {
+        for (connection, count) in self.connections.iter_mut().zip(&mut *counts) {
+            connection.next = connection.requests.len() - 1;
+            *count = connection.requests.len().min(*count);
+        }
+        self.run(length, counts)
+    }
+
+    fn run(&mut self, length: Duration, counts: &mut [usize]) -> anyhow::Result<Round> {
         let (runtime, connections) = (&self.runtime, &mut self.connections);
         timed(length, |stop| {
             let running: Vec<_> = connections
                 .drain(..)
-                .map(|connection| runtime.spawn(connection.run(Arc::clone(stop))))
+                .zip(&*counts)
+                .map(|(connection, limit)| runtime.spawn(connection.run(Arc::clone(stop), *limit)))
                 .collect();
-            let mut count = 0;
-            for result in runtime.block_on(try_join_all(running))? {
-                let (connection, values) = result?;
+            let mut total = 0;
+            for (result, count) in runtime.block_on(try_join_all(running))?.into_iter().zip(counts) {
+                let (connection, sent, values) = result?;
                 connections.push(connection);
-                count += values;
+                *count = sent;
+                total += values;
             }
-            Ok(count)
+            Ok(total)
         })
     }
 }
 
 impl Connection {
-    async fn run(mut self, stop: Arc<AtomicBool>) -> anyhow::Result<(Self, u64)> {
-        let mut count = 0;
-        while !stop.load(Ordering::Relaxed) {
+    /// Sends at most `limit` requests. Returns how many were sent, and the number of values.
+    async fn run(mut self, stop: Arc<AtomicBool>, limit: usize) -> anyhow::Result<(Self, usize, u64)> {
+        let (mut sent, mut count) = (0, 0);
+        while sent < limit && !stop.load(Ordering::Relaxed) {
+            sent += 1;
             self.next = (self.next + 1) % self.requests.len();
             let request = &self.requests[self.next];
             self.stream.write_all(&request.bytes).await?;
@@ -119,7 +137,7 @@ impl Connection {
                 count += 1;
             }
         }
-        Ok((self, count))
+        Ok((self, sent, count))
     }
 }
 

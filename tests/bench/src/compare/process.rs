@@ -58,6 +58,19 @@ impl ChildProcess {
         let ticks = ticks(11).zip(ticks(12)).context("reading the CPU time of a process")?;
         Ok((ticks.0 + ticks.1) / TICKS_PER_SECOND)
     }
+
+    /// Like [`Self::cpu_time`], but exact to the nanosecond, and without threads that have ended.
+    pub(super) fn cpu_time_of_threads(&self) -> anyhow::Result<f64> {
+        let mut nanoseconds = 0;
+        for thread in
+            std::fs::read_dir(format!("/proc/{}/task", self.0.id())).context("a process has ended")?
+        {
+            let stat = std::fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
+            nanoseconds += stat.split(' ').next().and_then(|field| field.parse::<u64>().ok()).unwrap_or(0);
+        }
+        ensure!(nanoseconds > 0, "the kernel does not report the CPU time of threads in schedstat");
+        Ok(Duration::from_nanos(nanoseconds).as_secs_f64())
+    }
 }
 
 impl Drop for ChildProcess {

@@ -55,6 +55,12 @@ impl Protocol {
             .into_bytes()
     }
 
+    /// A Redis request that stores the value with this index under `key`.
+    pub(super) fn redis_set(key: &str, index: usize) -> Vec<u8> {
+        let head = format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${}\r\n", key.len(), keys::VALUE_BYTES);
+        [head.as_bytes(), &keys::value(index), b"\r\n"].concat()
+    }
+
     /// A request to store a key, and the expected response.
     pub(super) fn set(self, index: usize) -> anyhow::Result<(Vec<u8>, &'static [u8])> {
         let (head, response): (String, &[u8]) = match self {
@@ -64,10 +70,7 @@ impl Protocol {
                 return Ok((command(&["SET", &redis_key(index), &value]).into_bytes(), b"+OK\r\n"));
             }
             Protocol::Redis | Protocol::RedisWrites { .. } => {
-                let key = redis_key(index);
-                let head =
-                    format!("*3\r\n$3\r\nSET\r\n${}\r\n{key}\r\n${}\r\n", key.len(), keys::VALUE_BYTES);
-                (head, b"+OK\r\n")
+                return Ok((Protocol::redis_set(&redis_key(index), index), b"+OK\r\n"));
             }
             Protocol::Memcached => {
                 (format!("set {} 0 0 {}\r\n", keys::name(index), keys::VALUE_BYTES), b"STORED\r\n")

@@ -14,6 +14,8 @@ pub struct Reading {
     pub server: Option<f64>,
     /// The client's CPU time for each key, in microseconds.
     pub client: Option<f64>,
+    /// The calls between nodes for each operation.
+    pub peer_calls: Option<f64>,
 }
 
 /// A cache or server that is compared with others.
@@ -72,6 +74,9 @@ pub struct SystemResult {
     pub server_us: Option<f64>,
     /// The client's CPU time for each key, in microseconds.
     pub client_us: Option<f64>,
+    /// The calls between nodes for each operation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer_calls: Option<f64>,
 }
 
 /// The number of rounds and their length.
@@ -119,6 +124,7 @@ pub fn measure(
         spread: (values(at).fold(f64::INFINITY, f64::min), values(at).fold(f64::NEG_INFINITY, f64::max)),
         server_us: median_of_some(readings[at].iter().map(|reading| reading.server)),
         client_us: median_of_some(readings[at].iter().map(|reading| reading.client)),
+        peer_calls: median_of_some(readings[at].iter().map(|reading| reading.peer_calls)),
     };
     let systems = systems.iter().enumerate().map(result).collect();
     Ok(Workload { name: name.to_owned(), unit, systems })

@@ -36,7 +36,10 @@ fn row(workload: &Workload, result: &SystemResult, is_first: bool) -> [String; 7
     let micros = |time: Option<f64>| time.map(|time| format!("{time:.1}")).unwrap_or_default();
     [
         if is_first { workload.name.clone() } else { String::new() },
-        result.name.clone(),
+        match result.peer_calls {
+            Some(calls) => format!("{}, {calls:.1} peer calls", result.name),
+            None => result.name.clone(),
+        },
         micros(result.server_us),
         if result.is_reference { "1".to_owned() } else { bold(format!("{:.2}", result.ratio)) },
         format!("{} {}", short(result.median), workload.unit),
@@ -71,6 +74,7 @@ mod tests {
             spread: (1_000.0, 2_500_000.0),
             server_us: Some(1.25),
             client_us: None,
+            peer_calls: None,
         };
         let systems = vec![result("this cache", 1.5, false), result("other", 1.0, true)];
         let table = table(&[Workload { name: "Get".to_owned(), unit: "requests/s", systems }]);

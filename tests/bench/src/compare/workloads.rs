@@ -13,6 +13,7 @@ use crate::driver::Round;
 use crate::driver::hits::Store;
 use crate::keys;
 
+mod costs;
 mod languages;
 mod large;
 mod owner;
@@ -58,6 +59,7 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Owner => owner::gets(bench, done),
         Row::Cluster => owner::clusters(bench).map(done),
         Row::Changes => writes::measure(bench, done),
+        Row::Costs => costs::measure(bench, done),
     }
 }
 

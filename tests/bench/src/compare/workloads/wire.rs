@@ -22,7 +22,7 @@ use crate::driver::alone::Library;
 pub(super) const CLIENTS: usize = 64;
 
 /// The pipeline depth, a common setting of redis-benchmark.
-const PIPELINE: usize = 16;
+pub(super) const PIPELINE: usize = 16;
 
 /// The number of keys in a Get of many keys.
 const MANY: usize = 100;
@@ -116,7 +116,8 @@ pub(super) fn multi_server_system<'a>(
         let round = round(length)?;
         let micros_per_key = |seconds: f64| Some(seconds * 1e6 / round.operations as f64);
         let server = micros_per_key(time()? - before);
-        Ok(Reading { value: per_second(round), server, client: micros_per_key(round.cpu_seconds) })
+        let client = micros_per_key(round.cpu_seconds);
+        Ok(Reading { value: per_second(round), server, client, peer_calls: None })
     };
     SystemUnderTest { name: name.to_owned(), round: Box::new(round) }
 }
