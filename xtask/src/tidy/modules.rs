@@ -61,6 +61,7 @@ const RESTRICTED: &[Restricted] = &[
     Restricted { unit: "crates/control/src", module: "", forbidden: IMPURE, reason: PURE },
     Restricted { unit: "operator/src", module: "report::status", forbidden: IMPURE, reason: PURE },
     Restricted { unit: "crates/cluster/src", module: "", forbidden: IO, reason: NO_IO },
+    Restricted { unit: "crates/read-through/src", module: "", forbidden: IO, reason: NO_IO },
     Restricted { unit: "crates/group/src", module: "", forbidden: IO, reason: NO_IO },
     Restricted {
         unit: "crates/ring/src",

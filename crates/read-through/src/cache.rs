@@ -1,0 +1,493 @@
+//! This node's entries of a group, and the state that decides whether they may be served.
+//!
+//! Every load, fetch, peek and handoff ends with [`LocalCache::keep`], which caches an entry under the generation
+//! check. An older entry for the key is always dropped, even if the new one is not cached.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ahash::RandomState;
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::expiry::{after, expiry_time};
+use groupcache_cluster::failure::SetError;
+use groupcache_cluster::hit::FromHit;
+use groupcache_cluster::hot::RecentKeys;
+use groupcache_cluster::leases::Leases;
+use groupcache_cluster::loader::Loader;
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::{Call, Peers, PurgeTarget};
+use groupcache_cluster::purges::{Purge, PurgeNotifier};
+use groupcache_cluster::settings::{QuorumLoss, Settings};
+use groupcache_cluster::simulation::{self, USES_BLOCKING_THREADS, watch};
+use groupcache_cluster::stats::{Count, Sizes, Stats};
+use groupcache_cluster::view::View;
+use groupcache_cluster::rules;
+use groupcache_ring::Version;
+use groupcache_store::cache::{Cache, Caches};
+use groupcache_store::freshness::AgingPolicy;
+use groupcache_store::metadata::Item;
+use groupcache_store::value::{Entry, Key, Outcome};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use crate::flight::Flights;
+use crate::generation::{Generation, Generations, PurgeEffect};
+use crate::owners::is_mine;
+use crate::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
+use crate::recorder::{FlightResult, Recorder};
+use crate::state::{CacheKind, GroupState, LookupTime};
+use crate::sync::Mutex;
+
+/// The limit on concurrent loads per group and node, and likewise on fetches. Each is a task of a few kilobytes.
+/// Further callers are told to retry later.
+pub(crate) const MAX_FLIGHTS: usize = 16_384;
+
+/// How long after a change of the loader a value may still come from the previous one: through a queued load, or from a
+/// node that has not adopted the change yet.
+const LOADER_CHANGE_TIME: Duration = Duration::from_secs(60);
+
+/// What all parts of a group work on.
+pub(crate) struct LocalCache {
+    pub(crate) name: Arc<str>,
+    pub(crate) state: ArcSwap<GroupState>,
+    /// Held while the state is replaced by one that is derived from it.
+    pub(crate) update_lock: Mutex<()>,
+    pub(crate) adopted: watch::Sender<Version>,
+    pub(crate) generations: Generations,
+    /// Keys that this node has loaded since the ring changed. A previous owner's copies of them are older.
+    pub(crate) recent_loads: RecentKeys,
+    pub(crate) load_flights: Arc<Flights<FlightResult>>,
+    pub(crate) fetch_flights: Arc<Flights<FlightResult>>,
+    pub(crate) recorder: Recorder,
+    /// Evictions from caches that were replaced since.
+    previous_evictions: AtomicU64,
+    pub(crate) peers: Arc<dyn Peers>,
+    pub(crate) leases: Arc<Leases>,
+    pub(crate) hasher: RandomState,
+    /// Notifies purge listeners; unset in a standalone group.
+    purge_notifier: OnceLock<PurgeNotifier>,
+}
+
+impl LocalCache {
+    pub(crate) fn new(
+        settings: Settings,
+        loader: Arc<dyn Loader>,
+        peers: Arc<dyn Peers>,
+        leases: Arc<Leases>,
+    ) -> Arc<Self> {
+        let now = leases.clock().now();
+        let caches = Arc::new(settings.new_caches(false));
+        let (window, lag) = (settings.purge_timeout, settings.source_lag);
+        let effect = PurgeEffect { window, lag, ..PurgeEffect::default() };
+        Arc::new(LocalCache {
+            name: settings.name.clone(),
+            generations: Generations::new(now, effect),
+            state: ArcSwap::from_pointee(GroupState {
+                named: settings.named(true),
+                settings: Arc::new(settings),
+                loader,
+                revalidates_since: now,
+                view: None,
+                caches,
+                leases: leases.clone(),
+                previous_rings: PreviousRings::default(),
+                cut_off: false,
+            }),
+            update_lock: Mutex::new(()),
+            adopted: watch::Sender::new(Version::PROVISIONAL),
+            recent_loads: RecentKeys::within(PREVIOUS_RING_LIFETIME, now),
+            load_flights: Arc::new(Flights::new(MAX_FLIGHTS)),
+            fetch_flights: Arc::new(Flights::new(MAX_FLIGHTS)),
+            recorder: Recorder::new(leases.clock().clone()),
+            previous_evictions: AtomicU64::new(0),
+            peers,
+            leases,
+            hasher: simulation::random_state(),
+            purge_notifier: OnceLock::new(),
+        })
+    }
+
+    /// Counts one event.
+    #[inline]
+    pub(crate) fn count(&self, count: Count) {
+        self.recorder.counters.add(count);
+    }
+
+    /// Counts several events.
+    pub(crate) fn count_many(&self, count: Count, amount: u64) {
+        self.recorder.counters.add_many(count, amount);
+    }
+
+    /// Looks up a key on the fast path.
+    #[inline(always)]
+    pub(crate) fn cached<A: FromHit>(&self, key: &[u8], origin: Origin) -> Option<A> {
+        let state = self.state.load();
+        self.cached_at(&state, key, origin, state.lookup_time(origin)?)
+    }
+
+    /// The name by which nodes refer to this group in requests to each other.
+    pub(crate) fn named(&self) -> GroupName {
+        self.state.load().named.clone()
+    }
+
+    /// The group's settings.
+    pub(crate) fn settings(&self) -> Arc<Settings> {
+        self.state.load().settings.clone()
+    }
+
+    /// The current view.
+    pub(crate) fn view(&self) -> Option<Arc<View>> {
+        self.state.load().view.clone()
+    }
+
+    /// Adopts a view, unless it is older than the current one.
+    ///
+    /// If this node is Joining or not a member in the new view, it drops all its copies (G2). Calls `start_handoff` if
+    /// keys have moved.
+    pub(crate) fn adopt(&self, view: Arc<View>, start_handoff: impl FnOnce()) {
+        let _guard = self.update_lock.lock();
+        let state = self.state.load_full();
+        if state.view().is_some_and(|present| view.version() < present.version()) {
+            return;
+        }
+        let (version, must_drop_copies) = (view.version(), !view.may_keep());
+        let caches = state.caches.clone();
+        let new_previous_rings =
+            state.previous_rings.after_adopting(state.view(), &view, self.leases.clock().now());
+        let moved = new_previous_rings.is_some();
+        let previous_rings = new_previous_rings.unwrap_or_else(|| state.previous_rings.clone());
+        self.replace(state, |state| GroupState { view: Some(view), caches, previous_rings, ..state });
+        if must_drop_copies {
+            self.drop_everything(Generations::raise_all);
+        }
+        if moved {
+            start_handoff();
+        }
+        self.adopted.send_replace(version);
+    }
+
+    /// Waits briefly for the lease after a view change, if this node would otherwise have to load the key without one.
+    /// Returns true if the lease has arrived.
+    ///
+    /// This is equivalent to the Get starting later: all lookups happen after the wait, and read the clock then (G1).
+    pub(crate) async fn wait_for_new_leases(&self, key: &Key, origin: Origin, deadline: Instant) -> bool {
+        let would_load = || {
+            let state = self.state.load();
+            let answers = |view: &View| origin == Origin::Peer || is_mine(view, key);
+            !state.may_serve_to(origin, self.leases.clock().now()) && state.view().is_some_and(answers)
+        };
+        self.leases.are_awaited() && would_load() && self.leases.wait_after_change(deadline).await
+    }
+
+    /// True while this node has no lease and serves its own clients stale copies, which Removes may have missed.
+    pub(crate) fn serves_stale(&self) -> bool {
+        let state = self.state.load();
+        state.serves_stale() && state.view().is_some_and(View::may_keep)
+    }
+
+    /// Drops all copies and invalidates running loads because the lease has expired (K5). A group that serves stale
+    /// copies on quorum loss retains them until it [regains](LocalCache::regain) the lease.
+    pub(crate) fn on_lease_expiry(&self) {
+        let _guard = self.update_lock.lock();
+        let state = self.state.load_full();
+        let keeps_copies = state.settings.on_quorum_loss == QuorumLoss::ServeStale
+            && state.view().is_some_and(View::may_keep);
+
+        if keeps_copies {
+            self.replace(state, |state| GroupState { cut_off: true, ..state });
+        } else if rules::expiry_drops_copies() {
+            self.drop_everything(Generations::raise_all);
+            self.count(Count::Lapses);
+        }
+        // Listeners must forget their copies even if this node keeps its own, because Removes may not reach this node
+        // any more.
+        self.notify_listeners(&PurgeTarget::Group, Duration::ZERO);
+    }
+
+    /// Stops serving stale copies just before a new lease takes effect: drops them, and invalidates loads that started
+    /// in the meantime (K5, P2). This applies even if the setting has changed since.
+    pub(crate) fn regain(&self) {
+        let _guard = self.update_lock.lock();
+        let state = self.state.load_full();
+        if !state.cut_off {
+            return;
+        }
+        // This comes first, so that nothing is cached in between.
+        self.replace(state, |state| GroupState { cut_off: false, ..state });
+        if rules::regain_drops_copies() {
+            self.drop_everything(Generations::raise_all);
+            self.count(Count::Lapses);
+        }
+    }
+
+    /// Drops all entries. The generations are raised first: then no older result can be cached, and whatever is cached
+    /// after the caches are replaced is newer. The caller holds `update_lock`.
+    pub(crate) fn drop_everything(&self, raise: impl FnOnce(&Generations)) {
+        raise(&self.generations);
+        let state = self.state.load_full();
+        let caches = self.empty_caches(&state, &state.settings);
+        self.replace(state, |state| GroupState { caches, ..state });
+        self.load_flights.forget_all();
+        self.fetch_flights.forget_all();
+    }
+
+    /// Replaces the settings and the loader, effective from the next Get and load. The group's name and mode do not
+    /// change.
+    ///
+    /// Entries are retained with their expiry, unless the budget changes or the cache is too small for the new value
+    /// limit. The group then starts with empty caches: a cache cannot be resized, and copying its entries would need
+    /// both budgets at the same time.
+    pub(crate) fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
+        let _guard = self.update_lock.lock();
+        let state = self.state.load_full();
+        let settings = Settings { mode: state.settings.mode, copies: state.settings.copies, ..settings };
+        let budget = |settings: &Settings| (settings.max_bytes, settings.max_keys, settings.hot_percent);
+        let large_enough = state.caches.main.accepts_entries_of(settings.largest_entry());
+        let same = budget(&settings) == budget(&state.settings) && large_enough;
+        let caches = if same { state.caches.clone() } else { self.empty_caches(&state, &settings) };
+        let settings = Arc::new(Settings { name: self.name.clone(), ..settings });
+        let named = settings.named(true);
+        let revalidates_since = if Arc::ptr_eq(&loader, &state.loader) {
+            state.revalidates_since
+        } else {
+            after(self.leases.clock().now(), LOADER_CHANGE_TIME)
+        };
+        self.replace(state, |state| GroupState {
+            named,
+            settings,
+            loader,
+            revalidates_since,
+            caches,
+            ..state
+        });
+    }
+
+    /// Empties a group that was removed from the configuration, and stops caching. Its memory is freed immediately,
+    /// even if a stuck call keeps the group itself alive.
+    pub(crate) fn retire(&self) {
+        let _guard = self.update_lock.lock();
+
+        let state = self.state.load_full();
+        let settings = Arc::new(Settings { max_bytes: 0, ..Settings::clone(&state.settings) });
+        self.replace(state, |state| GroupState { settings, ..state });
+        self.drop_everything(Generations::raise_all);
+    }
+
+    /// Replaces the state. Freeing a full cache is slow, so it runs on a blocking thread if there is a runtime.
+    fn replace(&self, former: Arc<GroupState>, change: impl FnOnce(GroupState) -> GroupState) {
+        let new = change(GroupState::clone(&former));
+        let replaces_caches = !Arc::ptr_eq(&former.caches, &new.caches);
+        self.state.store(Arc::new(new));
+        if replaces_caches
+            && USES_BLOCKING_THREADS
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn_blocking(move || drop(former));
+        }
+    }
+
+    fn empty_caches(&self, state: &GroupState, settings: &Settings) -> Arc<Caches> {
+        self.recorder.note_emptied();
+        let hot = state.caches.hot.as_ref().map_or(0, Cache::evictions);
+        self.previous_evictions.fetch_add(state.caches.main.evictions() + hot, Ordering::Relaxed);
+        Arc::new(settings.new_caches(false))
+    }
+
+    /// Tells listeners of a purge, after this node has dropped its copies.
+    pub(crate) fn notify_listeners(&self, what: &PurgeTarget, window: Duration) {
+        let Some(notifier) = self.purge_notifier.get() else { return };
+        notifier.notify(|| {
+            let settings = self.settings();
+            let aliases = settings.aliases.iter().map(|alias| Arc::from(&**alias));
+            Purge {
+                names: [self.name.clone()].into_iter().chain(aliases).collect(),
+                what: what.clone(),
+                window,
+            }
+        });
+    }
+
+    /// Sets the notifier for later purges.
+    pub(crate) fn set_notifier(&self, notifier: PurgeNotifier) {
+        // Only the `Groups` that this group belongs to set it, once.
+        let _ = self.purge_notifier.set(notifier);
+    }
+
+    /// The fast path for one key. Several keys may share one reading of the clock.
+    #[inline(always)]
+    pub(crate) fn cached_at<A: FromHit>(
+        &self,
+        state: &GroupState,
+        key: &[u8],
+        origin: Origin,
+        at: LookupTime,
+    ) -> Option<A> {
+        let ((hit, extra), source) = state.look_up::<A>(key, origin, at)?;
+        self.count(match (source, origin) {
+            (Source::Hot, _) => Count::HotHits,
+            (_, Origin::Peer) => Count::PeerMainHits,
+            (_, Origin::Client) => Count::MainHits,
+        });
+        if hit.outcome == Outcome::NotFound {
+            self.count(Count::NotFound);
+        }
+        if origin == Origin::Client && self.recorder.activity.samples_hit(hit.entry_number()) {
+            self.recorder.note_sampled_hit(key);
+        }
+        // Built last, so that the compiler constructs the entry in place of the return value.
+        Some(A::from_hit(hit.entry(), source, true, extra))
+    }
+
+    /// A call about this group to another node.
+    pub(crate) fn call_to_peer<R>(&self, version: Version, deadline: Instant, request: R) -> Call<R> {
+        Call { group: self.named(), version, deadline, request }
+    }
+
+    /// True if a value of that length is within the group's limit.
+    pub(crate) fn fits(&self, value_bytes: usize) -> bool {
+        value_bytes <= self.state.load().settings.max_value_bytes
+    }
+
+    /// Caches an entry if the key has not been purged since `generation`, nothing newer is known, and this node may
+    /// still cache entries (K1, K3). Returns whether it was cached.
+    pub(crate) fn keep(
+        &self,
+        kind: CacheKind,
+        key: &Key,
+        hash: u64,
+        entry: &Item,
+        generation: Generation,
+    ) -> bool {
+        self.keep_if(kind, key, hash, entry, generation, || true)
+    }
+
+    /// Like [`LocalCache::keep`], but only if `is_wanted` returns true under the generation lock.
+    pub(crate) fn keep_if(
+        &self,
+        kind: CacheKind,
+        key: &Key,
+        hash: u64,
+        entry: &Item,
+        generation: Generation,
+        is_wanted: impl FnOnce() -> bool,
+    ) -> bool {
+        let state = self.state.load_full();
+        let Some(cache) = cache_of(&state.caches, kind) else { return false };
+        let now = self.leases.clock().now();
+        // An entry that has already expired is retained only for revalidation, and never served as a stale one.
+        let policy = if entry.is_expired(now) {
+            AgingPolicy::default()
+        } else {
+            state.aging_policy(kind, key, &entry.metadata)
+        };
+        let second = self.leases.second(entry.loaded);
+        let Some(prepared) = cache.prepare(key, entry, policy, second, now) else {
+            self.count(Count::NoRoom);
+            return false;
+        };
+        let insert = || {
+            // The state is read under the generation lock, so a concurrent view or budget change is either seen here,
+            // or finds and drops the entry.
+            let (present, now) = (self.state.load(), self.leases.clock().now());
+            let may_keep = present.serves(now) && Arc::ptr_eq(&present.caches, &state.caches);
+            let is_wanted = may_keep && is_wanted();
+            let kept = is_wanted && cache.insert(prepared, now);
+            if let Some(other) = other_cache(&state.caches, kind).filter(|_| kept) {
+                other.remove_older(key.as_bytes(), entry);
+            }
+            // An entry with an older source version than the cached one also counts as superseded.
+            (may_keep && (kept || !is_wanted), kept)
+        };
+        let (passed_check, kept) =
+            self.generations.if_current(hash, generation, entry.source_version, insert).unwrap_or_default();
+        if !passed_check {
+            self.count(Count::Fenced);
+        }
+        kept
+    }
+
+    /// Records that the source has answered for a key, so that a previous owner's copy of it is not taken over.
+    pub(crate) fn note_loaded(&self, hash: u64, now: Instant) {
+        if self.state.load().previous_rings.any_active(now) {
+            self.recent_loads.note(hash, now);
+        }
+    }
+
+    /// Drops an older entry of a key whose new entry is not cached here. Otherwise the older one could still be
+    /// answered as a stale value, or when a load fails.
+    pub(crate) fn remove_older(&self, key: &Key, hash: u64, entry: &Entry, generation: Generation) {
+        let drop_older = || {
+            let state = self.state.load();
+            // A node without a lease can use its entry again once it regains one, provided that the source still
+            // returns the same value.
+            let is_confirmed = !state.serves(self.leases.clock().now())
+                && state.caches.holds_outcome(key.as_bytes(), &entry.outcome);
+            if !is_confirmed {
+                state.caches.remove_older(key.as_bytes(), entry);
+            }
+        };
+        self.generations.if_current(hash, generation, entry.source_version, drop_older);
+    }
+
+    /// Fails if the value is too large for the group or its cache.
+    pub(crate) fn check_size(&self, key: &Key, bytes: usize) -> Result<(), SetError> {
+        let capacity = self.state.load().caches.main.max_value_bytes_for(key.as_bytes().len());
+        let limit = self.settings().max_value_bytes.min(capacity);
+        if bytes > limit { Err(SetError::TooLarge { bytes, limit }) } else { Ok(()) }
+    }
+
+    pub(crate) fn new_entry(
+        &self,
+        key: &Key,
+        value: Bytes,
+        ttl: Option<Duration>,
+        source_version: Option<u64>,
+    ) -> Entry {
+        let now = self.leases.clock().now();
+        let hash = self.hasher.hash_one(key);
+        let expires = expiry_time(now, [self.settings().ttl, ttl, None], hash);
+        Entry { outcome: Outcome::Value(value), loaded: now, expires, source_version }
+    }
+
+    /// The group's counters since it was created.
+    pub(crate) fn stats(&self) -> Stats {
+        // The lock ensures that a cache being replaced is counted exactly once, so that counters stay monotonic.
+        let _guard = self.update_lock.lock();
+        let state = self.state.load();
+        let hot = state.caches.hot.as_ref().map_or(0, Cache::evictions);
+        let former = self.previous_evictions.load(Ordering::Relaxed);
+        let mut stats = self.recorder.counters.read();
+        stats.evictions = former + state.caches.main.evictions() + hot;
+        stats.window_overflows = self.generations.overflows();
+        stats
+    }
+
+    /// The current sizes of the group's caches.
+    pub(crate) fn sizes(&self) -> Sizes {
+        let cache = self.state.load().caches.clone();
+        let mut sizes = Sizes::default();
+        sizes.main_entries = cache.main.entries();
+        sizes.main_bytes = cache.main.bytes();
+        sizes.hot_entries = cache.hot.as_ref().map_or(0, Cache::entries);
+        sizes.hot_bytes = cache.hot.as_ref().map_or(0, Cache::bytes);
+        sizes.flights = (self.load_flights.running() + self.fetch_flights.running()) as u64;
+        sizes
+    }
+}
+
+fn other_cache(caches: &Caches, kind: CacheKind) -> Option<&Cache> {
+    match kind {
+        CacheKind::Main => caches.hot.as_ref(),
+        CacheKind::Hot => Some(&caches.main),
+    }
+}
+
+fn cache_of(caches: &Caches, kind: CacheKind) -> Option<&Cache> {
+    match kind {
+        CacheKind::Main => Some(&caches.main),
+        CacheKind::Hot => caches.hot.as_ref(),
+    }
+}

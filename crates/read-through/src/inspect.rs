@@ -1,0 +1,86 @@
+//! Diagnostics: reports the hottest keys and explains the state of a single key.
+
+use bytes::Bytes;
+use groupcache_cluster::activity::recent::{KeyRates, MAX_KEY_BYTES};
+use groupcache_cluster::explanation::{Explanation, HotKey, LastLoad, NotCached};
+use groupcache_cluster::view::{Place, View};
+use groupcache_store::value::Key;
+use tokio::time::Instant;
+
+use crate::cache::LocalCache;
+use crate::owners::{OWNERS_ASKED, is_mine};
+
+/// The keys with the most Gets, waits and loads.
+pub(crate) fn hot_keys(cache: &LocalCache) -> Vec<HotKey> {
+    let describe = |KeyRates { key, gets, waits, loads }| {
+        let mut key = Bytes::from(key);
+        let is_cut = key.len() > MAX_KEY_BYTES;
+        let known = Key::new(key.clone(), MAX_KEY_BYTES).ok().map(|key| explain(cache, &key));
+        let owner = known.as_ref().and_then(|known| known.owners.first().cloned());
+        let value_bytes = known.and_then(|known| match known.copy {
+            Some(entry) => entry.value().map(<[u8]>::len),
+            None => known.last_load?.result.ok()?,
+        });
+        key.truncate(MAX_KEY_BYTES);
+        let mut hot = HotKey::default();
+        hot.key = key;
+        hot.is_cut = is_cut;
+        hot.gets = gets;
+        hot.waits = waits;
+        hot.loads = loads;
+        hot.owner = owner;
+        hot.value_bytes = value_bytes;
+        hot
+    };
+    cache.recorder.activity.hot_keys(cache.leases.clock().now()).into_iter().map(describe).collect()
+}
+
+/// What this node knows about a key.
+pub(crate) fn explain(cache: &LocalCache, key: &Key) -> Explanation {
+    let (state, now, hash) = (cache.state.load(), cache.leases.clock().now(), cache.hasher.hash_one(key));
+    let main = state.caches.main.find(key.as_bytes(), now).map(|entry| (entry.entry(), false));
+    let hot = state.caches.hot.as_ref().and_then(|hot| hot.find(key.as_bytes(), now));
+    let copies = main.into_iter().chain(hot.map(|entry| (entry.entry(), true)));
+    let (copy, is_hot) = copies.min_by_key(|(entry, _)| entry.is_expired(now)).unzip();
+    let flights = [&cache.load_flights, &cache.fetch_flights].map(|flights| flights.waiting_for(key, hash));
+    let (last_load, emptied) =
+        cache.recorder.activity.with_notes(|notes| (notes.last_load(hash).cloned(), notes.emptied));
+    let not_cached = match (&copy, &last_load) {
+        _ if !state.serves(now) => Some(NotCached::NotServing),
+        (Some(entry), _) if !entry.is_expired(now) => None,
+        // A key that is never cached is loaded most of the time, and the reason matters more than that.
+        (_, Some(LastLoad { fate: Err(reason), .. })) if *reason != NotCached::Removed => Some(*reason),
+        _ if flights.iter().any(Option::is_some) => Some(NotCached::Loading),
+        (Some(_), _) => Some(NotCached::Expired),
+        (None, Some(load)) => Some(why_gone(load, emptied, now)),
+        (None, None) if state.view().is_some_and(|view| is_mine(view, key)) => Some(NotCached::NotLoaded),
+        (None, None) => Some(NotCached::NotOwner),
+    };
+    let mut explanation = Explanation::default();
+    explanation.owners = state.view().map(|view| owners(view, key)).unwrap_or_default();
+    explanation.copy = copy;
+    explanation.is_hot = is_hot.unwrap_or_default();
+    explanation.last_load = last_load;
+    // A fetch that has fallen back to a load waits for it, and must not count again.
+    explanation.waiting = flights.into_iter().flatten().max().unwrap_or_default();
+    explanation.not_cached = not_cached;
+    explanation
+}
+
+/// Why the entry of a load is not in the cache any more. `emptied`: when all entries were last dropped.
+fn why_gone(load: &LastLoad, emptied: Option<Instant>, now: Instant) -> NotCached {
+    match load.fate {
+        Err(reason) => reason,
+        Ok(_) if emptied.is_some_and(|at| at >= load.ended) => NotCached::Emptied,
+        Ok(Some(expires)) if expires <= now => NotCached::Expired,
+        Ok(_) => NotCached::Evicted,
+    }
+}
+
+fn owners(view: &View, key: &Key) -> Vec<String> {
+    let name = |place| match place {
+        Place::Me => view.me().to_owned(),
+        Place::Peer(member) => member.name.clone(),
+    };
+    view.ranked(key.as_bytes(), OWNERS_ASKED).into_iter().map(name).collect()
+}

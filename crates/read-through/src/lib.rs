@@ -1,0 +1,42 @@
+//! The read-through cache: loads each missing key once, and caches the result until it expires or is invalidated.
+//!
+//! Internal: applications use it through `Group` in `groupcache-group`.
+//!
+//! [`ReadThrough`] passes each call to one of these parts. A part uses only parts that are listed after it.
+//!
+//! * `many`, `get`: the steps of a GetMany and of a Get, in order. Start reading at `get`.
+//! * `refresh`, `fetch`, `load`, `peek`: where an entry comes from. `miss`: joins or starts their flights.
+//! * `set`, `remove`: coordinate an invalidation. `purge`: its step on each node.
+//! * `handoff`, `handoff_source`: move entries after a ring change. `inspect`: diagnostics.
+//! * `cache`: this node's entries. `state`: its view and settings. `recorder`: counters and activity.
+//! * [`flight`]: request coalescing (singleflight). [`generation`]: the check that orders loads against purges.
+//! * `sync`: locks and tasks that a model checker can replace.
+
+mod cache;
+mod fetch;
+pub mod flight;
+pub mod generation;
+mod get;
+mod handoff;
+mod handoff_source;
+mod inspect;
+mod load;
+mod many;
+mod miss;
+mod owners;
+mod peek;
+mod previous_rings;
+mod purge;
+mod read_through;
+mod recorder;
+mod refresh;
+mod remove;
+mod set;
+mod stale;
+mod state;
+mod sync;
+
+pub use generation::TooManyChanges;
+pub use read_through::ReadThrough;
+pub use recorder::{FlightResult, count_for_answer, count_for_result, miss_count};
+pub use remove::cancellation::check_for_cancellation;

@@ -1,0 +1,360 @@
+//! Local loads. Keys that miss together are batched into loader calls; each result is cached independently.
+
+use std::future::ready;
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{FutureExt, StreamExt, stream};
+use groupcache_cluster::answer::{GetError, Origin, Served, Source};
+use groupcache_cluster::expiry::{NON_OWNER_TTL, after, expiry_time};
+use groupcache_cluster::explanation::NotCached;
+use groupcache_cluster::loader::{
+    LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+};
+use groupcache_cluster::settings::AbandonedLoads;
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::{rules, trace};
+use groupcache_store::metadata::{Item, Metadata};
+use groupcache_store::value::{Entry, Key, Outcome};
+use tokio::time::{Instant, timeout_at};
+
+use crate::cache::LocalCache;
+use crate::flight::{JoinPolicy, spawn_flights, start_span, while_active};
+use crate::generation::PurgeState;
+use crate::load::admission::admit;
+use crate::load::revalidation::Revalidation;
+use crate::miss::{JoinedFlight, KeyRequest, Miss, finish_miss, flights, join_or_start};
+use crate::owners::is_asked_by_peers;
+use crate::peek::Peeks;
+use crate::state::{CacheKind, GroupState};
+
+mod admission;
+mod revalidation;
+
+/// The gRPC status code DEADLINE_EXCEEDED.
+const DEADLINE_EXCEEDED: i32 = 4;
+
+/// The limit on concurrent loader calls for one batch of misses: what a caller with as many single Gets would cause.
+const CONCURRENT_CALLS: usize = 64;
+
+/// The size limit for the keys in one call of the loader: enough for a thousand of the longest keys, and far
+/// below the limit of gRPC servers.
+const MAX_KEY_BYTES_PER_CALL: usize = 1 << 20;
+
+/// The state at the moment when a load is sent. It decides whether the result may be cached.
+struct LoadConditions {
+    purge_state: PurgeState,
+    sent_at: Instant,
+    /// False if this node may not cache entries (K3).
+    serves: bool,
+    /// See [`is_asked_by_peers`].
+    is_asked: bool,
+    /// Set if the load is conditional.
+    revalidation: Option<Revalidation>,
+}
+
+impl LoadConditions {
+    /// Resolves "not modified" to the cached value. The result is a revalidation only in that case.
+    fn complete(mut self, mut answer: SourceAnswer) -> Result<(Self, Loaded, Metadata), SourceError> {
+        self.revalidation.take_if(|_| answer.outcome.is_some());
+        if let Some(revalidation) = &self.revalidation {
+            revalidation.complete(&mut answer);
+        }
+        let metadata = std::mem::take(&mut answer.metadata);
+        Ok((self, answer.into_loaded()?, metadata))
+    }
+}
+
+/// Calls the group's loader, and caches what it returns.
+pub(crate) struct Loads {
+    cache: Arc<LocalCache>,
+    peeks: Peeks,
+}
+
+impl Loads {
+    pub(crate) fn new(cache: Arc<LocalCache>) -> Arc<Self> {
+        Arc::new(Loads { peeks: Peeks::new(cache.clone()), cache })
+    }
+
+    /// Joins or starts the key's load. A load started without a lease can be joined only until it is sent (K3).
+    pub(crate) fn join_or_start_load(
+        &self,
+        request: &KeyRequest,
+        state: &GroupState,
+        origin: Origin,
+        older: Option<Instant>,
+    ) -> Result<JoinedFlight, GetError> {
+        let now = self.cache.leases.clock().now();
+        let policy = state.join_policy(origin, now);
+        let lookup_origin = state.lookup_origin(policy == JoinPolicy::Shared, now);
+        // Even a node without a lease coalesces loads: a Get that joins a load before it is sent gets a result that is
+        // newer than the Get itself.
+        let policy = if rules::joins_loads() { policy } else { JoinPolicy::Exclusive };
+        let table =
+            if rules::has_separate_tables() { &self.cache.load_flights } else { &self.cache.fetch_flights };
+        join_or_start(&self.cache, table, request, policy, lookup_origin, older)
+    }
+
+    /// Starts loading in the background. Soon after a ring change, previous owners are asked before the loader.
+    pub(crate) fn spawn_loads(self: &Arc<Self>, misses: Vec<Miss>) {
+        if !misses.is_empty() {
+            let loads = self.clone();
+            spawn_flights(async move {
+                let moved =
+                    loads.cache.state.load().previous_rings.any_active(loads.cache.leases.clock().now());
+                // Boxed, so that the task of every load does not reserve space for a peek.
+                let misses = if moved { Box::pin(loads.peeks.peek(misses)).await } else { misses };
+                loads.load(misses).await;
+            });
+        }
+    }
+
+    /// Loads the keys in as few calls as the loader allows.
+    pub(crate) async fn load(self: Arc<Self>, misses: Vec<Miss>) {
+        if misses.len() == 1 {
+            return self.call_loader(misses).await;
+        }
+        let max_keys = self.cache.state.load().loader.max_keys();
+        // Each call has its own task, because decoding the answers takes CPU time.
+        let calls = split_into_calls(misses, max_keys)
+            .into_iter()
+            .map(|misses| trace::spawn(self.clone().call_loader(misses)));
+        stream::iter(calls).buffer_unordered(CONCURRENT_CALLS).for_each(|_| ready(())).await;
+    }
+
+    /// One call of the loader.
+    async fn call_loader(self: Arc<Self>, mut misses: Vec<Miss>) {
+        // Only these two, not the whole state: a load may take long, and would keep a cache in memory that was replaced
+        // meanwhile.
+        let (loader, settings) = {
+            let state = self.cache.state.load();
+            (state.loader.clone(), state.settings.clone())
+        };
+        let timeout = settings.load_timeout;
+        let span = start_span("load", &self.cache.name, flights(&misses));
+        let admission = catch_panic(&*loader, admit(&self.cache.name, &*loader, &misses, timeout));
+        // The source is not asked for keys for which no Get waits any more.
+        let Some(admission) = span.around(while_active(flights(&misses), pin!(admission))).await else {
+            return;
+        };
+        let admission = match admission {
+            Ok(admission) => admission,
+            Err(error) => {
+                span.fail(&error);
+                return misses
+                    .into_iter()
+                    .for_each(|miss| self.finish_load(miss, None, Err(error.clone().into())));
+            }
+        };
+        misses.retain(|miss| miss.flight.mark_sent(settings.abandoned_loads == AbandonedLoads::Finish));
+        if misses.is_empty() {
+            return;
+        }
+        let timeout = timeout.saturating_add(admission.extra_time);
+        let deadline = after(Instant::now(), timeout);
+        let sent: Vec<LoadConditions> =
+            misses.iter().map(|miss| self.load_conditions(&miss.request, misses.len() == 1)).collect();
+        let answers = call_with_deadline(
+            timeout,
+            deadline,
+            &*loader,
+            self.ask_loader(&*loader, &misses, &sent, deadline),
+        );
+        let Some(answers) = span.around(while_active(flights(&misses), pin!(answers))).await else { return };
+        drop(admission);
+        let took = sent
+            .first()
+            .map(|first| self.cache.leases.clock().now().saturating_duration_since(first.sent_at));
+        let answers: Vec<_> =
+            answers.unwrap_or_else(|error| misses.iter().map(|_| Err(error.clone())).collect());
+        answers.iter().for_each(|answer| span.note_result(answer));
+        // Ended before the Gets are answered, so that it nests within their spans.
+        drop(span);
+        for ((miss, sent), answer) in misses.into_iter().zip(sent).zip(answers) {
+            self.finish_load(miss, took, answer.map(|loaded| (sent, loaded)));
+        }
+    }
+
+    /// Calls the loader and returns one result for each key.
+    async fn ask_loader(
+        &self,
+        loader: &dyn Loader,
+        misses: &[Miss],
+        sent: &[LoadConditions],
+        deadline: Instant,
+    ) -> Result<Vec<Result<SourceAnswer, SourceError>>, SourceError> {
+        let group = self.cache.name.clone();
+        if let ([alone], [sent]) = (misses, sent) {
+            let request = LoadRequest { group, key: alone.request.key.clone(), deadline };
+            alone.flight.report_to_simulation();
+            let cached = sent.revalidation.as_ref().map(|revalidation| revalidation.cached.metadata.clone());
+            return Ok(vec![loader.load_with_metadata(request, cached.unwrap_or_default()).await]);
+        }
+        self.cache.count(Count::LoadManys);
+        self.cache.count_many(Count::LoadManyKeys, misses.len() as u64);
+        let keys = misses.iter().map(|miss| miss.request.key.clone()).collect();
+        let answers = loader.load_many_with_metadata(LoadManyRequest { group, keys, deadline }).await?;
+        if answers.len() == misses.len() {
+            return Ok(answers);
+        }
+        let (name, results, keys) = (loader.name(), answers.len(), misses.len());
+        let message = format!(
+            "{name}: {results} results for {keys} keys in one call; the loader must return one result per key"
+        );
+        Err(LoadError::internal(message).into())
+    }
+
+    /// Counts a load that has ended, and answers the Gets that wait for it. `took`: the time of the loader.
+    fn finish_load(
+        &self,
+        miss: Miss,
+        took: Option<Duration>,
+        loaded: Result<(LoadConditions, SourceAnswer), SourceError>,
+    ) {
+        let (result, not_kept) = match loaded.and_then(|(sent, answer)| sent.complete(answer)) {
+            Ok((sent, loaded, metadata)) => {
+                self.cache.count(Count::Loads);
+                let (answer, not_kept) = self.keep_loaded(&miss.request, &sent, loaded, metadata);
+                (Ok(answer), not_kept)
+            }
+            Err(error) => {
+                let shed = matches!(error.error, LoadError::Overloaded { .. });
+                self.cache.count(if shed { Count::LoadsShed } else { Count::LoadFailures });
+                (Err(error.into()), Some(NotCached::LoadFailed))
+            }
+        };
+        self.cache.recorder.note_load(&miss.request.key, miss.request.hash, took, &result, not_kept);
+        finish_miss(&self.cache, miss, result);
+    }
+
+    /// Records the state as a load is sent. The generation is read before the view: if a view that forbids keeping
+    /// entries is adopted in between, either it is seen here, or it has already raised the generation (K1, K3).
+    /// Only a key that `is_alone` in its call is revalidated.
+    fn load_conditions(&self, request: &KeyRequest, is_alone: bool) -> LoadConditions {
+        let sent_at = self.cache.leases.clock().now();
+        let purge_state = self.cache.generations.purge_state(request.hash, sent_at);
+        let state = self.cache.state.load();
+        LoadConditions {
+            purge_state,
+            sent_at,
+            serves: state.serves(sent_at),
+            is_asked: state.view().is_some_and(|view| is_asked_by_peers(view, &request.key)),
+            revalidation: is_alone.then(|| Revalidation::of(&request.key, &state, sent_at)).flatten(),
+        }
+    }
+
+    /// Builds an entry from the loaded value, and inserts it into the main cache if allowed. Also returns the reason if
+    /// it is not cached.
+    fn keep_loaded(
+        &self,
+        KeyRequest { key, hash, .. }: &KeyRequest,
+        conditions: &LoadConditions,
+        loaded: Loaded,
+        metadata: Metadata,
+    ) -> (Served, Option<NotCached>) {
+        let (hash, settings) = (*hash, self.cache.settings());
+        let now = self.cache.leases.clock().now();
+        self.cache.note_loaded(hash, now);
+        let by_group = match loaded.outcome {
+            Outcome::Value(_) => settings.ttl,
+            Outcome::NotFound => settings.negative_ttl,
+        };
+        let by_owner = (!conditions.is_asked).then_some(NON_OWNER_TTL);
+        let entry = Entry {
+            expires: expiry_time(now, [by_group, loaded.ttl, by_owner], hash),
+            outcome: loaded.outcome,
+            loaded: conditions.sent_at,
+            source_version: loaded.version,
+        };
+        let entry = Item { entry, metadata };
+        let forgettable = entry.outcome == Outcome::NotFound && settings.negative_ttl.is_none();
+        let oversize = !self.cache.fits(entry.value_bytes());
+        if oversize {
+            self.cache.count(Count::Oversize);
+        }
+        let insert = || self.insert_loaded(key, hash, &entry, conditions);
+        let mut is_retained = false;
+        let not_kept = if !rules::may_keep_started(conditions.serves) {
+            Some(NotCached::NotServing)
+        } else if forgettable {
+            Some(NotCached::NoSuchKey)
+        } else if oversize {
+            Some(NotCached::TooLarge)
+        } else if entry.is_expired(now) {
+            is_retained = entry.metadata.has_validators() && !conditions.purge_state.in_lag && insert();
+            Some(NotCached::ZeroTtl)
+        } else if conditions.purge_state.in_lag {
+            self.cache.count(Count::Fenced);
+            Some(NotCached::SourceLag)
+        } else if insert() {
+            None
+        } else if self.cache.check_size(key, entry.value_bytes()).is_err() {
+            Some(NotCached::NoRoom)
+        } else {
+            Some(NotCached::Overtaken)
+        };
+        let kept = not_kept.is_none();
+        // A source that lags may return something older than the current entry, for instance an earlier value than one
+        // that was Set since.
+        if !kept && !is_retained && !conditions.purge_state.in_lag {
+            self.cache.remove_older(key, hash, &entry, conditions.purge_state.generation);
+        }
+        // An entry cached while this node is partitioned must not be copied to other nodes.
+        let keep = kept && self.cache.leases.serves(conditions.sent_at);
+        (Served::new(entry, Source::Loader, keep), not_kept)
+    }
+
+    /// Inserts a loaded entry into the main cache, unless it was purged since the load was sent.
+    fn insert_loaded(&self, key: &Key, hash: u64, entry: &Item, sent: &LoadConditions) -> bool {
+        let is_wanted =
+            || sent.revalidation.as_ref().is_none_or(|it| it.is_from(&self.cache.state.load().caches));
+        self.cache.keep_if(CacheKind::Main, key, hash, entry, sent.purge_state.generation, is_wanted)
+    }
+}
+
+/// Distributes misses over calls of at most `max_keys` keys. A miss that must wait for an earlier load of its key gets
+/// a call of its own, because all others in the call would wait, too.
+fn split_into_calls(misses: Vec<Miss>, max_keys: usize) -> Vec<Vec<Miss>> {
+    let (waiting, misses): (Vec<Miss>, Vec<Miss>) =
+        misses.into_iter().partition(|miss| miss.flight.is_queued());
+    let (mut calls, mut bytes) = (Vec::<Vec<Miss>>::new(), 0);
+    for miss in misses {
+        let size = miss.request.key.as_bytes().len();
+        bytes += size;
+        match calls.last_mut() {
+            Some(call) if call.len() < max_keys && bytes <= MAX_KEY_BYTES_PER_CALL => call.push(miss),
+            _ => {
+                calls.push(vec![miss]);
+                bytes = size;
+            }
+        }
+    }
+    calls.extend(waiting.into_iter().map(|miss| vec![miss]));
+    calls
+}
+
+/// Runs a call of the loader until its deadline. A timeout and a panic become errors.
+async fn call_with_deadline<T, E: From<LoadError>>(
+    timeout: Duration,
+    deadline: Instant,
+    loader: &dyn Loader,
+    result: impl Future<Output = Result<T, E>>,
+) -> Result<T, E> {
+    timeout_at(deadline, catch_panic(loader, result)).await.unwrap_or_else(|_| {
+        let message = format!("{}: no answer within {timeout:?}", loader.name()).into();
+        Err(LoadError::Failed { code: DEADLINE_EXCEEDED, message }.into())
+    })
+}
+
+/// Turns a panic of the loader into an error.
+fn catch_panic<T, E: From<LoadError>>(
+    loader: &dyn Loader,
+    result: impl Future<Output = Result<T, E>>,
+) -> impl Future<Output = Result<T, E>> {
+    let panicked = || LoadError::internal(format!("{}: the loader panicked; see its log", loader.name()));
+    AssertUnwindSafe(result)
+        .catch_unwind()
+        .map(move |result| result.unwrap_or_else(|_| Err(panicked().into())))
+}

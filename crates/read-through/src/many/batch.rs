@@ -1,0 +1,112 @@
+//! Collects the results of a batch of keys within a memory budget.
+
+use futures::StreamExt;
+use futures::future::{AbortHandle, abortable};
+use futures::stream::FuturesUnordered;
+use groupcache_cluster::answer::Served;
+use groupcache_cluster::budget::ValueBudget;
+use groupcache_cluster::stats::Count;
+
+use crate::recorder::FlightResult;
+
+/// The bytes of the value and its metadata in a result.
+pub(super) fn value_bytes(result: &FlightResult) -> usize {
+    result.as_ref().map_or(0, Served::bytes)
+}
+
+/// The keys of one call that can still be answered: the longest prefix whose values fit the budget.
+pub(super) struct Batch<'a> {
+    /// Bytes of each key's value; 0 until it has arrived.
+    bytes: Vec<usize>,
+    total: usize,
+    budget: &'a mut dyn ValueBudget,
+}
+
+impl<'a> Batch<'a> {
+    /// A batch of keys with the bytes of their cached values, 0 for missing keys.
+    pub(super) fn new(bytes: Vec<usize>, budget: &'a mut dyn ValueBudget) -> Self {
+        let mut batch = Batch { total: bytes.iter().sum(), bytes, budget };
+        batch.drop_excess();
+        batch
+    }
+
+    /// How many keys can still be answered.
+    pub(super) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Records the size of a value that has arrived for the keys at these positions.
+    fn set_value_bytes(&mut self, places: &[usize], bytes: usize) {
+        for place in places {
+            if let Some(known) = self.bytes.get_mut(*place) {
+                *known = bytes;
+                self.total += bytes;
+            }
+        }
+        self.drop_excess();
+    }
+
+    /// Drops keys from the end until the remaining values fit. The first key always stays.
+    fn drop_excess(&mut self) {
+        while !self.budget.holds(self.total) && self.bytes.len() > 1 {
+            let last = self.bytes.iter().rposition(|bytes| *bytes > 0).unwrap_or_default();
+            self.bytes.truncate(last.max(1));
+            self.total = self.bytes.iter().sum();
+        }
+    }
+
+    /// Waits for the flights, each of which answers the keys at its positions, and returns their results in order. A
+    /// flight is dropped as soon as its keys no longer fit the budget, so that one slow key does not delay the rest.
+    pub(super) async fn collect_results<F>(
+        &mut self,
+        flights: Vec<(Vec<usize>, F)>,
+    ) -> Vec<Option<(FlightResult, Count)>>
+    where
+        F: Future<Output = (FlightResult, Count)>,
+    {
+        let mut results: Vec<Option<(FlightResult, Count)>> = flights.iter().map(|_| None).collect();
+        let (mut places, mut abort_handles) =
+            (Vec::with_capacity(results.len()), Vec::with_capacity(results.len()));
+        let mut running = FuturesUnordered::new();
+        for (index, (at, flight)) in flights.into_iter().enumerate() {
+            let (flight, handle) = abortable(async move { (index, flight.await) });
+            places.push(at);
+            abort_handles.push(handle);
+            running.push(flight);
+        }
+        while let Some(ended) = running.next().await {
+            // An error means that the flight was dropped.
+            let Ok((index, end)) = ended else { continue };
+            if index >= abort_handles.len() {
+                continue;
+            }
+            let bytes = value_bytes(&end.0);
+            results[index] = Some(end);
+            self.set_value_bytes(&places[index], bytes);
+            let answerable = places.partition_point(|at| at[0] < self.len());
+            if answerable < abort_handles.len() {
+                abort_handles.drain(answerable..).for_each(|handle: AbortHandle| handle.abort());
+                results[answerable..].fill_with(|| None);
+            }
+        }
+        results
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_keys_whose_values_fit_together_are_answered() {
+        let mut budget = 10;
+        let mut batch = Batch::new(vec![0, 4, 0, 4, 0, 4], &mut budget);
+        assert_eq!(batch.len(), 5, "the last value has none");
+        batch.set_value_bytes(&[0, 4], 1);
+        assert_eq!(batch.len(), 5);
+        batch.set_value_bytes(&[2], 1);
+        assert_eq!(batch.len(), 4, "the value that is asked for twice is answered twice");
+        batch.set_value_bytes(&[0], 100);
+        assert_eq!(batch.len(), 1, "the first always fits");
+    }
+}

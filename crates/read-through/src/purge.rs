@@ -1,0 +1,129 @@
+//! The per-node step of an invalidation: increments generations, drops copies, opens windows and detaches flights.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::rules;
+use groupcache_cluster::stats::Count;
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Key;
+use tokio::time::Instant;
+
+use crate::cache::LocalCache;
+use crate::generation::{Generation, Generations, PurgeEffect, TooManyChanges};
+use crate::state::CacheKind;
+
+/// Drops keys and opens their windows (K1, K2). Returns the generation for [`store`], or 0 if none may follow.
+pub(crate) fn purge(
+    cache: &Arc<LocalCache>,
+    what: &PurgeTarget,
+    window: Duration,
+    source_version: Option<u64>,
+    store_follows: bool,
+) -> u64 {
+    let now = cache.leases.clock().now();
+    let lag = cache.settings().source_lag;
+    let effect = PurgeEffect { window, lag, min_version: source_version, store_follows };
+    let answer = purge_here(cache, what, now, effect, source_version);
+    cache.notify_listeners(what, window);
+    answer
+}
+
+fn purge_here(
+    cache: &Arc<LocalCache>,
+    what: &PurgeTarget,
+    now: Instant,
+    effect: PurgeEffect,
+    source_version: Option<u64>,
+) -> u64 {
+    match what {
+        PurgeTarget::Group => {
+            purge_all(cache, now, effect);
+            0
+        }
+        PurgeTarget::Keys(keys) => {
+            let last = keys.iter().map(|key| purge_key(cache, key, now, effect)).last();
+            cache.count_many(Count::PurgedKeys, keys.len() as u64);
+            match &keys[..] {
+                [key] if !cache.generations.is_outdated(cache.hasher.hash_one(key), source_version) => {
+                    last.map_or(0, Generation::to_number)
+                }
+                _ => 0,
+            }
+        }
+    }
+}
+
+fn purge_key(cache: &Arc<LocalCache>, key: &Key, now: Instant, effect: PurgeEffect) -> Generation {
+    let hash = cache.hasher.hash_one(key);
+    let drop_copies = || cache.state.load().caches.remove(key.as_bytes());
+    if !rules::raises_generation_first() {
+        drop_copies();
+        return raise_generation_late(cache, key, now, effect);
+    }
+    let generation = cache.generations.purge(hash, now, effect, drop_copies);
+    cache.recorder.note_purge(hash);
+    cache.load_flights.forget(key, hash);
+    cache.fetch_flights.forget(key, hash);
+    generation
+}
+
+/// The mistake that [`rules::raises_generation_first`] prevents, for the simulation: a result that arrives between
+/// the drop and the late raise is cached.
+fn raise_generation_late(
+    cache: &Arc<LocalCache>,
+    key: &Key,
+    now: Instant,
+    effect: PurgeEffect,
+) -> Generation {
+    let (group, key) = (cache.clone(), key.clone());
+    tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        let hash = group.hasher.hash_one(&key);
+        group.generations.purge(hash, now, effect, || ());
+        group.load_flights.forget(&key, hash);
+        group.fetch_flights.forget(&key, hash);
+    });
+    Generation::from_number(u64::MAX)
+}
+
+/// Purges all keys: the caches are replaced by empty ones, and the old ones are freed in the background.
+fn purge_all(cache: &LocalCache, now: Instant, effect: PurgeEffect) {
+    let _guard = cache.update_lock.lock();
+    cache.drop_everything(|generations: &Generations| generations.purge_all(now, effect));
+    cache.count(Count::Flushes);
+}
+
+/// Stores the value of a Set, unless the key has been purged since `generation`.
+pub(crate) fn store(
+    cache: &LocalCache,
+    key: &Key,
+    entry: &Item,
+    generation: u64,
+) -> Result<bool, TooManyChanges> {
+    let hash = cache.hasher.hash_one(key);
+    let now = cache.leases.clock().now();
+    let state = cache.state.load_full();
+    let (policy, second) =
+        (state.aging_policy(CacheKind::Main, key, &entry.metadata), cache.leases.second(now));
+    let Some(prepared) = state.caches.main.prepare(key, entry, policy, second, now) else {
+        cache.count(Count::NoRoom);
+        return Ok(true);
+    };
+    let put = || {
+        // The current entry is dropped in any case, because it is older.
+        let present = cache.state.load();
+        present.caches.remove(key.as_bytes());
+        if present.serves(now) && Arc::ptr_eq(&present.caches, &state.caches) {
+            present.caches.main.insert(prepared, now);
+        }
+    };
+    let stored =
+        cache.generations.store(hash, Generation::from_number(generation), entry.source_version, now, put)?;
+    if stored {
+        cache.load_flights.forget(key, hash);
+        cache.fetch_flights.forget(key, hash);
+    }
+    Ok(stored)
+}

@@ -1,0 +1,527 @@
+//! [`ReadThrough`], the interface of this crate. It passes each call to the part that does the work.
+
+use std::borrow::Borrow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use groupcache_cluster::answer::{Answer, GetError, Origin, ServeError, Served};
+use groupcache_cluster::budget::ValueBudget;
+use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
+use groupcache_cluster::failure::{RemoveError, SetError};
+use groupcache_cluster::hit::without_metadata;
+use groupcache_cluster::key_list::KeyList;
+use groupcache_cluster::leases::Leases;
+use groupcache_cluster::loader::{LoadError, Loader, SourceError};
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::{FetchOutcome, NoPeers, PeerError, Peers, PurgeTarget};
+use groupcache_cluster::purges::PurgeNotifier;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::stats::{Count, Sizes, Stats};
+use groupcache_cluster::view::View;
+use groupcache_store::metadata::{Item, Metadata};
+use groupcache_store::value::{Entry, IntoKey, Key};
+use tokio::time::{Instant, timeout_at};
+
+use crate::cache::LocalCache;
+use crate::generation::TooManyChanges;
+use crate::get::Gets;
+use crate::handoff::Handoff;
+use crate::handoff_source::HandoffSource;
+use crate::owners::is_mine;
+use crate::recorder::FlightResult;
+use crate::remove::Removes;
+use crate::{inspect, many, peek, purge, set};
+
+/// A read-through group on one node.
+pub struct ReadThrough {
+    cache: Arc<LocalCache>,
+    gets: Gets,
+    removes: Arc<Removes>,
+    handoff: Arc<Handoff>,
+    source: HandoffSource,
+}
+
+impl std::fmt::Debug for ReadThrough {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ReadThrough").field("name", &self.cache.name).finish_non_exhaustive()
+    }
+}
+
+impl ReadThrough {
+    /// Creates an empty group that reaches other nodes through `peers`. It serves Gets after the first
+    /// [`Self::adopt`].
+    #[must_use]
+    pub fn new(
+        settings: Settings,
+        loader: Arc<dyn Loader>,
+        peers: Arc<dyn Peers>,
+        leases: Arc<Leases>,
+    ) -> Arc<Self> {
+        let cache = LocalCache::new(settings, loader, peers, leases);
+        Arc::new(ReadThrough {
+            gets: Gets::new(cache.clone()),
+            removes: Removes::new(cache.clone()),
+            handoff: Handoff::new(cache.clone()),
+            source: HandoffSource::new(cache.clone()),
+            cache,
+        })
+    }
+
+    /// Creates a group for a standalone process, which owns every key.
+    #[must_use]
+    pub fn alone(settings: Settings, loader: Arc<dyn Loader>) -> Arc<Self> {
+        let group = Self::new(settings, loader, Arc::new(NoPeers), Leases::standalone());
+        match View::alone("alone") {
+            Ok(view) => group.adopt(Arc::new(view)),
+            Err(errors) => unreachable!("a membership of one fixed name has no faults: {errors:?}"),
+        }
+        group
+    }
+
+    /// Gets one key by `deadline`. The key is a [`Key`] or a string, which is copied only on a miss.
+    ///
+    /// # Errors
+    /// See [`GetError`]. An invalid string key gives [`LoadError::Failed`].
+    pub async fn get(
+        &self,
+        key: impl IntoKey,
+        origin: Origin,
+        deadline: Instant,
+    ) -> Result<Answer, GetError> {
+        if let Some(answer) = self.cached(key.bytes(), origin) {
+            return Ok(answer);
+        }
+        let key = key.into_key(self.settings().max_key_bytes).map_err(LoadError::invalid_key)?;
+        // Boxed, so that a hit does not reserve space for a large future.
+        Box::pin(self.get_uncached(key, origin, deadline)).await
+    }
+
+    /// Continues a Get for which [`Self::cached`] has just returned `None`.
+    ///
+    /// # Errors
+    /// See [`GetError`].
+    pub async fn get_uncached(
+        &self,
+        key: Key,
+        origin: Origin,
+        deadline: Instant,
+    ) -> Result<Answer, GetError> {
+        without_metadata(self.serve_uncached(key, origin, deadline).await)
+    }
+
+    /// Like [`Self::get`], with the value's metadata, or with what the source said instead of a value.
+    ///
+    /// # Errors
+    /// See [`ServeError`].
+    pub async fn serve(
+        &self,
+        key: impl IntoKey,
+        origin: Origin,
+        deadline: Instant,
+    ) -> Result<Served, ServeError> {
+        if let Some(answer) = self.serve_cached(key.bytes(), origin) {
+            return Ok(answer);
+        }
+        let key = key.into_key(self.settings().max_key_bytes).map_err(LoadError::invalid_key)?;
+        Box::pin(self.serve_uncached(key, origin, deadline)).await
+    }
+
+    /// Continues a Get for which [`Self::serve_cached`] has just returned `None`.
+    ///
+    /// # Errors
+    /// See [`ServeError`].
+    pub async fn serve_uncached(
+        &self,
+        key: Key,
+        origin: Origin,
+        deadline: Instant,
+    ) -> Result<Served, ServeError> {
+        self.gets.serve(key, origin, deadline).await
+    }
+
+    /// The fast path: returns a fresh entry that needs no refresh, without waiting or copying. On `None` nothing is
+    /// counted; continue with [`Self::get_uncached`], which also serves stale entries and starts refreshes.
+    ///
+    /// This is the first cache lookup, and for most Gets the only one.
+    #[must_use]
+    pub fn cached(&self, key: &[u8], origin: Origin) -> Option<Answer> {
+        self.cache.cached(key, origin)
+    }
+
+    /// Like [`Self::cached`], with the value's metadata.
+    #[must_use]
+    pub fn serve_cached(&self, key: &[u8], origin: Origin) -> Option<Served> {
+        self.cache.cached(key, origin)
+    }
+
+    /// Gets several keys by `deadline`, and returns the results in order. Each key counts as a Get and is coalesced
+    /// like one. `keys` is a slice, an array or a `Vec` of [`Key`]s or byte strings. Keys before the first miss are not
+    /// copied.
+    ///
+    /// If the values together exceed `budget`, only the leading keys have a result. The first key always has one.
+    pub async fn get_many<K: Borrow<[u8]> + Sync>(
+        &self,
+        keys: impl AsRef<[K]>,
+        origin: Origin,
+        deadline: Instant,
+        budget: impl ValueBudget,
+    ) -> Vec<Result<Answer, GetError>>
+    where
+        for<'k> &'k K: IntoKey,
+    {
+        self.serve_many(keys, origin, deadline, budget).await.into_iter().map(without_metadata).collect()
+    }
+
+    /// Like [`Self::get_many`], with the results of [`Self::serve`]. Metadata counts against the budget.
+    pub async fn serve_many<K: Borrow<[u8]> + Sync>(
+        &self,
+        keys: impl AsRef<[K]>,
+        origin: Origin,
+        deadline: Instant,
+        budget: impl ValueBudget,
+    ) -> Vec<Result<Served, ServeError>>
+    where
+        for<'k> &'k K: IntoKey,
+    {
+        many::serve(&self.gets, keys.as_ref(), origin, deadline, budget).await
+    }
+
+    /// Looks up keys like [`Self::cached`], and passes each hit to `see`, which returns whether to continue. Stops at
+    /// the first key that is not a fast-path hit. Call [`Self::get_many`] for the remaining keys; if none remain, this
+    /// call counts as the GetMany.
+    ///
+    /// `keys` is a slice of keys or an iterator of byte slices. A slice is faster, because its entries are prefetched.
+    pub fn cached_first<'a>(&self, keys: impl KeyList<'a>, origin: Origin, see: impl FnMut(Answer) -> bool) {
+        many::see_and_count_hits(&self.cache, keys, origin, see);
+    }
+
+    /// Like [`Self::cached_first`], with the values' metadata.
+    pub fn serve_cached_first<'a>(
+        &self,
+        keys: impl KeyList<'a>,
+        origin: Origin,
+        see: impl FnMut(Served) -> bool,
+    ) {
+        many::see_and_count_hits(&self.cache, keys, origin, see);
+    }
+
+    /// The name by which nodes refer to this group in requests to each other.
+    #[must_use]
+    pub fn named(&self) -> GroupName {
+        self.cache.named()
+    }
+
+    /// The group's settings.
+    #[must_use]
+    pub fn settings(&self) -> Arc<Settings> {
+        self.cache.settings()
+    }
+
+    /// The current view.
+    #[must_use]
+    pub fn view(&self) -> Option<Arc<View>> {
+        self.cache.view()
+    }
+
+    /// True while this node has no lease and serves its own clients stale copies, which Removes may have missed.
+    #[must_use]
+    pub fn serves_stale(&self) -> bool {
+        self.cache.serves_stale()
+    }
+
+    /// Adopts a view, unless it is older than the current one, and starts the handoff of the keys that have moved.
+    pub fn adopt(&self, view: Arc<View>) {
+        self.cache.adopt(view, || self.handoff.start());
+    }
+
+    /// Replaces the settings and the loader. Entries are retained unless the budget changes.
+    pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
+        self.cache.configure(settings, loader);
+    }
+
+    /// Empties a group that was removed from the configuration, and stops caching.
+    pub fn retire(&self) {
+        self.handoff.stop();
+        self.cache.retire();
+    }
+
+    /// Called when the lease has expired: drops all copies, unless they are to be served stale (K5).
+    pub fn on_lease_expiry(&self) {
+        self.cache.on_lease_expiry();
+    }
+
+    /// Called just before a new lease takes effect: drops the copies that were served stale (K5, P2).
+    pub fn regain(&self) {
+        self.cache.regain();
+    }
+
+    /// Sets the notifier for later purges.
+    pub fn set_notifier(&self, notifier: PurgeNotifier) {
+        self.cache.set_notifier(notifier);
+    }
+
+    /// The group's counters since it was created.
+    #[must_use]
+    pub fn stats(&self) -> Stats {
+        self.cache.stats()
+    }
+
+    /// The current sizes of the group's caches.
+    #[must_use]
+    pub fn sizes(&self) -> Sizes {
+        self.cache.sizes()
+    }
+
+    /// Drops keys on this node and opens their windows, for a purge of this or another node (K1, K2).
+    ///
+    /// Returns the key's new generation, for [`Self::store`], if a single key was purged. Returns 0 for several keys,
+    /// and if an earlier purge of the key has specified a higher version: then a value of this version must not be
+    /// stored.
+    ///
+    /// `store_follows`: the purge belongs to a Set.
+    pub fn purge(
+        &self,
+        what: &PurgeTarget,
+        window: Duration,
+        source_version: Option<u64>,
+        store_follows: bool,
+    ) -> u64 {
+        purge::purge(&self.cache, what, window, source_version, store_follows)
+    }
+
+    /// Stores the value of a client's Set in the main cache. Returns false if the key has been purged since
+    /// `generation`, in which case the later Remove or Set wins.
+    ///
+    /// Earlier loads can no longer be cached. A node that has no lease or is joining stores nothing, which is not an
+    /// error, because the source has the value.
+    ///
+    /// # Errors
+    /// If it is unknown whether the key has been purged since.
+    pub fn store(&self, key: &Key, entry: &Entry, generation: u64) -> Result<bool, TooManyChanges> {
+        self.store_item(key, &entry.clone().into(), generation)
+    }
+
+    /// Like [`Self::store`], with the value's metadata.
+    ///
+    /// # Errors
+    /// If it is unknown whether the key has been purged since.
+    pub fn store_item(&self, key: &Key, entry: &Item, generation: u64) -> Result<bool, TooManyChanges> {
+        purge::store(&self.cache, key, entry, generation)
+    }
+
+    /// Gets a key only if it is cached and fresh, on this node or on its owner; `None` otherwise. It starts no load or
+    /// refresh, waits for none, and makes no hot copy.
+    ///
+    /// # Errors
+    /// If this node has no membership yet, or the deadline passes. An unreachable owner is not an error.
+    pub async fn serve_without_loading(
+        &self,
+        key: Key,
+        deadline: Instant,
+    ) -> Result<Option<Served>, ServeError> {
+        peek::serve_without_loading(&self.cache, key, deadline).await
+    }
+
+    /// Serves a peer's fetch as the key's owner: from the main cache or the loader, never from another node.
+    ///
+    /// # Errors
+    /// The error to return to the peer.
+    pub async fn answer_fetch(&self, key: Key, deadline: Instant) -> Result<FetchOutcome, PeerError> {
+        let get = self.check_key(&key)?.serve(key, Origin::Peer, deadline);
+        fetch_outcome(timeout_at(deadline, get).await.unwrap_or(Err(GetError::DeadlineExceeded.into())))
+    }
+
+    /// Serves a fetch of several keys. The results stop at the first key that fails.
+    ///
+    /// # Errors
+    /// The error to return to the peer.
+    pub async fn answer_fetch_many(
+        &self,
+        keys: Vec<Key>,
+        deadline: Instant,
+        budget: impl ValueBudget,
+    ) -> Result<Vec<FetchOutcome>, PeerError> {
+        keys.iter().try_for_each(|key| self.check_key(key).map(drop))?;
+        let mut outcomes = Vec::with_capacity(keys.len());
+        for result in self.serve_many(&keys, Origin::Peer, deadline, budget).await {
+            match fetch_outcome(result) {
+                Ok(outcome) => outcomes.push(outcome),
+                Err(error) if outcomes.is_empty() => return Err(error),
+                Err(_) => break,
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Rejects a peer's key that exceeds this group's length limit.
+    ///
+    /// # Errors
+    /// The error to return to the peer.
+    pub fn check_key(&self, key: &Key) -> Result<&Self, PeerError> {
+        let checked = key.check_length(self.settings().max_key_bytes);
+        checked.map(|()| self).map_err(|error| PeerError::Refused(error.to_string().into()))
+    }
+
+    /// True during a handoff to this node, which takes at most a minute.
+    #[must_use]
+    pub fn is_taking_over(&self) -> bool {
+        self.handoff.is_running()
+    }
+
+    /// The key's entry in the main cache, if this node may serve it to peers (K6).
+    #[must_use]
+    pub fn held(&self, key: &[u8]) -> Option<Entry> {
+        self.held_item(key).map(|item| item.entry)
+    }
+
+    /// Like [`Self::held`], with the entry's metadata.
+    #[must_use]
+    pub fn held_item(&self, key: &[u8]) -> Option<Item> {
+        self.source.held_item(key)
+    }
+
+    /// The entries for as many leading keys as fit into one response; `None` if this node may not serve from its cache.
+    #[must_use]
+    pub fn held_of(&self, keys: &[Key]) -> Option<Vec<Option<Entry>>> {
+        Some(self.held_items(keys)?.into_iter().map(|item| Some(item?.entry)).collect())
+    }
+
+    /// Like [`Self::held_of`], with the entries' metadata.
+    #[must_use]
+    pub fn held_items(&self, keys: &[Key]) -> Option<Vec<Option<Item>>> {
+        self.source.held_items(keys)
+    }
+
+    /// Up to `limit` keys in the main cache that `owner` owns, most recently used first; `None` if this node may not
+    /// serve from its cache.
+    ///
+    /// Scans all entries on a blocking thread, while Gets continue.
+    pub async fn keys_owned_by(&self, owner: &str, limit: usize) -> Option<Vec<Key>> {
+        self.source.keys_owned_by(owner, limit).await
+    }
+
+    /// The keys with the most Gets, waits and loads on this node in the last 30 to 60 seconds, unordered. Includes at
+    /// least the top 32 by each rate.
+    #[must_use]
+    pub fn hot_keys(&self) -> Vec<HotKey> {
+        inspect::hot_keys(&self.cache)
+    }
+
+    /// What this node knows about a key. Does not load the key or count as a use of it.
+    #[must_use]
+    pub fn explain(&self, key: &Key) -> Explanation {
+        inspect::explain(&self.cache, key)
+    }
+
+    /// A histogram of load latencies over the last 30 to 60 seconds, shortest first. Durations are rounded up by at
+    /// most 1/8.
+    #[must_use]
+    pub fn load_times(&self) -> Vec<(Duration, u64)> {
+        self.cache.recorder.activity.load_times(self.cache.leases.clock().now())
+    }
+
+    /// The last Remove or Flush that this node coordinated and that failed.
+    #[must_use]
+    pub fn last_failed_remove(&self) -> Option<FailedRemove> {
+        self.cache.recorder.activity.with_notes(|notes| notes.failed_remove.clone())
+    }
+
+    /// Purges keys on this node only, including results that are still in flight.
+    pub fn remove_here(&self, keys: Vec<Key>) {
+        self.purge(&PurgeTarget::Keys(keys.into()), self.settings().purge_timeout, None, false);
+    }
+
+    /// Replaces a value on this node only. Returns whether it is cached. The group's TTL applies if it is shorter than
+    /// `ttl`.
+    ///
+    /// A node that does not own the key only drops it, because peers would neither fetch nor purge it here.
+    pub fn set_here(&self, key: &Key, value: Bytes, ttl: Option<Duration>) -> bool {
+        let what = PurgeTarget::Keys(Arc::from([key.clone()]));
+        let generation = self.purge(&what, self.settings().purge_timeout, None, true);
+        let owns = self.cache.view().is_some_and(|view| is_mine(&view, key));
+        owns && self.cache.fits(value.len()) && {
+            let entry = self.cache.new_entry(key, value, ttl, None);
+            self.store(key, &entry, generation).unwrap_or(false)
+        }
+    }
+
+    /// Invalidates keys on every node by `deadline`. Values loaded later with a source version below `source_version`
+    /// are not cached.
+    ///
+    /// The Remove continues if the caller cancels. Concurrent Removes of a key are never merged, because the source may
+    /// have changed between them.
+    ///
+    /// # Errors
+    /// See [`RemoveError`], which lists every node that may still serve a copy.
+    pub async fn remove(
+        &self,
+        keys: Vec<Key>,
+        source_version: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), RemoveError> {
+        self.removes.run(PurgeTarget::Keys(keys.into()), source_version, deadline).await
+    }
+
+    /// Invalidates all keys of the group on every node; see [`Self::remove`].
+    ///
+    /// # Errors
+    /// See [`RemoveError`].
+    pub async fn flush(&self, deadline: Instant) -> Result<(), RemoveError> {
+        self.removes.run(PurgeTarget::Group, None, deadline).await
+    }
+
+    /// Replaces a cached value on all nodes by `deadline`. The group's TTL applies if it is shorter than `ttl`.
+    ///
+    /// The source is not updated, so after an eviction a Get loads the key again. If the caller cancels before the old
+    /// value is invalidated everywhere, the new one is not stored, because the caller may have Set a newer one through
+    /// another node.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub async fn set(
+        &self,
+        key: Key,
+        value: Bytes,
+        ttl: Option<Duration>,
+        source_version: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), SetError> {
+        self.set_with_metadata(key, value, Metadata::NONE, ttl, source_version, deadline).await
+    }
+
+    /// Like [`Self::set`], for a value with metadata such as a content type.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub async fn set_with_metadata(
+        &self,
+        key: Key,
+        value: Bytes,
+        metadata: Metadata,
+        ttl: Option<Duration>,
+        source_version: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), SetError> {
+        self.cache.check_size(&key, value.len())?;
+        let called = self.cache.leases.clock().now();
+        let entry = Item { entry: self.cache.new_entry(&key, value, ttl, source_version), metadata };
+        let result = set::set(&self.removes, key, entry, called, deadline).await;
+        self.cache.count(if result.is_ok() { Count::Sets } else { Count::SetsFailed });
+        result
+    }
+}
+
+fn fetch_outcome(result: FlightResult) -> Result<FetchOutcome, PeerError> {
+    result.map(FetchOutcome::Found).or_else(|ServeError { error, status, .. }| match error {
+        GetError::Load(error) => Ok(FetchOutcome::LoadError(SourceError::new(error, status))),
+        GetError::DeadlineExceeded => Err(PeerError::DeadlineExceeded),
+        GetError::NotReady => Err(PeerError::Unreachable(error.to_string().into())),
+    })
+}
+
+#[cfg(test)]
+#[cfg(feature = "shuttle")]
+mod schedules;
+#[cfg(test)]
+mod tests;

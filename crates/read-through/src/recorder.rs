@@ -1,0 +1,142 @@
+//! Updates a group's counters and records per-key activity for diagnostics.
+
+use std::time::Duration;
+
+use groupcache_cluster::activity::Activity;
+use groupcache_cluster::activity::recent::Event;
+use groupcache_cluster::answer::{GetError, Origin, ServeError, Served, Source};
+use groupcache_cluster::clock::Clock;
+use groupcache_cluster::explanation::{FailedRemove, LastLoad, NotCached};
+use groupcache_cluster::failure::RemoveError;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::simulation;
+use groupcache_cluster::stats::{Count, Counters, GetInProgress};
+use groupcache_store::value::{Key, Outcome};
+
+/// The result of a flight, and of each Get that waits for it.
+pub type FlightResult = Result<Served, ServeError>;
+
+/// Recorded loader errors are truncated to this length.
+const MAX_FAILURE_CHARS: usize = 200;
+
+/// The counters and the recent activity of one group.
+pub(crate) struct Recorder {
+    pub(crate) counters: Counters,
+    pub(crate) activity: Activity,
+    clock: Clock,
+}
+
+impl Recorder {
+    pub(crate) fn new(clock: Clock) -> Self {
+        Recorder { counters: Counters::new(), activity: Activity::new(simulation::random_state()), clock }
+    }
+
+    /// Starts counting a Get that misses the fast path.
+    pub(crate) fn begin_get(&self, key: &Key, origin: Origin) -> GetInProgress<'_> {
+        self.note(Event::Get, key, origin);
+        GetInProgress::new(&self.counters, miss_count(origin))
+    }
+
+    /// Counts how a Get ended that missed the fast path.
+    pub(crate) fn count_result(
+        &self,
+        get: GetInProgress<'_>,
+        result: FlightResult,
+        end: Count,
+    ) -> FlightResult {
+        if matches!(&result, Ok(answer) if answer.entry.outcome == Outcome::NotFound) {
+            self.counters.add(Count::NotFound);
+        }
+        get.end_with(end);
+        result
+    }
+
+    /// Records an event of a client's Get. A peer's Get is recorded by the node that the client called.
+    pub(crate) fn note(&self, event: Event, key: &Key, origin: Origin) {
+        if origin == Origin::Client {
+            self.activity.note(event, key.as_bytes(), self.clock.now());
+        }
+    }
+
+    /// Records a hit that belongs to the sample.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn note_sampled_hit(&self, key: &[u8]) {
+        self.activity.note_sampled_hit(key, self.clock.now());
+    }
+
+    /// Records a load that has ended. `duration`: `None` if the loader was not called. `not_kept`: why its result was
+    /// not cached.
+    pub(crate) fn note_load(
+        &self,
+        key: &Key,
+        hash: u64,
+        duration: Option<Duration>,
+        result: &FlightResult,
+        not_kept: Option<NotCached>,
+    ) {
+        let expires = result.as_ref().ok().and_then(|answer| answer.entry.expires);
+        let result = match result {
+            Ok(answer) => Ok(answer.entry.value().map(<[u8]>::len)),
+            Err(error) => Err(error.to_string().chars().take(MAX_FAILURE_CHARS).collect::<String>().into()),
+        };
+        let (ended, fate) = (self.clock.now(), not_kept.map_or(Ok(expires), Err));
+        self.activity.note_load(key.as_bytes(), hash, LastLoad { ended, duration, result, fate });
+    }
+
+    /// Records that the key with this hash was purged.
+    pub(crate) fn note_purge(&self, hash: u64) {
+        self.activity.with_notes(|notes| {
+            if let Some(load) = notes.last_load(hash).filter(|load| load.fate.is_ok()) {
+                load.fate = Err(NotCached::Removed);
+            }
+        });
+    }
+
+    /// Records that all entries are dropped.
+    pub(crate) fn note_emptied(&self) {
+        let now = self.clock.now();
+        self.activity.with_notes(|notes| notes.emptied = Some(now));
+    }
+
+    /// Counts a Remove or Flush that this node has coordinated, and remembers why it failed.
+    pub(crate) fn count_remove(&self, what: &PurgeTarget, result: &Result<(), RemoveError>) {
+        let Err(error) = result else { return self.counters.add(Count::Removes) };
+        self.counters.add(Count::RemovesPartial);
+        let key = match what {
+            PurgeTarget::Keys(keys) => keys.first().map(Key::compact),
+            PurgeTarget::Group => None,
+        };
+        let failed = FailedRemove::new(self.clock.now(), key, error.to_string());
+        self.activity.with_notes(|notes| notes.failed_remove = Some(failed));
+    }
+}
+
+/// The counter for a Get that missed the fast path.
+#[must_use]
+pub fn miss_count(origin: Origin) -> Count {
+    if origin == Origin::Peer { Count::PeerMisses } else { Count::Misses }
+}
+
+/// The counter for a Get that was answered neither by the fast path nor by joining another Get's flight.
+#[must_use]
+pub fn count_for_answer(answer: &Served) -> Count {
+    match answer.source {
+        Source::Main => Count::LateMainHits,
+        Source::Hot => Count::LateHotHits,
+        Source::Stale => Count::StaleHits,
+        Source::Peer => Count::Fetches,
+        Source::Loader => Count::Loaded,
+    }
+}
+
+/// The counter for a Get that started its flight.
+#[must_use]
+pub fn count_for_result(result: &FlightResult) -> Count {
+    match result.as_ref().map_err(|failed| &failed.error) {
+        Ok(answer) => count_for_answer(answer),
+        Err(GetError::NotReady) => Count::NotReady,
+        Err(GetError::Load(_)) => Count::Failed,
+        Err(GetError::DeadlineExceeded) => Count::DeadlineExceeded,
+    }
+}

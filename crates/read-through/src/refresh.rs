@@ -1,0 +1,175 @@
+//! Refreshes cached entries in the background: from the source if this node owns the key, otherwise from the owner.
+//!
+//! Each entry has at most one refresh at a time. A refresh from the source is an ordinary load, with the same
+//! generation check, and Gets may join it. A refresh from the owner is a separate fetch without fallback: a node never
+//! calls the loader to refresh a key that it does not own, even if the owner is gone.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use groupcache_cluster::answer::{Origin, Served, Source};
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::stats::Count;
+use groupcache_store::value::Key;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+use crate::cache::LocalCache;
+use crate::fetch::{FETCH_MARGIN, FetchContext, Fetches};
+use crate::flight::{JoinPolicy, Waiter, spawn_flights};
+use crate::load::Loads;
+use crate::miss::{Miss, join_or_start, key_requests};
+use crate::owners::is_mine;
+use crate::recorder::FlightResult;
+use crate::stale::{FoundEntry, stale_while_revalidate};
+use crate::state::GroupState;
+
+/// The limit on concurrent refreshes per group and node: half of a loader's default concurrency, which leaves capacity
+/// for loads that callers are waiting for.
+const MAX_REFRESHES: usize = 32;
+
+/// The delay after a refresh from the source that failed or found no permit.
+const SOURCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The delay before the owner is asked again if it had nothing newer. It is short, because asking costs no load.
+const OWNER_RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Serves the entries that the fast path skips, and refreshes them.
+pub(crate) struct Refreshes {
+    cache: Arc<LocalCache>,
+    loads: Arc<Loads>,
+    fetches: Arc<Fetches>,
+    permits: Arc<Semaphore>,
+}
+
+impl Refreshes {
+    pub(crate) fn new(cache: Arc<LocalCache>, loads: Arc<Loads>, fetches: Arc<Fetches>) -> Arc<Self> {
+        Arc::new(Refreshes { cache, loads, fetches, permits: Arc::new(Semaphore::new(MAX_REFRESHES)) })
+    }
+
+    /// Answers with an entry that is due for a refresh, or is stale but still usable, and starts its refresh.
+    pub(crate) fn answer_and_refresh(
+        self: &Arc<Self>,
+        key: &Key,
+        origin: Origin,
+        now: Instant,
+    ) -> Option<Served> {
+        let state = self.cache.state.load_full();
+        let found = state.find(key.as_bytes(), origin, now)?;
+        let is_mine = state.view().is_some_and(|view| is_mine(view, key));
+        let main = found.source == Source::Main;
+        if found.is_fresh(now) {
+            if main && is_mine {
+                self.refresh(key, &found, now);
+            } else if let Some(cache) = state.cache_of(&found) {
+                // Another node refreshes this entry. Until it expires, its hits are answered on the fast path.
+                let time_left = found
+                    .entry
+                    .freshness
+                    .expires()
+                    .unless_never()
+                    .map(|at| at.saturating_duration_since(now));
+                cache.claim_refresh(&found.entry, time_left.unwrap_or_default(), now);
+            }
+            return Some(found.answer(now));
+        }
+        // A stale entry in main is not used if another node owns the key now: that node refreshes it.
+        let usable = is_mine || !main;
+        let limit = stale_while_revalidate(&state.settings, &found.entry.metadata());
+        if usable && found.entry.freshness.is_stale_within(limit, now) {
+            self.refresh(key, &found, now);
+            return Some(found.answer(now));
+        }
+        None
+    }
+
+    /// Starts a refresh of a cached entry if one is due.
+    fn refresh(self: &Arc<Self>, key: &Key, found: &FoundEntry, now: Instant) {
+        let time = self.cache.settings().load_timeout.saturating_add(FETCH_MARGIN);
+        let claim = |state: &GroupState| {
+            state.cache_of(found).is_some_and(|cache| cache.claim_refresh(&found.entry, time, now))
+        };
+        if !claim(&self.cache.state.load()) {
+            return;
+        }
+        let Ok(permit) = self.permits.clone().try_acquire_owned() else {
+            self.cache.count(Count::LoadsShed);
+            self.postpone_refresh(found, SOURCE_RETRY_PAUSE, now);
+            return;
+        };
+        let mine = self.cache.view().is_some_and(|view| is_mine(&view, key));
+        let pause = if mine { SOURCE_RETRY_PAUSE } else { OWNER_RETRY_PAUSE };
+        let deadline = after(Instant::now(), time);
+        let Some(waiter) = self.start_refresh(key, found, mine, now, deadline) else {
+            self.postpone_refresh(found, pause, now);
+            return;
+        };
+        // A refresh that joins a running load is not counted as one.
+        let started_here = !waiter.joined;
+        if started_here {
+            self.cache.count(Count::Refreshes);
+        }
+        let (refreshes, found) = (self.clone(), found.clone());
+        tokio::spawn(async move {
+            let result = waiter.wait(deadline).await;
+            let failed = match &result {
+                // A stale answer of the owner is not a failure: the owner is refreshing the entry itself.
+                Ok(Ok(answer)) => mine && answer.source == Source::Stale,
+                Ok(Err(error)) => !error.status.is_about_key,
+                Err(_) => true,
+            };
+            if failed && started_here {
+                refreshes.cache.count(Count::RefreshFailures);
+            }
+            refreshes.postpone_refresh(&found, pause, refreshes.cache.leases.clock().now());
+            drop(permit);
+        });
+    }
+
+    /// Lets the next refresh of the entry start only after a pause.
+    fn postpone_refresh(&self, found: &FoundEntry, pause: Duration, now: Instant) {
+        if let Some(cache) = self.cache.state.load().cache_of(found) {
+            cache.postpone_refresh(&found.entry, pause, now);
+        }
+    }
+
+    /// Starts the refresh's flight, or joins a load; `None` if that is not possible now.
+    fn start_refresh(
+        self: &Arc<Self>,
+        key: &Key,
+        found: &FoundEntry,
+        mine: bool,
+        now: Instant,
+        deadline: Instant,
+    ) -> Option<Waiter<FlightResult>> {
+        // The generation is read before the view: see `load_conditions`.
+        let request = key_requests(&self.cache, [key.clone()]).pop()?;
+        let state = self.cache.state.load_full();
+        let view = state.view.clone().filter(|_| state.serves(now))?;
+        let older = Some(found.entry.freshness.loaded().instant());
+        if mine {
+            let (waiter, miss) =
+                self.loads.join_or_start_load(&request, &state, Origin::Client, older).ok()?;
+            waiter.extend_deadline(deadline);
+            // Previous owners are not asked, because their copies may be older than this node's own.
+            miss.into_iter().for_each(|miss| spawn_flights(self.loads.clone().load(vec![miss])));
+            return Some(waiter);
+        }
+        // No Get may join this fetch: it does not fall back to a load, which a Get needs.
+        let joined = join_or_start(
+            &self.cache,
+            &self.cache.fetch_flights,
+            &request,
+            JoinPolicy::Exclusive,
+            Origin::Client,
+            older,
+        );
+        let (waiter, miss) = joined.ok()?;
+        // A stale answer instead of the error would hide the failure.
+        let misses = miss.into_iter().map(|miss| Miss { stale: None, ..miss }).collect();
+        let mut context = FetchContext::new(&state, view, true);
+        context.refresh = true;
+        self.fetches.spawn_fetches(misses, &context);
+        Some(waiter)
+    }
+}

@@ -1,0 +1,101 @@
+//! Invalidation: Remove purges keys on every node, and succeeds only when no node can serve an old copy (R1 to R5).
+//!
+//! Normally all members acknowledge within one window, in one round trip. Otherwise the unreachable members are fenced,
+//! the Remove waits for their leases to expire, and all other members are purged again.
+
+use std::sync::Arc;
+
+use groupcache_cluster::failure::{NodeFailure, RemoveError};
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::trace;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout_at};
+
+use crate::cache::LocalCache;
+use crate::remove::removal::Removal;
+use crate::remove::round::Rounds;
+use crate::remove::scope::Scope;
+
+pub(crate) mod cancellation;
+mod fencing;
+pub(crate) mod removal;
+mod round;
+mod round_result;
+mod scope;
+
+/// Concurrent Removes, Sets and Flushes that this node coordinates. Further ones wait for a permit until their
+/// deadline.
+const MAX_REMOVES: usize = 1024;
+
+/// The Removes, Sets and Flushes that this node coordinates.
+pub(crate) struct Removes {
+    pub(crate) cache: Arc<LocalCache>,
+    permits: Arc<Semaphore>,
+}
+
+impl Removes {
+    pub(crate) fn new(cache: Arc<LocalCache>) -> Arc<Self> {
+        Arc::new(Removes { cache, permits: Arc::new(Semaphore::new(MAX_REMOVES)) })
+    }
+
+    /// Runs a Remove in a task of its own, so that it continues if the caller cancels.
+    pub(crate) async fn run(
+        self: &Arc<Self>,
+        what: PurgeTarget,
+        source_version: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), RemoveError> {
+        let mut removal = self.new_removal(what.clone(), source_version, false, deadline)?;
+        let removes = self.clone();
+        let task = trace::spawn(async move {
+            let result = match removes.wait_for_permit(deadline).await {
+                Ok(_permit) => removal.coordinate().await,
+                Err(error) => Err(error),
+            };
+            removes.cache.recorder.count_remove(&what, &result);
+            result
+        });
+        task.await.unwrap_or_else(|_| Err(self.task_failed_error()))
+    }
+
+    /// Creates a Remove that this node coordinates. Only a member can do that, because other nodes do not know all
+    /// members. `store_follows`: it belongs to a Set.
+    pub(crate) fn new_removal(
+        &self,
+        what: PurgeTarget,
+        source_version: Option<u64>,
+        store_follows: bool,
+        deadline: Instant,
+    ) -> Result<Removal, RemoveError> {
+        let view = self.cache.view().filter(|view| view.my_state().is_some()).ok_or(RemoveError::NotReady)?;
+        let scope = Scope::new(self.cache.clone(), view, deadline);
+        Ok(Removal::new(scope, Rounds::new(what, source_version, store_follows)))
+    }
+
+    /// Waits until this node may run another Remove. Also returns whether it had to wait.
+    pub(crate) async fn wait_for_permit(
+        &self,
+        deadline: Instant,
+    ) -> Result<(OwnedSemaphorePermit, bool), RemoveError> {
+        if let Ok(permit) = self.permits.clone().try_acquire_owned() {
+            return Ok((permit, false));
+        }
+        match timeout_at(deadline, self.permits.clone().acquire_owned()).await {
+            Ok(Ok(permit)) => Ok((permit, true)),
+            _ => Err(self.failed_here(&format!(
+                "{MAX_REMOVES} Removes are already running on this node; retry later"
+            ))),
+        }
+    }
+
+    pub(crate) fn task_failed_error(&self) -> RemoveError {
+        self.failed_here("the call failed inside this node; try again")
+    }
+
+    /// An error with this node's name.
+    fn failed_here(&self, reason: &str) -> RemoveError {
+        let reason = reason.to_owned();
+        let node = self.cache.view().map_or_else(|| "this node".to_owned(), |view| view.me().to_owned());
+        RemoveError::Partial(vec![NodeFailure { node, reason }])
+    }
+}

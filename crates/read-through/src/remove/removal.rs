@@ -1,0 +1,129 @@
+//! The steps of one Remove, in order.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use groupcache_cluster::failure::{NodeFailure, RemoveError};
+use groupcache_cluster::rules;
+use groupcache_cluster::stats::Count;
+use groupcache_cluster::view::View;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use crate::remove::fencing::Fences;
+use crate::remove::round::Rounds;
+use crate::remove::scope::{AttemptError, Scope};
+
+/// A running Remove, Set or Flush.
+pub(crate) struct Removal {
+    scope: Scope,
+    rounds: Rounds,
+    fences: Fences,
+}
+
+impl Removal {
+    pub(super) fn new(scope: Scope, rounds: Rounds) -> Self {
+        Removal { scope, rounds, fences: Fences::default() }
+    }
+
+    /// The newest view that the Remove has used.
+    pub(crate) fn view(&self) -> &Arc<View> {
+        &self.scope.view
+    }
+
+    /// True if it had to fence nodes.
+    pub(crate) fn has_fenced(&self) -> bool {
+        self.fences.has_fenced()
+    }
+
+    /// The generation that the purge at `node` returned in the last round.
+    pub(crate) fn generation_at(&self, node: &str) -> Option<u64> {
+        self.rounds.generation_at(node)
+    }
+
+    /// Runs the Remove, and unfences the nodes that it fenced.
+    pub(crate) async fn coordinate(&mut self) -> Result<(), RemoveError> {
+        let result = self.run_everywhere().await;
+        self.fences.unfence_all(&self.scope);
+        result.map_err(RemoveError::Partial)
+    }
+
+    /// Runs the Remove on the nodes, and at the Go processes that share the ring.
+    ///
+    /// Go processes have no generation check, so the order matters. The key's owner is purged first, so that what nodes
+    /// fetch from it after their own purge is new. The other Go processes come last, because they refill their copies
+    /// from owners.
+    async fn run_everywhere(&mut self) -> Result<(), Vec<NodeFailure>> {
+        if self.scope.view.go_processes().is_empty() {
+            return self.run().await;
+        }
+        let mut failures = self.rounds.purge_go_processes(&self.scope, true).await;
+        let purged = self.run().await;
+        failures.extend(self.rounds.purge_go_processes(&self.scope, false).await);
+        self.rounds.note_go_processes(&self.scope);
+        failures.extend(purged.err().unwrap_or_default());
+        if failures.is_empty() { Ok(()) } else { Err(failures) }
+    }
+
+    /// Runs the Remove, and restarts it while there is time if its second round fails. A Remove that starts later gives
+    /// at least the same guarantee.
+    async fn run(&mut self) -> Result<(), Vec<NodeFailure>> {
+        loop {
+            match self.attempt().await {
+                Ok(()) => return Ok(()),
+                Err(AttemptError::Retry(_)) if Instant::now() + self.scope.window < self.scope.deadline => {}
+                Err(AttemptError::Retry(failures) | AttemptError::Failed(failures)) => return Err(failures),
+            }
+        }
+    }
+
+    /// Succeeds if all members acknowledge the first round (R1). Otherwise fences the missing ones, waits for their
+    /// leases to expire (R2), and purges all other members again (R3).
+    async fn attempt(&mut self) -> Result<(), AttemptError> {
+        let Removal { scope, rounds, fences } = self;
+        scope.restart();
+        fences.restart();
+        let first = rounds.run(scope, 1, &[].into()).await;
+        if first.is_complete() {
+            return Ok(());
+        }
+        if Instant::now() >= scope.deadline {
+            return Err(AttemptError::Failed(first.failures(&BTreeMap::new())));
+        }
+        let mut unreachable = first.missing();
+        let mut reasons = first.reasons;
+        loop {
+            Box::pin(fences.fence(scope, &unreachable, &reasons)).await?;
+            if !rules::needs_second_round() {
+                return Ok(());
+            }
+            let second = rounds.run(scope, 2, &unreachable).await;
+            // A node that acknowledges the second round is no longer fenced (R4).
+            let acknowledged: Vec<String> = unreachable.intersection(&second.acknowledged).cloned().collect();
+            unreachable.retain(|node| !second.acknowledged.contains(node));
+            fences.unfence(scope, &acknowledged);
+            if !second.is_complete() {
+                return Err(AttemptError::Retry(second.failures(&reasons)));
+            }
+            if scope.are_blocked(&unreachable, |voter| second.confirms(voter, &unreachable)) {
+                scope.cache.count_many(Count::RemovesBarred, u64::from(!unreachable.is_empty()));
+                return Ok(());
+            }
+            // Either a voter has lost its fence, or newer memberships are in effect. The latter needs more voters, so
+            // fence the nodes again.
+            if fences.has_blocked(scope, &unreachable) {
+                return Err(AttemptError::Retry(second.failures(&reasons)));
+            }
+            reasons.extend(second.reasons);
+        }
+    }
+}
+
+/// A Remove that is cancelled also unfences the nodes that it fenced.
+impl Drop for Removal {
+    fn drop(&mut self) {
+        if Handle::try_current().is_ok() {
+            self.fences.unfence_all(&self.scope);
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! One round of a Remove: purges all members, and collects the acknowledgements that arrive within one window.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::{BoxFuture, join_all};
+use futures::stream::FuturesUnordered;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::failure::NodeFailure;
+use groupcache_cluster::peer::{PeerError, PurgeAck, PurgeRequest, PurgeTarget, Reply};
+use groupcache_cluster::rules;
+use groupcache_cluster::view::{MembershipsInEffect, Place};
+use groupcache_ring::Member;
+use groupcache_store::value::Key;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+use crate::purge;
+use crate::remove::round_result::Round;
+use crate::remove::scope::Scope;
+
+/// The delay before a node that rejects the purge or is unreachable is tried again. It may be starting, so it has until
+/// the end of the window (R1).
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// How long a round waits for a member that was unresponsive in an earlier Remove: enough if it has recovered.
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Stands for the generation of a key at a Go process, which has none. It is not 0, which would mean that the value is
+/// rejected.
+const NO_GENERATION: u64 = 1;
+
+type PendingPurge = BoxFuture<'static, (String, Result<Reply<PurgeAck>, PeerError>)>;
+
+/// What a Remove purges, and the generations that the nodes have returned.
+pub(super) struct Rounds {
+    what: PurgeTarget,
+    source_version: Option<u64>,
+    /// True for a Set, which stores a value afterwards.
+    store_follows: bool,
+    /// The generations that the purges of the last round returned, by node.
+    generations: HashMap<String, u64>,
+}
+
+impl Rounds {
+    pub(super) fn new(what: PurgeTarget, source_version: Option<u64>, store_follows: bool) -> Self {
+        Rounds { what, source_version, store_follows, generations: HashMap::new() }
+    }
+
+    /// Purges this node, then all members concurrently. Members in `optional` are purged but not waited for.
+    pub(super) async fn run(&mut self, scope: &mut Scope, number: u32, optional: &BTreeSet<String>) -> Round {
+        let clock = scope.cache.leases.clock().clone();
+        // Measured on the clock that counts suspended time: a response after the window has closed is not an
+        // acknowledgement.
+        let window_end = after(clock.now(), scope.window);
+        let started = Instant::now();
+        let deadline = scope.deadline.min(after(started, scope.window));
+        let mut round = self.purge_here(scope, number);
+        let mut adopted = scope.cache.adopted.subscribe();
+        let mut pending: FuturesUnordered<PendingPurge> = FuturesUnordered::new();
+        let mut contacted = self.contact(scope, None, &pending, number, deadline);
+        round.required = self.required(scope, optional);
+        let mut timeout = pin!(sleep_until(deadline));
+        while let Some(wait_limit) = wait_limit(scope, &round) {
+            let wait_end = deadline.min(after(started, wait_limit));
+            if wait_end != timeout.deadline() {
+                timeout.as_mut().reset(wait_end);
+            }
+            tokio::select! {
+                biased;
+                Some((node, ack)) = pending.next() => {
+                    // If this task was suspended, an answer and the timeout may be ready at the same time, and the
+                    // answer is handled first.
+                    let ack = if clock.now() < window_end { ack } else { Err(PeerError::DeadlineExceeded) };
+                    self.handle_ack(scope, node, ack, &mut round);
+                }
+                changed = adopted.changed() => {
+                    if changed.is_err() {
+                        break;
+                    }
+                    if scope.adopt_newer_view() {
+                        contacted = self.contact(scope, Some(&contacted), &pending, number, deadline);
+                        round.required = self.required(scope, optional);
+                    }
+                }
+                () = &mut timeout => break,
+            }
+            if Instant::now() >= wait_end {
+                break;
+            }
+        }
+        if pending.iter().next().is_some() {
+            // Optional and unresponsive members are still purged until the end of the window (R4).
+            tokio::spawn(async move { while pending.next().await.is_some() {} });
+        }
+        if scope.adopt_newer_view() {
+            round.required = self.required(scope, optional);
+        }
+        for node in round.missing() {
+            round.reasons.entry(node).or_insert_with(|| PeerError::DeadlineExceeded.to_string());
+        }
+        round.newer_membership = scope.newer_membership();
+        round
+    }
+
+    /// Sends the purge to the other members, except those that were contacted `before`. Returns all that are now.
+    fn contact(
+        &self,
+        scope: &Scope,
+        before: Option<&MembershipsInEffect>,
+        pending: &FuturesUnordered<PendingPurge>,
+        number: u32,
+        deadline: Instant,
+    ) -> Arc<MembershipsInEffect> {
+        for (name, member) in &scope.in_effect.members {
+            if name != scope.me() && !before.is_some_and(|before| before.members.contains_key(name)) {
+                pending.push(self.send_purge(scope, Arc::clone(member), self.what.clone(), number, deadline));
+            }
+        }
+        Arc::clone(&scope.in_effect)
+    }
+
+    /// The members that must acknowledge.
+    fn required(&self, scope: &Scope, optional: &BTreeSet<String>) -> BTreeSet<String> {
+        let names = scope.in_effect.members.keys();
+        names
+            .filter(|node| !optional.contains(*node) && rules::must_purge(|| self.owns(scope, node)))
+            .cloned()
+            .collect()
+    }
+
+    /// True if the node owns one of the purged keys.
+    fn owns(&self, scope: &Scope, node: &str) -> bool {
+        let PurgeTarget::Keys(keys) = &self.what else { return true };
+        keys.iter().any(|key| match scope.view.owner(key.as_bytes()) {
+            Some(Place::Peer(owner)) => owner.name == node,
+            _ => false,
+        })
+    }
+
+    /// Purges this node, and begins the round's result with that.
+    fn purge_here(&mut self, scope: &Scope, number: u32) -> Round {
+        let me = scope.me().to_owned();
+        let acknowledged = BTreeSet::from([me.clone()]);
+        let generation =
+            purge::purge(&scope.cache, &self.what, scope.window, self.source_version, self.store_follows);
+        self.generations.clear();
+        self.note_generation(&me, generation);
+        let mut confirmed = BTreeMap::new();
+        if number > 1 {
+            confirmed.insert(me.clone(), scope.cache.leases.confirm_fences(scope.id));
+        }
+        Round {
+            acknowledged,
+            reasons: BTreeMap::new(),
+            confirmed,
+            required: BTreeSet::new(),
+            newer_membership: None,
+        }
+    }
+
+    /// Sends the purge to one member until it acknowledges or the window ends. A member that was unresponsive in an
+    /// earlier Remove gets it only once.
+    fn send_purge(
+        &self,
+        scope: &Scope,
+        member: Arc<Member>,
+        what: PurgeTarget,
+        number: u32,
+        deadline: Instant,
+    ) -> PendingPurge {
+        let cache = scope.cache.clone();
+        let request = PurgeRequest {
+            what,
+            window: scope.window,
+            source_version: self.source_version,
+            id: scope.id,
+            round: number,
+            store_follows: self.store_follows,
+            change: None,
+        };
+        let call = cache.call_to_peer(scope.view.version(), deadline, request);
+        Box::pin(async move {
+            loop {
+                let purge = cache.peers.ask(&member, call.clone());
+                let ack = timeout_at(deadline, purge).await.unwrap_or(Err(PeerError::DeadlineExceeded));
+                if ack.is_ok() {
+                    cache.leases.note_alive(&member.name);
+                }
+                let is_refused = ack.as_ref().is_ok_and(|ack| ack.answer.refused);
+                let ack = if is_refused { Err(unknown_group_error()) } else { ack };
+                let late = Instant::now() + PAUSE >= deadline || cache.leases.is_unresponsive(&member.name);
+                match ack {
+                    Err(PeerError::Unreachable(_) | PeerError::Refused(_)) if !late => sleep(PAUSE).await,
+                    ack => return (member.name.clone(), ack),
+                }
+            }
+        })
+    }
+
+    /// Only the store of a Set needs the generations.
+    fn note_generation(&mut self, node: &str, generation: u64) {
+        if self.store_follows {
+            self.generations.insert(node.to_owned(), generation);
+        }
+    }
+
+    fn handle_ack(
+        &mut self,
+        scope: &mut Scope,
+        node: String,
+        ack: Result<Reply<PurgeAck>, PeerError>,
+        round: &mut Round,
+    ) {
+        match ack {
+            Ok(Reply { version, answer: ack }) => {
+                scope.note_version(&node, version);
+                self.note_generation(&node, ack.generation);
+                if !ack.barred.is_empty() {
+                    round.confirmed.insert(node.clone(), ack.barred);
+                }
+                round.acknowledged.insert(node);
+            }
+            Err(error) => {
+                round.reasons.insert(node, error.to_string());
+            }
+        }
+    }
+
+    /// Purges the keys at each Go process that owns them, or, if `owned` is false, at those that do not. Returns the
+    /// processes that did not acknowledge.
+    pub(super) async fn purge_go_processes(&self, scope: &Scope, owned: bool) -> Vec<NodeFailure> {
+        // Their libraries cannot purge a whole group.
+        let PurgeTarget::Keys(keys) = &self.what else { return Vec::new() };
+        let deadline = scope.step_deadline();
+        let purges = scope.view.go_processes().iter().filter_map(|process| {
+            let concerned = keys.iter().filter(|key| is_owner(scope, process, key) == owned);
+            let keys: Vec<Key> = concerned.cloned().collect();
+            (!keys.is_empty()).then(|| {
+                self.send_purge(scope, Arc::new(process.clone()), PurgeTarget::Keys(keys.into()), 1, deadline)
+            })
+        });
+        let acks = join_all(purges).await.into_iter();
+        let failure = |(node, ack): (String, Result<_, _>)| {
+            ack.err().map(|error: PeerError| NodeFailure { node, reason: error.to_string() })
+        };
+        acks.filter_map(failure).collect()
+    }
+
+    /// The generation that the purge at `node` returned in the last round.
+    pub(super) fn generation_at(&self, node: &str) -> Option<u64> {
+        self.generations.get(node).copied()
+    }
+
+    /// Records that the Go processes were purged.
+    pub(super) fn note_go_processes(&mut self, scope: &Scope) {
+        let processes = scope.view.go_processes().iter();
+        self.generations.extend(processes.map(|process| (process.name.clone(), NO_GENERATION)));
+    }
+}
+
+/// How long after its start the round waits for answers; `None` if none is missing that may still come.
+fn wait_limit(scope: &Scope, round: &Round) -> Option<Duration> {
+    let leases = &scope.cache.leases;
+    let mut missing = round.required.difference(&round.acknowledged);
+    if !missing.clone().all(|node| leases.is_unresponsive(node)) || scope.newer_membership().is_some() {
+        return Some(scope.window);
+    }
+    // An unresponsive member is tried only once.
+    missing.any(|node| !round.reasons.contains_key(node)).then_some(UNRESPONSIVE_TIMEOUT)
+}
+
+fn is_owner(scope: &Scope, process: &Member, key: &Key) -> bool {
+    matches!(scope.view.owner(key.as_bytes()), Some(Place::Peer(owner)) if owner.name == process.name)
+}
+
+/// The error for a node that answers, but knows the group by other names.
+fn unknown_group_error() -> PeerError {
+    PeerError::Refused("it has different names for the group: its configuration is older or newer".into())
+}

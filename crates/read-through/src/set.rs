@@ -1,0 +1,99 @@
+//! Set: invalidates the key everywhere like a Remove, then stores the value on the key's owner.
+//!
+//! If that takes longer than one window, the value is not stored: a writer may have updated the source and removed the
+//! key in the meantime, and must not see the old value again. A node that is the only member sees every purge,
+//! so it stores a late value unless the key was purged in the meantime.
+//!
+//! The purge on the owner returns the key's new generation, and the value is stored only if that is still current. An
+//! intervening Remove or Set wins, so a delayed value never overwrites the result of a newer purge.
+
+use std::sync::Arc;
+
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::failure::{NodeFailure, RemoveError, SetError};
+use groupcache_cluster::peer::{PeerError, PurgeTarget, StoreRequest};
+use groupcache_cluster::trace;
+use groupcache_cluster::view::Place;
+use groupcache_ring::SharedRing;
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Key;
+use tokio::time::{Instant, timeout_at};
+
+use crate::purge;
+use crate::remove::Removes;
+use crate::remove::cancellation::check_for_cancellation;
+
+/// Invalidates the key and stores the entry. `called`: when the Set was called.
+pub(crate) async fn set(
+    removes: &Arc<Removes>,
+    key: Key,
+    entry: Item,
+    called: Instant,
+    deadline: Instant,
+) -> Result<(), SetError> {
+    let cache = &removes.cache;
+    let what = PurgeTarget::Keys(Arc::from([key.clone()]));
+    let version = entry.source_version;
+    let mut removal = removes.new_removal(what, version, true, deadline)?;
+    let started = Instant::now();
+    let (in_task, hash) = (removes.clone(), cache.hasher.hash_one(&key));
+    let at_call = cache.generations.purge_state(hash, called).generation;
+    let purge = trace::spawn(async move {
+        let (_permit, was_queued) = in_task.wait_for_permit(deadline).await?;
+        let now = in_task.cache.leases.clock().now();
+        let is_overtaken = in_task.cache.generations.purge_state(hash, now).last_purge > at_call;
+        removal.coordinate().await?;
+        Ok((removal, was_queued, is_overtaken))
+    });
+    let (removal, was_queued, is_overtaken) =
+        purge.await.unwrap_or_else(|_| Err(removes.task_failed_error()))?;
+    check_for_cancellation(started).await;
+    let view = removal.view().clone();
+    let owner = view.owner(key.as_bytes());
+    if let Some(Place::Peer(owner)) = owner
+        && owner.is_go_process()
+        && !view.fleet().is_some_and(SharedRing::stores_values)
+    {
+        return Err(SetError::NeverStored { owner: owner.name.clone() });
+    }
+    // More than a window has passed since the call. A Remove called in the meantime may have purged the key on its
+    // owner before this Set did, so the value may be outdated.
+    if cache.leases.clock().now() >= after(called, cache.settings().purge_timeout) {
+        let has_peers = view.in_effect().members.len() > 1;
+        if has_peers && !was_queued && !removal.has_fenced() {
+            return not_stored(view.me(), "this node took longer than the purge timeout; set it again");
+        }
+        // The old value is gone, and the next Get loads the key.
+        if has_peers || is_overtaken {
+            return Ok(());
+        }
+    }
+    // Without an owner no member keeps entries.
+    let Some(owner) = owner else { return Ok(()) };
+    let name = if let Place::Peer(owner) = owner { &owner.name } else { view.me() };
+    let Some(generation) = removal.generation_at(name) else {
+        // A fenced owner holds no value that could be served.
+        return if removal.has_fenced() { Ok(()) } else { not_stored(name, "it was not purged") };
+    };
+    // A purge returns 0 if the version is outdated.
+    if let (0, Some(version)) = (generation, version) {
+        return Err(SetError::Outdated { version });
+    }
+    let stored = match owner {
+        Place::Me => purge::store(cache, &key, &entry, generation).map_err(|error| error.to_string()),
+        Place::Peer(owner) => {
+            let request = StoreRequest { key, entry, generation };
+            let call = cache.call_to_peer(view.version(), deadline, request);
+            let stored = timeout_at(deadline, cache.peers.ask(owner, call)).await;
+            let stored = stored.unwrap_or(Err(PeerError::DeadlineExceeded));
+            stored.map(|reply| reply.answer).map_err(|error| error.to_string())
+        }
+    };
+    // The value is stored, or a later Remove or Set has won.
+    stored.map(drop).or_else(|reason| not_stored(name, &reason))
+}
+
+fn not_stored(node: &str, reason: &str) -> Result<(), SetError> {
+    let reason = format!("the key is purged, the value is not stored: {reason}");
+    Err(RemoveError::Partial(vec![NodeFailure { node: node.to_owned(), reason }]).into())
+}

@@ -1,0 +1,162 @@
+//! The mutable state of a group: view, settings, loader and caches.
+
+use std::sync::Arc;
+
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::hit::FromHit;
+use groupcache_cluster::leases::Leases;
+use groupcache_cluster::loader::Loader;
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::rules;
+use groupcache_cluster::settings::{QuorumLoss, Settings};
+use groupcache_cluster::view::View;
+use groupcache_store::cache::{Cache, Caches, Hit};
+use groupcache_store::freshness::AgingPolicy;
+use groupcache_store::metadata::Metadata;
+use groupcache_store::timestamp::Timestamp;
+use groupcache_store::value::Key;
+use tokio::time::Instant;
+
+use crate::flight::JoinPolicy;
+use crate::owners::is_asked_by_peers;
+use crate::previous_rings::PreviousRings;
+use crate::stale::{FoundEntry, stale_if_error, stale_while_revalidate};
+
+/// One of a group's two caches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CacheKind {
+    Main,
+    Hot,
+}
+
+/// The parts of a group that may change while it serves. They are replaced together, so that a hit reads them once.
+#[derive(Clone)]
+pub(crate) struct GroupState {
+    /// See [`Settings::named`].
+    pub(crate) named: GroupName,
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) loader: Arc<dyn Loader>,
+    /// Values that were loaded earlier may come from another loader, to which their validators belong.
+    pub(crate) revalidates_since: Instant,
+    pub(crate) view: Option<Arc<View>>,
+    pub(crate) caches: Arc<Caches>,
+    pub(crate) leases: Arc<Leases>,
+    /// The rings before that of the current view.
+    pub(crate) previous_rings: PreviousRings,
+    /// True from lease expiry until the lease is regained, if the entries are retained to be served stale. Removes may
+    /// have missed them.
+    pub(crate) cut_off: bool,
+}
+
+/// The time at which keys are looked up.
+#[derive(Clone, Copy)]
+pub(crate) struct LookupTime {
+    /// `None` in a standalone process, which reads the clock only for entries with a TTL.
+    now: Option<Timestamp>,
+    second: u32,
+}
+
+impl GroupState {
+    pub(crate) fn view(&self) -> Option<&View> {
+        self.view.as_deref()
+    }
+
+    /// True if this node may keep and answer copies at `now` (G1, K3, G6).
+    pub(crate) fn serves(&self, now: Instant) -> bool {
+        self.may_serve_to(Origin::Client, now)
+    }
+
+    /// Like [`GroupState::serves`], for Gets of this origin. A node that is partitioned serves stale copies only to its
+    /// own clients: a peer that is not partitioned would pass them on as fresh.
+    pub(crate) fn may_serve_to(&self, origin: Origin, now: Instant) -> bool {
+        (self.leases.serves(now) || (origin == Origin::Client && self.serves_stale()))
+            && self.view.as_ref().is_some_and(|view| view.may_keep())
+    }
+
+    /// Which flights a Get of this origin may join. At a node that is partitioned, peers do not join the loads of its
+    /// clients, which may be answered with stale copies.
+    pub(crate) fn join_policy(&self, origin: Origin, now: Instant) -> JoinPolicy {
+        if self.may_serve_to(origin, now) { JoinPolicy::Shared } else { JoinPolicy::UntilSent }
+    }
+
+    /// The origin for which a load looks up the cache again: a peer, unless only clients can join the load.
+    pub(crate) fn lookup_origin(&self, shared: bool, now: Instant) -> Origin {
+        if shared && self.serves_stale() && !self.leases.serves(now) { Origin::Client } else { Origin::Peer }
+    }
+
+    pub(crate) fn serves_stale(&self) -> bool {
+        self.cut_off && self.settings.on_quorum_loss == QuorumLoss::ServeStale
+    }
+
+    /// The time of a lookup, for a Get or all keys of one call; `None` if no copy may be served.
+    #[inline]
+    pub(crate) fn lookup_time(&self, origin: Origin) -> Option<LookupTime> {
+        if self.leases.is_standalone() {
+            return Some(LookupTime { now: None, second: 0 });
+        }
+        let now = self.leases.clock().now();
+        self.may_serve_to(origin, now)
+            .then(|| LookupTime { now: Some(Timestamp::of(now)), second: self.leases.second(now) })
+    }
+
+    /// The key's entry if it is a fast-path hit, and where it was found. The hot cache answers only clients (K6).
+    #[inline]
+    pub(crate) fn look_up<A: FromHit>(
+        &self,
+        key: &[u8],
+        origin: Origin,
+        at: LookupTime,
+    ) -> Option<((Hit, A::Extra), Source)> {
+        let now = || at.now.unwrap_or_else(|| Timestamp::of(self.leases.clock().now()));
+        if let Some(hit) = self.caches.main.get_with(key, at.second, now, A::extra) {
+            return Some((hit, Source::Main));
+        }
+        let hot =
+            self.caches.hot.as_ref().filter(|_| rules::may_answer_from_hot(origin == Origin::Client))?;
+        Some((hot.get_with(key, at.second, now, A::extra)?, Source::Hot))
+    }
+
+    /// The key's entry if it is of any use: fresh ones before stale ones, and hot copies only for clients (K6).
+    pub(crate) fn find(&self, key: &[u8], origin: Origin, now: Instant) -> Option<FoundEntry> {
+        if !self.may_serve_to(origin, now) {
+            return None;
+        }
+        let main = self.caches.main.find(key, now).map(|entry| FoundEntry { entry, source: Source::Main });
+        if main.as_ref().is_some_and(|found| found.is_fresh(now)) {
+            return main;
+        }
+        let hot = self.caches.hot.as_ref().filter(|_| origin == Origin::Client);
+        let hot =
+            hot.and_then(|hot| hot.find(key, now)).map(|entry| FoundEntry { entry, source: Source::Hot });
+        match (main, hot) {
+            (Some(main), Some(hot)) if main.entry.freshness.loaded() >= hot.entry.freshness.loaded() => {
+                Some(main)
+            }
+            (main, hot) => hot.or(main),
+        }
+    }
+
+    /// The cache in which the entry was found.
+    pub(crate) fn cache_of(&self, found: &FoundEntry) -> Option<&Cache> {
+        if found.source == Source::Hot { self.caches.hot.as_ref() } else { Some(&self.caches.main) }
+    }
+
+    /// The policy for an entry that is cached now. A node that is not asked for the key by others keeps what it loads
+    /// only for a short time, and never uses it as stale.
+    pub(crate) fn aging_policy(&self, kind: CacheKind, key: &Key, metadata: &Metadata) -> AgingPolicy {
+        let policy = AgingPolicy {
+            stale: stale_while_revalidate(&self.settings, metadata)
+                .max(stale_if_error(&self.settings, metadata)),
+            early_percent: self.settings.early_refresh_percent,
+        };
+        if policy == AgingPolicy::default() {
+            return policy;
+        }
+        match kind {
+            // Only the owner refreshes early.
+            CacheKind::Hot => AgingPolicy { early_percent: 0, ..policy },
+            CacheKind::Main if self.view().is_some_and(|view| is_asked_by_peers(view, key)) => policy,
+            CacheKind::Main => AgingPolicy::default(),
+        }
+    }
+}
