@@ -354,7 +354,7 @@ impl ClusterService for ClusterServer {
     ) -> Result<Response<Self::FetchManyStream>, Status> {
         let unsent = Connection::of(request.extensions()).unsent;
         let (caller, call) = self.receive(request.into_inner())?;
-        Ok(Response::new(self.clone().answer_fetch_many(caller, call, unsent)))
+        Ok(Response::new(many::answer_fetch_many(self.clone(), caller, call, unsent)))
     }
 }
 

@@ -4,34 +4,26 @@
 //! during a slow fetch, and one that sends nothing is treated as unreachable.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_group::clock::Clock;
-use groupcache_group::named::GroupName;
 use groupcache_group::peer::{Call, PeerError, Peers, Reply, Request};
 use groupcache_group::trace::{self, Headers, KeyValue, Span, SpanKind};
-use groupcache_proto::cluster as wire;
-use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
-use groupcache_proto::convert;
+use groupcache_ports::dialing::Dialer;
+use groupcache_proto::cluster::{self as wire, SignedSnapshot};
 use groupcache_ring::{Member, Version};
-use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout_at};
-use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status};
 
 use crate::agreement::Agreement;
 use crate::metrics::PeerMetrics;
-use crate::peers::breaker::Breaker;
-use crate::peers::exchange::Exchange;
+use crate::peers::links::Links;
+use crate::peers::target::{LocalNode, Target};
 use crate::wire::{peer_error, span_name};
-use groupcache_ports::dialing::{CONNECT_TIMEOUT, Dialer, uri};
 
 pub mod breaker;
 mod call_writer;
@@ -40,10 +32,11 @@ mod failure_detector;
 mod fetch;
 mod framed;
 mod lane;
+mod links;
 mod many;
-mod memberships;
 mod requests;
 mod stream_calls;
+mod target;
 
 /// Ping interval, and the timeout after which an unanswered ping closes the connection. Without pings, a connection to
 /// a dead node would stay open.
@@ -55,17 +48,6 @@ const MARGIN: Duration = Duration::from_millis(5);
 /// Maximum concurrent fetches on one stream, and other calls to one node. The cluster port's limit is higher, so no
 /// call queues unnoticed inside a connection.
 const MAX_CONCURRENT_CALLS: usize = 1000;
-
-/// Maximum concurrent purges and stores to one node. They have a separate limit, because slow fetches can exhaust the
-/// other.
-const MAX_CONCURRENT_PURGES: usize = 256;
-
-/// Processes per address that connections are kept for: the current one, and its predecessor, whose calls are
-/// finishing.
-const BOOTS: usize = 2;
-
-/// Maximum size of a message from a peer: twice the maximum value size.
-const MAX_MESSAGE_BYTES: usize = 16 << 20;
 
 /// Timeouts for a peer that sends nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,55 +73,14 @@ pub struct PeerVersion {
     pub version: Version,
 }
 
-/// The process and the address that a member has announced since the last snapshot.
-#[derive(Clone, Debug)]
-struct Hint {
-    boot: u64,
-    address: String,
-}
-
-/// The connections to one process of a member. They are opened lazily, and reopened after a failure.
-#[derive(Debug)]
-struct Link {
-    boot: u64,
-    client: ClusterServiceClient<Channel>,
-    /// True once `client` has answered a FetchMany. The first one may take longer.
-    has_answered_many: AtomicBool,
-    /// A separate connection for large values, which would delay other calls.
-    bulk: ClusterServiceClient<Channel>,
-    exchange: Exchange,
-    breaker: Arc<Breaker>,
-    call_permits: Arc<Semaphore>,
-    purge_permits: Arc<Semaphore>,
-}
-
-/// The destination of a call, and its common header fields.
-struct Target {
-    link: Arc<Link>,
-    caller: wire::Caller,
-    group: GroupName,
-    version: Version,
-    deadline: Instant,
-}
-
 /// Makes the calls to other nodes.
 #[derive(Debug)]
 pub struct TonicPeers {
-    name: Arc<str>,
-    boot: u64,
-    dialer: Dialer,
-    idle_timeout: IdleTimeout,
-    versions: mpsc::Sender<PeerVersion>,
-    metrics: PeerMetrics,
+    local: LocalNode,
+    links: Links,
     /// Cached counters for successful fetches and purges, which are most of the calls.
     fetched: Counter,
     purged: Counter,
-    /// The groups' clock, which entry timestamps use.
-    clock: Clock,
-    /// By address. Only held briefly, never across an await.
-    links: Mutex<BTreeMap<String, Vec<Arc<Link>>>>,
-    hints: Mutex<HashMap<String, Hint>>,
-    agreement: Agreement,
 }
 
 impl TonicPeers {
@@ -155,41 +96,27 @@ impl TonicPeers {
         metrics: PeerMetrics,
         clock: Clock,
     ) -> Self {
-        let (links, hints) = (Mutex::default(), Mutex::default());
-        let agreement = Agreement::default();
         let [fetched, purged] = ["fetch", "purge"].map(|call| metrics.requests.with([call, "ok"]));
-        TonicPeers {
-            name,
-            boot,
-            dialer,
-            idle_timeout,
-            versions,
-            metrics,
-            fetched,
-            purged,
-            clock,
-            links,
-            hints,
-            agreement,
-        }
+        let links = Links::new(boot, dialer, metrics.clone());
+        let agreement = Agreement::default();
+        let local = LocalNode { name, boot, idle_timeout, versions, metrics, clock, agreement };
+        TonicPeers { local, links, fetched, purged }
     }
 
     /// Whether the other nodes have the same static membership.
     #[must_use]
     pub fn agreement(&self) -> &Agreement {
-        &self.agreement
+        &self.local.agreement
     }
 
     /// Applies a new snapshot: drops all hints, and the connections to members that have left.
     pub fn members(&self, members: &[Member]) {
-        self.hints.lock().clear();
-        let addresses: HashSet<&str> = members.iter().map(|member| member.address.as_str()).collect();
-        self.links.lock().retain(|address, _| addresses.contains(address.as_str()));
+        self.links.retain(members);
     }
 
     /// Records the current boot id and address of a member. They apply until the next snapshot.
     pub fn hint(&self, name: &str, boot: u64, address: &str) {
-        self.hints.lock().insert(name.to_owned(), Hint { boot, address: address.to_owned() });
+        self.links.hint(name, boot, address);
     }
 
     /// The member with the boot id and address that it has announced last.
@@ -202,60 +129,108 @@ impl TonicPeers {
 
     /// Passes the same boot id and address to `see` without copying them, for use on the hot path.
     pub fn with_process<T>(&self, member: &Member, see: impl FnOnce(u64, &str) -> T) -> T {
-        match self.hints.lock().get(&member.name) {
-            Some(hint) => see(hint.boot, &hint.address),
-            None => see(member.boot, &member.address),
+        self.links.with_process(member, see)
+    }
+
+    fn start_call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
+        let Call { group, version, deadline, request } = call;
+        let link = self.links.with_process(peer, |boot, address| self.links.to(boot, address));
+        let to = Target {
+            local: &self.local,
+            link,
+            peer: &peer.name,
+            group,
+            version,
+            deadline,
+            trace: Headers::current(),
+        };
+        match request {
+            // Fetches are most of the calls, so they get their own small future.
+            Request::Fetch(request) => Box::pin(async move {
+                let reply = fetch::fetch(&to, &request).await;
+                if reply.is_ok() {
+                    self.fetched.inc();
+                } else {
+                    self.local.count("fetch", &reply);
+                }
+                reply
+            }),
+            request => Box::pin(async move {
+                let (label, is_purge) = (request.label(), matches!(request, Request::Purge(_)));
+                let reply = requests::send(&to, request).await;
+                if is_purge && reply.is_ok() {
+                    self.purged.inc();
+                } else {
+                    self.local.count(label, &reply);
+                }
+                reply
+            }),
         }
     }
 
-    fn link(&self, member: &Member) -> Arc<Link> {
-        self.link_to(member.boot, &member.address)
+    /// The current snapshot at a peer.
+    ///
+    /// # Errors
+    /// If it cannot be reached before `until`.
+    pub async fn snapshot(&self, peer: &Member, until: Instant) -> Result<Option<SignedSnapshot>, PeerError> {
+        let peer = self.current(peer);
+        let mut client = self.links.to(peer.boot, &peer.address).client.clone();
+        let caller = Some(self.local.caller(&peer.name, Version::PROVISIONAL));
+        let call = client.fetch_snapshot(wire::FetchSnapshotRequest { caller });
+        let answer = call_result(timeout_at(until, call).await);
+        self.local.count("snapshot", &answer);
+        Ok(answer?.into_inner().snapshot)
     }
 
-    fn link_to(&self, boot: u64, address: &str) -> Arc<Link> {
-        let mut links = self.links.lock();
-        let existing = links.get(address).and_then(|boots| boots.iter().find(|link| link.boot == boot));
-        if let Some(link) = existing {
-            return Arc::clone(link);
-        }
-        let link = Arc::new(Link::new(self.boot, boot, address, &self.dialer, &self.metrics));
-        let boots = links.entry(address.to_owned()).or_default();
-        boots.insert(0, Arc::clone(&link));
-        boots.truncate(BOOTS);
-        link
+    /// The name and the boot id of the process at the address of `peer`.
+    ///
+    /// # Errors
+    /// If none answers before `until`.
+    pub async fn process_at(&self, peer: &Member, until: Instant) -> Result<(String, u64), PeerError> {
+        let mut client = self.links.to(peer.boot, &peer.address).client.clone();
+        let answer = call_result(timeout_at(until, client.describe(wire::DescribeRequest {})).await);
+        self.local.count("describe", &answer);
+        let process = answer?.into_inner();
+        Ok((process.node, process.boot))
     }
 
-    /// The caller header for any process of the peer. If both nodes have restarted, neither knows the other's boot id.
-    fn caller_for_any_process(&self, peer: &Member, version: Version) -> wire::Caller {
-        wire::Caller { expected_boot: 0, ..self.caller(peer, version) }
+    /// Tells a peer this process's boot id and address, and whether it drains.
+    ///
+    /// # Errors
+    /// If it cannot be reached before `until`.
+    pub async fn announce(
+        &self,
+        peer: &Member,
+        version: Version,
+        announce: wire::AnnounceRequest,
+        until: Instant,
+    ) -> Result<(), PeerError> {
+        let peer = self.current(peer);
+        let mut client = self.links.to(peer.boot, &peer.address).client.clone();
+        let caller = Some(self.local.caller(&peer.name, version));
+        let call = client.announce(wire::AnnounceRequest { caller, ..announce });
+        let answer = call_result(timeout_at(until, call).await);
+        self.local.count("announce", &answer);
+        self.local.agreement.learn(&peer.name, &answer);
+        answer.map(|_| ())
     }
 
-    fn caller(&self, peer: &Member, version: Version) -> wire::Caller {
-        let Headers { parent: traceparent, state: tracestate } = Headers::current();
-        wire::Caller {
-            known_as: 0,
-            content: self.agreement.number(),
-            node: self.name.to_string(),
-            boot: self.boot,
-            version: Some(convert::version_to_wire(version)),
-            expected_boot: peer.boot,
-            expected_node: peer.name.clone(),
-            traceparent,
-            tracestate,
-        }
-    }
-
-    /// Reports the version in a response if it is newer than that of the call.
-    fn report_version(&self, to: &Target, version: Version) {
-        if version > to.version {
-            // A full queue is fine: every later response reports the version again.
-            let _ =
-                self.versions.try_send(PeerVersion { node: Arc::from(&*to.caller.expected_node), version });
-        }
-    }
-
-    fn count<T>(&self, call: &'static str, answer: &Result<T, PeerError>) {
-        self.metrics.requests.with([call, code(answer)]).inc();
+    /// Asks a process to follow this one.
+    ///
+    /// # Errors
+    /// If it cannot be reached before `until`, or was not started with `--join`.
+    pub async fn follow(
+        &self,
+        peer: &Member,
+        request: wire::FollowRequest,
+        until: Instant,
+    ) -> Result<wire::FollowResponse, PeerError> {
+        let mut client = self.links.to(peer.boot, &peer.address).client.clone();
+        let caller = Some(self.local.caller(&peer.name, Version::PROVISIONAL));
+        let answer =
+            call_result(timeout_at(until, client.follow(wire::FollowRequest { caller, ..request })).await);
+        self.local.count("follow", &answer);
+        answer.map(Response::into_inner)
     }
 }
 
@@ -289,71 +264,13 @@ impl Peers for TonicPeers {
     }
 }
 
-impl TonicPeers {
-    fn start_call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
-        let Call { group, version, deadline, request } = call;
-        let link = self.with_process(peer, |boot, address| self.link_to(boot, address));
-        let caller = wire::Caller {
-            known_as: group.known_as(),
-            expected_boot: link.boot,
-            ..self.caller(peer, version)
-        };
-        let to = Target { link, caller, group, version, deadline };
-        match request {
-            // Fetches are most of the calls, so they get their own small future.
-            Request::Fetch(request) => Box::pin(self.fetch(to, request)),
-            request => Box::pin(async move {
-                let (label, is_purge) = (request.label(), matches!(request, Request::Purge(_)));
-                let reply = self.send(&to, request).await;
-                if is_purge && reply.is_ok() {
-                    self.purged.inc();
-                } else {
-                    self.count(label, &reply);
-                }
-                reply
-            }),
-        }
-    }
-}
-
-impl Link {
-    fn new(me: u64, boot: u64, address: &str, dialer: &Dialer, metrics: &PeerMetrics) -> Self {
-        let client = connect(address, dialer);
-        let breaker = Arc::new(Breaker::new(me.rotate_left(32) ^ boot, metrics.clone()));
-        Link {
-            boot,
-            exchange: Exchange::new(&client, address, dialer, &breaker),
-            client,
-            has_answered_many: AtomicBool::new(false),
-            bulk: connect(address, dialer),
-            breaker,
-            call_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS)),
-            purge_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_PURGES)),
-        }
-    }
-}
-
-/// A connection that is opened lazily, and reopened after a failure.
-fn connect(address: &str, dialer: &Dialer) -> ClusterServiceClient<Channel> {
-    let (dialer, to) = (dialer.clone(), address.to_owned());
-    let dial = move |_: http::Uri| {
-        let connection = dialer.dial(&to);
-        async move { connection.await.map(TokioIo::new) }
-    };
-    let channel = Endpoint::from(uri(address))
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_INTERVAL)
-        .keep_alive_while_idle(true)
-        .connect_with_connector_lazy(tower::service_fn(dial));
-    ClusterServiceClient::new(channel)
-        .max_decoding_message_size(MAX_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_MESSAGE_BYTES)
-}
-
 /// Waits for a permit to call a node. The wait does not count toward the idle timeout.
-async fn acquire(permits: &Arc<Semaphore>, deadline: Instant) -> Result<OwnedSemaphorePermit, PeerError> {
-    let permit = timeout_at(deadline, Arc::clone(permits).acquire_owned()).await;
+async fn acquire(permits: &Semaphore, deadline: Instant) -> Result<SemaphorePermit<'_>, PeerError> {
+    if let Ok(permit) = permits.try_acquire() {
+        return Ok(permit);
+    }
+    // Boxed, because the wait is rare, and its timer would make the future of every call larger.
+    let permit = Box::pin(timeout_at(deadline, permits.acquire())).await;
     permit.ok().and_then(Result::ok).ok_or(PeerError::DeadlineExceeded)
 }
 

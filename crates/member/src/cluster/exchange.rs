@@ -6,6 +6,7 @@
 use std::collections::HashMap;
 use std::future::{Future, ready};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::future::{AbortHandle, BoxFuture, abortable};
@@ -20,7 +21,7 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 
 use crate::cluster::ClusterServer;
-use crate::cluster::parked::Ticket;
+use crate::cluster::parked::{ParkedAnswers, Ticket};
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::permits::with_permit;
 use crate::wire::{LARGE_BYTES, RequestMessage, StreamMessage, error_status, requested_group};
@@ -55,7 +56,8 @@ impl From<FinalReply> for CallEvent {
 
 /// A stream of responses. It ends when the caller has stopped sending and all calls are complete, or when it breaks.
 pub(crate) struct Exchange {
-    server: ClusterServer,
+    /// Each stream has its own reference count, so that the calls of different streams do not contend for one.
+    server: Arc<ClusterServer>,
     connection: Connection,
     permits: AttachedPermits,
     /// `None` once the caller sends no more.
@@ -77,7 +79,7 @@ impl Exchange {
         // Nobody is left to report a broken stream's error to.
         let requests = requests.scan((), |(), request| ready(request.ok())).boxed();
         Exchange {
-            server,
+            server: Arc::new(server),
             permits,
             requests: Some(requests),
             in_progress: FuturesUnordered::new(),
@@ -142,7 +144,7 @@ impl Exchange {
 
     /// Handles a call. Decodes the message first, so that the future does not hold both forms.
     fn final_reply<M: StreamMessage>(&self, message: M) -> impl Future<Output = FinalReply> + use<M> {
-        let (server, unsent) = (self.server.clone(), self.connection.unsent.clone());
+        let (server, unsent) = (Arc::clone(&self.server), self.connection.unsent.clone());
         let received = server.receive(message);
         async move {
             let (caller, call) = match &received {
@@ -153,7 +155,7 @@ impl Exchange {
             };
             let again = || server.answer(caller, call.clone(), usize::MAX);
             let answered = match again().await {
-                Ok(reply) if reply.value_bytes() > LARGE_BYTES => return server.large_reply(reply),
+                Ok(reply) if reply.value_bytes() > LARGE_BYTES => return large_reply(&server.parked, reply),
                 // Most replies are small, and need no allocation for the wait below.
                 Ok(reply) if reply.value_bytes() < SMALL_BYTES => Ok((reply, None)),
                 Ok(reply) => Box::pin(with_permit(&unsent, call, reply, again)).await,
@@ -173,7 +175,7 @@ impl Exchange {
 
     /// Starts a fetch, or continues it after a keepalive.
     fn continue_fetch(&mut self, id: u64, fetching: PendingAnswer<FinalReply>) {
-        let server = self.server.clone();
+        let server = Arc::clone(&self.server);
         let (event, handle) = abortable(async move {
             match fetching.next().await {
                 Progress::Answer(reply) => reply.into(),
@@ -253,16 +255,14 @@ impl Stream for Exchange {
     }
 }
 
-impl ClusterServer {
-    /// Replaces a large response, which would block the stream, with a notice. The caller then makes a separate call,
-    /// which is served from the main cache, or by ticket if the value is not cached.
-    fn large_reply(&self, reply: peer::Reply) -> FinalReply {
-        let is_cached = !matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if !answer.keep);
-        let hit = matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if answer.is_hit);
-        let ticket = if is_cached { None } else { self.parked.park(reply) };
-        let number = ticket.as_ref().map_or(0, Ticket::number);
-        FinalReply { reply: Reply::Large(wire::Large { ticket: number, hit }), permit: None, ticket }
-    }
+/// Replaces a large response, which would block the stream, with a notice. The caller then makes a separate call,
+/// which is served from the main cache, or by ticket if the value is not cached.
+fn large_reply(parked: &ParkedAnswers, reply: peer::Reply) -> FinalReply {
+    let is_cached = !matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if !answer.keep);
+    let hit = matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if answer.is_hit);
+    let ticket = if is_cached { None } else { parked.park(reply) };
+    let number = ticket.as_ref().map_or(0, Ticket::number);
+    FinalReply { reply: Reply::Large(wire::Large { ticket: number, hit }), permit: None, ticket }
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it ends a Result")]

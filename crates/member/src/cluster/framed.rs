@@ -25,31 +25,29 @@ const MAX_KEPT_BYTES: usize = 64 << 10;
 
 impl FramedCalls for ClusterServer {
     fn serve(&self, io: BoxedIo, connection: Connection) -> BoxFuture<'static, io::Result<()>> {
-        Box::pin(self.clone().serve_framed(io, connection))
+        Box::pin(serve_framed(self.clone(), io, connection))
     }
 }
 
-impl ClusterServer {
-    async fn serve_framed(self, io: BoxedIo, connection: Connection) -> io::Result<()> {
-        let (from, mut to) = tokio::io::split(io);
-        if connection.caller.as_ref().is_some_and(|caller| !roles::is_allowed(caller.role, "Exchange")) {
-            // The caller then falls back to HTTP, where it gets the reason.
-            return to.shutdown().await;
-        }
-        to.write_all(HELLO).await?;
-        to.flush().await?;
-        let requests = FramedRead::new(from, Frames::default());
-        let (unsent, permits) = (connection.unsent.clone(), AttachedPermits::default());
-        let mut answers = Exchange::new(self, connection, permits.clone(), requests).ready_chunks(MAX_BATCH);
-        let mut bytes = BytesMut::new();
-        while let Some(ready) = answers.next().await {
-            ready.iter().for_each(|answer| frames::put(answer, &mut bytes));
-            unsent.write(&mut to, &bytes, permits.take()).await?;
-            bytes.clear();
-            if bytes.capacity() > MAX_KEPT_BYTES {
-                bytes = BytesMut::new();
-            }
-        }
-        to.shutdown().await
+async fn serve_framed(server: ClusterServer, io: BoxedIo, connection: Connection) -> io::Result<()> {
+    let (from, mut to) = tokio::io::split(io);
+    if connection.caller.as_ref().is_some_and(|caller| !roles::is_allowed(caller.role, "Exchange")) {
+        // The caller then falls back to HTTP, where it gets the reason.
+        return to.shutdown().await;
     }
+    to.write_all(HELLO).await?;
+    to.flush().await?;
+    let requests = FramedRead::new(from, Frames::default());
+    let (unsent, permits) = (connection.unsent.clone(), AttachedPermits::default());
+    let mut answers = Exchange::new(server, connection, permits.clone(), requests).ready_chunks(MAX_BATCH);
+    let mut bytes = BytesMut::new();
+    while let Some(ready) = answers.next().await {
+        ready.iter().for_each(|answer| frames::put(answer, &mut bytes));
+        unsent.write(&mut to, &bytes, permits.take()).await?;
+        bytes.clear();
+        if bytes.capacity() > MAX_KEPT_BYTES {
+            bytes = BytesMut::new();
+        }
+    }
+    to.shutdown().await
 }

@@ -32,24 +32,22 @@ struct FetchingMany {
     buffer: Option<BufferReservation>,
 }
 
-impl ClusterServer {
-    /// Handles a FetchMany with a stream of messages.
-    pub(super) fn answer_fetch_many(
-        self,
-        caller: wire::Caller,
-        call: Call,
-        unsent: UnsentResponses,
-    ) -> Answers<wire::FetchManyResponse> {
-        let server = self.clone();
-        let batch = async move {
-            let mut buffer = unsent.buffer_reservation(&call.group, MAX_BYTES);
-            let reply = server.answer(&caller, call, &mut buffer).await?;
-            Ok((FetchManyRequest::answer(reply.answer).unwrap_or_default(), buffer))
-        };
-        let call = Some(PendingAnswer::begin(Box::pin(batch)));
-        let fetching = FetchingMany { server: self, call, outcomes: VecDeque::new(), buffer: None };
-        Box::pin(stream::unfold(Some(fetching), async |fetching| fetching?.next().await))
-    }
+/// Handles a FetchMany with a stream of messages.
+pub(super) fn answer_fetch_many(
+    server: ClusterServer,
+    caller: wire::Caller,
+    call: Call,
+    unsent: UnsentResponses,
+) -> Answers<wire::FetchManyResponse> {
+    let handler = server.clone();
+    let batch = async move {
+        let mut buffer = unsent.buffer_reservation(&call.group, MAX_BYTES);
+        let reply = handler.answer(&caller, call, &mut buffer).await?;
+        Ok((FetchManyRequest::answer(reply.answer).unwrap_or_default(), buffer))
+    };
+    let call = Some(PendingAnswer::begin(Box::pin(batch)));
+    let fetching = FetchingMany { server, call, outcomes: VecDeque::new(), buffer: None };
+    Box::pin(stream::unfold(Some(fetching), async |fetching| fetching?.next().await))
 }
 
 impl FetchingMany {

@@ -7,7 +7,7 @@ use groupcache_group::peer::PeerError;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_request::Call;
 use groupcache_proto::cluster::exchange_response::Answer;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -32,7 +32,7 @@ pub(super) struct Exchange {
     /// would otherwise wait behind them. Each is opened when it is first needed.
     spare: [Lane; SPARE_LANES],
     /// Limits the fetches on `small`, and on each spare stream.
-    fetch_permits: [Arc<Semaphore>; 1 + SPARE_LANES],
+    fetch_permits: [Semaphore; 1 + SPARE_LANES],
     next: AtomicU64,
 }
 
@@ -54,7 +54,7 @@ impl Exchange {
             small,
             urgent: lane(),
             spare: std::array::from_fn(|_| lane()),
-            fetch_permits: std::array::from_fn(|_| Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS))),
+            fetch_permits: std::array::from_fn(|_| Semaphore::new(MAX_CONCURRENT_CALLS)),
             next: AtomicU64::new(1),
         }
     }
@@ -73,7 +73,7 @@ impl Exchange {
     }
 
     /// Waits until a stream has room for a fetch. Prefers the first, so that calls are batched.
-    pub(super) async fn reserve_fetch(&self, deadline: Instant) -> Result<FetchSlot, PeerError> {
+    pub(super) async fn reserve_fetch(&self, deadline: Instant) -> Result<FetchSlot<'_>, PeerError> {
         let with_room = self.fetch_permits.iter().position(|permits| permits.available_permits() > 0);
         let lane = with_room.unwrap_or_default();
         Ok(FetchSlot { lane, _permit: acquire(&self.fetch_permits[lane], deadline).await? })
@@ -82,7 +82,7 @@ impl Exchange {
     /// Makes a fetch over the stream of its slot.
     pub(super) async fn fetch(
         &self,
-        slot: &FetchSlot,
+        slot: &FetchSlot<'_>,
         call: Call,
         idle_timeout: IdleTimeout,
         deadline: Instant,
@@ -98,10 +98,10 @@ impl Exchange {
 }
 
 /// Room for one fetch on a stream, until it is dropped.
-pub(super) struct FetchSlot {
+pub(super) struct FetchSlot<'a> {
     /// An index of [`Exchange::fetch_permits`].
     lane: usize,
-    _permit: OwnedSemaphorePermit,
+    _permit: SemaphorePermit<'a>,
 }
 
 /// The error for a response of an unexpected type: either a failure that the peer reports, or an invalid response.

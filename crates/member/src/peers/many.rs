@@ -8,64 +8,57 @@ use groupcache_ring::Version;
 use tokio::time::Instant;
 
 use crate::peers::failure_detector::with_idle_timeout;
-use crate::peers::{MARGIN, Target, TonicPeers, acquire};
+use crate::peers::target::Target;
+use crate::peers::{MARGIN, acquire};
 use crate::wire::RequestMessage;
 
-impl TonicPeers {
-    /// Fetches several keys. The result may end early, but contains at least the first key. Fails immediately while the
-    /// breaker is open.
-    pub(super) async fn fetch_many(
-        &self,
-        to: &Target,
-        request: &FetchManyRequest,
-    ) -> Result<Reply, PeerError> {
-        let (permit, count) = (to.link.breaker.ask()?, request.keys.len());
-        let many = self.fetch_many_over(to, request).await;
-        // A call that ended early tells the breaker nothing new: each message was reported when it arrived.
-        if many.as_ref().map_or(true, |many| many.answer.len() == count) {
-            permit.ended(&many);
-        }
-        let Reply { version, answer } = many?;
-        Ok(Reply { version, answer: Answer::FetchMany(answer) })
+/// Fetches several keys. The result may end early, but contains at least the first key. Fails immediately while the
+/// breaker is open.
+pub(super) async fn fetch_many(to: &Target<'_>, request: &FetchManyRequest) -> Result<Reply, PeerError> {
+    let (permit, count) = (to.link.breaker.ask()?, request.keys.len());
+    let many = fetch_many_over(to, request).await;
+    // A call that ended early tells the breaker nothing new: each message was reported when it arrived.
+    if many.as_ref().map_or(true, |many| many.answer.len() == count) {
+        permit.ended(&many);
     }
+    let Reply { version, answer } = many?;
+    Ok(Reply { version, answer: Answer::FetchMany(answer) })
+}
 
-    async fn fetch_many_over(
-        &self,
-        to: &Target,
-        request: &FetchManyRequest,
-    ) -> Result<Reply<Vec<FetchOutcome>>, PeerError> {
-        let (link, deadline, count) = (&to.link, to.deadline, request.keys.len());
-        let _permit = acquire(&link.call_permits, deadline).await?;
-        let call: wire::FetchManyRequest = self.message(to, MARGIN, request);
-        // The connection may have to be opened first, so allow the longer timeout.
-        let is_known = link.has_answered_many.load(Ordering::Relaxed);
-        let first = if is_known { self.idle_timeout.first } else { self.idle_timeout.next };
-        let mut idle_timeout = Instant::now() + first;
-        let mut messages = with_idle_timeout(link.client.clone().fetch_many(call), idle_timeout, deadline)
-            .await?
-            .into_inner();
-        let mut many = Reply { version: Version::PROVISIONAL, answer: Vec::new() };
-        while many.answer.len() < count {
-            let message = match with_idle_timeout(messages.message(), idle_timeout, deadline).await {
-                Ok(Some(message)) => message,
-                // The responses so far are useful; the group asks for the rest.
-                Ok(None) | Err(_) if !many.answer.is_empty() => break,
-                Ok(None) => {
-                    return Err(PeerError::Unreachable("the peer ended the call without a response".into()));
-                }
-                Err(error) => return Err(error),
-            };
-            link.has_answered_many.store(true, Ordering::Relaxed);
-            let invalid = || PeerError::Refused("invalid response to a batch fetch".into());
-            let part = wire::FetchManyRequest::read_answer(message, self.clock.now()).ok_or_else(invalid)?;
-            many.version = part.version;
-            self.note_answer(to, part.version);
-            many.answer.extend(part.answer);
-            idle_timeout = Instant::now() + self.idle_timeout.next;
-        }
-        if many.answer.len() > count {
-            return Err(PeerError::Refused(format!("too many responses for {count} keys").into()));
-        }
-        Ok(many)
+async fn fetch_many_over(
+    to: &Target<'_>,
+    request: &FetchManyRequest,
+) -> Result<Reply<Vec<FetchOutcome>>, PeerError> {
+    let (link, deadline, count) = (&to.link, to.deadline, request.keys.len());
+    let _permit = acquire(&link.call_permits, deadline).await?;
+    let call: wire::FetchManyRequest = to.message(MARGIN, request);
+    // The connection may have to be opened first, so allow the longer timeout.
+    let is_known = link.has_answered_many.load(Ordering::Relaxed);
+    let first = if is_known { to.local.idle_timeout.first } else { to.local.idle_timeout.next };
+    let mut idle_timeout = Instant::now() + first;
+    let mut messages =
+        with_idle_timeout(link.client.clone().fetch_many(call), idle_timeout, deadline).await?.into_inner();
+    let mut many = Reply { version: Version::PROVISIONAL, answer: Vec::new() };
+    while many.answer.len() < count {
+        let message = match with_idle_timeout(messages.message(), idle_timeout, deadline).await {
+            Ok(Some(message)) => message,
+            // The responses so far are useful; the group asks for the rest.
+            Ok(None) | Err(_) if !many.answer.is_empty() => break,
+            Ok(None) => {
+                return Err(PeerError::Unreachable("the peer ended the call without a response".into()));
+            }
+            Err(error) => return Err(error),
+        };
+        link.has_answered_many.store(true, Ordering::Relaxed);
+        let invalid = || PeerError::Refused("invalid response to a batch fetch".into());
+        let part = wire::FetchManyRequest::read_answer(message, to.local.clock.now()).ok_or_else(invalid)?;
+        many.version = part.version;
+        to.note_answer(part.version);
+        many.answer.extend(part.answer);
+        idle_timeout = Instant::now() + to.local.idle_timeout.next;
     }
+    if many.answer.len() > count {
+        return Err(PeerError::Refused(format!("too many responses for {count} keys").into()));
+    }
+    Ok(many)
 }

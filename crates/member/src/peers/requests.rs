@@ -3,166 +3,130 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::peer::{Ask, KeysRequest, PeerError, Reply, Request};
+use groupcache_group::peer::{KeysRequest, PeerError, Reply, Request};
 use groupcache_group::replica::{Change, ReplicaQuestion, Step};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_response::Answer;
-use groupcache_ring::Version;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout_at;
 use tonic::transport::Channel;
 
 use crate::peers::exchange::unexpected_answer;
-use crate::peers::{MARGIN, Target, TonicPeers, acquire, call_result};
-use crate::wire::{
-    AnswerTo, Head, LARGE_BYTES, MethodMessage, RequestMessage, StreamMessage, millis, peer_error,
-};
+use crate::peers::many::fetch_many;
+use crate::peers::target::Target;
+use crate::peers::{MARGIN, acquire, call_result};
+use crate::wire::{LARGE_BYTES, MethodMessage, StreamMessage, peer_error};
 
 /// Maximum bytes of keys to read from one node. The rest of its response is ignored.
 const MAX_KEYS_BYTES: usize = 4 << 20;
 
-impl TonicPeers {
-    /// Sends any request except a single fetch. Separate gRPC calls are boxed: their futures are several times larger
-    /// than those of stream calls, which would otherwise pay for allocating and moving them.
-    pub(super) async fn send(&self, to: &Target, request: Request) -> Result<Reply, PeerError> {
-        let (purge_permits, call_permits) = (&to.link.purge_permits, &to.link.call_permits);
-        match request {
-            Request::FetchMany(request) => Box::pin(self.fetch_many(to, &request)).await,
-            Request::Purge(request) => {
-                let _permit = acquire(purge_permits, to.deadline).await?;
-                let value_bytes = match &request.change {
-                    Some(Change { step: Step::Store(entry), .. }) => entry.value_bytes(),
-                    _ => 0,
-                };
-                self.over_stream::<wire::PurgeRequest>(to, &request, value_bytes).await
+/// Sends any request except a single fetch. Separate gRPC calls are boxed: their futures are several times larger
+/// than those of stream calls, which would otherwise pay for allocating and moving them.
+pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, PeerError> {
+    let (purge_permits, call_permits) = (&to.link.purge_permits, &to.link.call_permits);
+    match request {
+        Request::FetchMany(request) => Box::pin(fetch_many(to, &request)).await,
+        Request::Purge(request) => {
+            let _permit = acquire(purge_permits, to.deadline).await?;
+            let value_bytes = match &request.change {
+                Some(Change { step: Step::Store(entry), .. }) => entry.value_bytes(),
+                _ => 0,
+            };
+            over_stream::<wire::PurgeRequest>(to, &request, value_bytes).await
+        }
+        Request::Store(request) => {
+            let _permit = acquire(purge_permits, to.deadline).await?;
+            over_stream::<wire::StoreRequest>(to, &request, request.entry.value_bytes()).await
+        }
+        Request::Peek(request) => {
+            let _permit = acquire(call_permits, to.deadline).await?;
+            over_stream::<wire::PeekRequest>(to, &request, 0).await
+        }
+        Request::PeekMany(request) => {
+            let _permit = acquire(call_permits, to.deadline).await?;
+            Box::pin(by_method::<wire::PeekManyRequest>(to, &to.link.client, MARGIN, &request)).await
+        }
+        Request::Keys(request) => Box::pin(list_keys(to, request)).await,
+        Request::Heartbeat(request) => {
+            let reply = over_stream::<wire::BeatRequest>(to, &request, 0).await;
+            to.local.agreement.learn(to.peer, &reply);
+            reply
+        }
+        Request::Bar(request) => {
+            Box::pin(by_method::<wire::BarRequest>(to, &to.link.client, MARGIN, &request)).await
+        }
+        request => Box::pin(ask(to, &request)).await,
+    }
+}
+
+async fn list_keys(to: &Target<'_>, request: KeysRequest) -> Result<Reply, PeerError> {
+    let _permit = acquire(&to.link.call_permits, to.deadline).await?;
+    let message: wire::KeysOfRequest = to.message(MARGIN, &request);
+    let parts = call_result(timeout_at(to.deadline, to.link.client.clone().keys_of(message)).await)?;
+    let (mut parts, mut read) = (parts.into_inner(), Vec::new());
+    let (mut count, mut bytes) = (0, 0);
+    while count < request.limit && bytes < MAX_KEYS_BYTES {
+        let part = timeout_at(to.deadline, parts.message()).await;
+        let part = part.map_err(|_| PeerError::DeadlineExceeded)?.map_err(|status| peer_error(&status))?;
+        let Some(mut part) = part else { break };
+        part.keys.truncate(request.limit - count);
+        count += part.keys.len();
+        bytes += part.keys.iter().map(Bytes::len).sum::<usize>();
+        read.push(part);
+    }
+    to.read_answer::<wire::KeysOfRequest>(read)
+}
+
+/// Sends a request that has no dedicated message.
+async fn ask(to: &Target<'_>, request: &Request) -> Result<Reply, PeerError> {
+    use ReplicaQuestion::{ChangesWithin, Fill, List, Part, Read, Turn};
+    // Another node can also grant the fill lock, so an unresponsive node is skipped for a while, as for fetches.
+    let is_fill_lock = matches!(request, Request::Replica(Turn(_)));
+    let breaker_permit = is_fill_lock.then(|| to.link.breaker.ask()).transpose()?;
+    let _permit = acquire(&to.link.call_permits, to.deadline).await?;
+    // While it waits for a fill lock to be released, a node of an older release responds only at its deadline.
+    let margin = if is_fill_lock { MARGIN * 10 } else { MARGIN };
+    // These can be large, so they use the bulk connection, where they do not delay small calls.
+    let is_large =
+        matches!(request, Request::Replica(Part { .. } | Fill(_) | Read(_) | List(_) | ChangesWithin(_)));
+    let client = if is_large { &to.link.bulk } else { &to.link.client };
+    let mut reply = by_method::<wire::AskRequest>(to, client, margin, request).await;
+    if let Some(breaker_permit) = breaker_permit {
+        // A live node responds before the deadline, whether or not the fill lock was released.
+        if matches!(reply, Err(PeerError::DeadlineExceeded)) {
+            reply = Err(PeerError::Unreachable("peer timed out".into()));
+        }
+        breaker_permit.ended(&reply);
+    }
+    reply
+}
+
+/// Sends a request over a stream, unless its value is large enough to delay other calls.
+async fn over_stream<M: StreamMessage + MethodMessage>(
+    to: &Target<'_>,
+    request: &M::Request,
+    value_bytes: usize,
+) -> Result<Reply, PeerError> {
+    if value_bytes <= LARGE_BYTES {
+        let message: M = to.message(MARGIN, request);
+        match to.link.exchange.ask(message.into_call(), to.deadline).await? {
+            Answer::Large(_) => {}
+            answer => {
+                return to.read_answer::<M>(M::unwrap_answer(answer).map_err(unexpected_answer)?);
             }
-            Request::Store(request) => {
-                let _permit = acquire(purge_permits, to.deadline).await?;
-                self.over_stream::<wire::StoreRequest>(to, &request, request.entry.value_bytes()).await
-            }
-            Request::Peek(request) => {
-                let _permit = acquire(call_permits, to.deadline).await?;
-                self.over_stream::<wire::PeekRequest>(to, &request, 0).await
-            }
-            Request::PeekMany(request) => {
-                let _permit = acquire(call_permits, to.deadline).await?;
-                Box::pin(self.by_method::<wire::PeekManyRequest>(to, &to.link.client, MARGIN, &request)).await
-            }
-            Request::Keys(request) => Box::pin(self.list_keys(to, request)).await,
-            Request::Heartbeat(request) => {
-                let reply = self.over_stream::<wire::BeatRequest>(to, &request, 0).await;
-                self.agreement.learn(&to.caller.expected_node, &reply);
-                reply
-            }
-            Request::Bar(request) => {
-                Box::pin(self.by_method::<wire::BarRequest>(to, &to.link.client, MARGIN, &request)).await
-            }
-            request => Box::pin(self.ask(to, &request)).await,
         }
     }
+    Box::pin(by_method::<M>(to, &to.link.bulk, MARGIN, request)).await
+}
 
-    async fn list_keys(&self, to: &Target, request: KeysRequest) -> Result<Reply, PeerError> {
-        let _permit = acquire(&to.link.call_permits, to.deadline).await?;
-        let message: wire::KeysOfRequest = self.message(to, MARGIN, &request);
-        let parts = call_result(timeout_at(to.deadline, to.link.client.clone().keys_of(message)).await)?;
-        let (mut parts, mut read) = (parts.into_inner(), Vec::new());
-        let (mut count, mut bytes) = (0, 0);
-        while count < request.limit && bytes < MAX_KEYS_BYTES {
-            let part = timeout_at(to.deadline, parts.message()).await;
-            let part =
-                part.map_err(|_| PeerError::DeadlineExceeded)?.map_err(|status| peer_error(&status))?;
-            let Some(mut part) = part else { break };
-            part.keys.truncate(request.limit - count);
-            count += part.keys.len();
-            bytes += part.keys.iter().map(Bytes::len).sum::<usize>();
-            read.push(part);
-        }
-        self.read_answer::<wire::KeysOfRequest>(to, read)
-    }
-
-    /// Sends a request that has no dedicated message.
-    async fn ask(&self, to: &Target, request: &Request) -> Result<Reply, PeerError> {
-        use ReplicaQuestion::{ChangesWithin, Fill, List, Part, Read, Turn};
-        // Another node can also grant the fill lock, so an unresponsive node is skipped for a while, as for fetches.
-        let is_fill_lock = matches!(request, Request::Replica(Turn(_)));
-        let breaker_permit = is_fill_lock.then(|| to.link.breaker.ask()).transpose()?;
-        let _permit = acquire(&to.link.call_permits, to.deadline).await?;
-        // While it waits for a fill lock to be released, a node of an older release responds only at its deadline.
-        let margin = if is_fill_lock { MARGIN * 10 } else { MARGIN };
-        // These can be large, so they use the bulk connection, where they do not delay small calls.
-        let is_large =
-            matches!(request, Request::Replica(Part { .. } | Fill(_) | Read(_) | List(_) | ChangesWithin(_)));
-        let client = if is_large { &to.link.bulk } else { &to.link.client };
-        let mut reply = self.by_method::<wire::AskRequest>(to, client, margin, request).await;
-        if let Some(breaker_permit) = breaker_permit {
-            // A live node responds before the deadline, whether or not the fill lock was released.
-            if matches!(reply, Err(PeerError::DeadlineExceeded)) {
-                reply = Err(PeerError::Unreachable("peer timed out".into()));
-            }
-            breaker_permit.ended(&reply);
-        }
-        reply
-    }
-
-    /// Sends a request over a stream, unless its value is large enough to delay other calls.
-    async fn over_stream<M: StreamMessage + MethodMessage>(
-        &self,
-        to: &Target,
-        request: &M::Request,
-        value_bytes: usize,
-    ) -> Result<Reply, PeerError> {
-        if value_bytes <= LARGE_BYTES {
-            let message: M = self.message(to, MARGIN, request);
-            match to.link.exchange.ask(message.into_call(), to.deadline).await? {
-                Answer::Large(_) => {}
-                answer => {
-                    return self.read_answer::<M>(to, M::unwrap_answer(answer).map_err(unexpected_answer)?);
-                }
-            }
-        }
-        Box::pin(self.by_method::<M>(to, &to.link.bulk, MARGIN, request)).await
-    }
-
-    /// Sends a request as a separate gRPC call.
-    async fn by_method<M: MethodMessage>(
-        &self,
-        to: &Target,
-        client: &ClusterServiceClient<Channel>,
-        margin: Duration,
-        request: &M::Request,
-    ) -> Result<Reply, PeerError> {
-        let message: M = self.message(to, margin, request);
-        let answer = call_result(timeout_at(to.deadline, message.send(client.clone())).await)?;
-        self.read_answer::<M>(to, answer.into_inner())
-    }
-
-    /// The message for a request. The peer gets a deadline that is earlier by `margin`.
-    pub(super) fn message<M: RequestMessage>(
-        &self,
-        to: &Target,
-        margin: Duration,
-        request: &M::Request,
-    ) -> M {
-        let remaining = to.deadline.saturating_duration_since(Instant::now());
-        let head = Head {
-            caller: Some(to.caller.clone()),
-            group: to.group.to_string(),
-            deadline_ms: Some(millis(remaining.saturating_sub(margin))),
-        };
-        M::new(head, request, self.clock.now())
-    }
-
-    fn read_answer<M: RequestMessage>(&self, to: &Target, answer: M::Answer) -> Result<Reply, PeerError> {
-        let reply: Option<Reply<AnswerTo<M>>> = M::read_answer(answer, self.clock.now());
-        let unknown = || PeerError::Refused("the response type is not supported by this release".into());
-        let Reply { version, answer } = reply.ok_or_else(unknown)?;
-        self.note_answer(to, version);
-        Ok(Reply { version, answer: M::Request::into_answer(answer) })
-    }
-
-    /// Records that the peer is alive, and the version in its response.
-    pub(super) fn note_answer(&self, to: &Target, version: Version) {
-        to.link.breaker.note_alive();
-        self.report_version(to, version);
-    }
+/// Sends a request as a separate gRPC call.
+async fn by_method<M: MethodMessage>(
+    to: &Target<'_>,
+    client: &ClusterServiceClient<Channel>,
+    margin: Duration,
+    request: &M::Request,
+) -> Result<Reply, PeerError> {
+    let message: M = to.message(margin, request);
+    let answer = call_result(timeout_at(to.deadline, message.send(client.clone())).await)?;
+    to.read_answer::<M>(answer.into_inner())
 }
