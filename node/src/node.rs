@@ -156,6 +156,7 @@ impl Node {
         // Client ports close first: meanwhile other nodes can still call this one.
         let client_ports = [&mut self.data_port].into_iter().chain(&mut self.redis_port);
         let clients_done = join_all(client_ports.map(|port| port.close(now + CLIENT_CLOSE_TIMEOUT))).await;
+        self.member.release_lease().await;
         let nodes_done = self.member.port.close(now + CLOSE_TIMEOUT).await;
         self.member.leave().await;
         if nodes_done && clients_done.into_iter().all(|done| done) {

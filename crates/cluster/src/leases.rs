@@ -9,10 +9,10 @@
 //!
 //! Internal: shared between this project's crates, with no stable API.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use groupcache_ring::Version;
@@ -25,7 +25,7 @@ use crate::expiry::after;
 use crate::leases::clock_pause::ClockReadings;
 use crate::leases::lease_holder::{HeartbeatPlan, LeaseHolder};
 use crate::leases::voter::Voter;
-use crate::peer::{HeartbeatReply, RemoveId};
+use crate::peer::{HeartbeatReply, Process, RemoveId};
 use crate::rules;
 use crate::view::View;
 
@@ -60,6 +60,11 @@ pub struct Leases {
     /// Members that Removes had to fence and that have not been heard from since. Later Removes wait only briefly for
     /// them.
     unresponsive: Mutex<BTreeSet<String>>,
+    /// Members whose process has released its lease, with its boot id. They count as unresponsive until another process
+    /// is heard from, because that one still acknowledges purges while its port is closing.
+    released_peers: Mutex<BTreeMap<String, u64>>,
+    /// True once this process has released its own lease. Written under the lock of `lease_holder`.
+    is_released: AtomicBool,
 }
 
 impl fmt::Debug for Leases {
@@ -82,6 +87,8 @@ impl Leases {
             voter: Mutex::new(Voter::new(started_at, DEFAULT_BOUND)),
             clocks: Mutex::default(),
             unresponsive: Mutex::default(),
+            released_peers: Mutex::default(),
+            is_released: AtomicBool::new(false),
             clock,
         })
     }
@@ -126,6 +133,7 @@ impl Leases {
             return;
         }
         self.unresponsive.lock().retain(|node| view.member(node).is_some());
+        self.released_peers.lock().retain(|node, _| view.member(node).is_some());
         let mut lease_holder = self.lease_holder.lock();
         let now = self.clock.now();
         let served = self.serves(now);
@@ -201,6 +209,9 @@ impl Leases {
         regain: impl FnOnce(),
     ) {
         let mut lease_holder = self.lease_holder.lock();
+        if self.is_released() {
+            return;
+        }
         let now = self.clock.now();
         if lease_holder.expire_if_due(now) {
             self.serves_until.store(0, Ordering::Release);
@@ -242,6 +253,34 @@ impl Leases {
         }
     }
 
+    /// Ends this process's lease for good, and calls `expire` (G7). Only then may it tell the voters.
+    pub fn release(&self, expire: impl FnOnce()) {
+        let mut lease_holder = self.lease_holder.lock();
+        self.is_released.store(true, Ordering::Release);
+        lease_holder.expire();
+        self.awaited_until.store(0, Ordering::Release);
+        self.serves_until.store(0, Ordering::Release);
+        expire();
+    }
+
+    /// True once this process has [released](Leases::release) its lease.
+    #[must_use]
+    pub fn is_released(&self) -> bool {
+        self.is_released.load(Ordering::Acquire)
+    }
+
+    /// Records that a member's process has released its lease, so that Removes need not wait for it (G7).
+    pub fn note_released(&self, process: Process<'_>) {
+        self.voter.lock().release(process);
+        self.released_peers.lock().insert(process.node.to_owned(), process.boot);
+    }
+
+    /// The boot id of the member's process that has released its lease, unless another one has been heard from since.
+    #[must_use]
+    pub fn released_by(&self, node: &str) -> Option<u64> {
+        self.released_peers.lock().get(node).copied()
+    }
+
     /// Calls `expire` if the lease has expired (K5).
     pub fn expire_if_due(&self, expire: impl FnOnce()) {
         let mut lease_holder = self.lease_holder.lock();
@@ -260,12 +299,17 @@ impl Leases {
     /// The voters to send heartbeats to; `None` while no renewal would help.
     #[must_use]
     pub fn heartbeat_plan(&self) -> Option<HeartbeatPlan> {
-        self.lease_holder.lock().heartbeat_plan()
+        self.lease_holder.lock().heartbeat_plan().filter(|_| !self.is_released())
     }
 
     /// As a voter: answers a heartbeat of a node that has adopted `version` (G3, G4).
     #[must_use]
-    pub fn answer_heartbeat(&self, lease_holder: &str, version: Version, mine: &View) -> HeartbeatReply {
+    pub fn answer_heartbeat(
+        &self,
+        lease_holder: Process<'_>,
+        version: Version,
+        mine: &View,
+    ) -> HeartbeatReply {
         self.note_alive(lease_holder);
         let outcome = self.voter.lock().answer_heartbeat(lease_holder, version, mine, self.clock.now());
         HeartbeatReply { outcome, uptime: Some(self.uptime()) }
@@ -290,9 +334,9 @@ impl Leases {
         voter.fence(id, nodes, now)
     }
 
-    /// True if a Remove had to fence this member, and it has not been heard from since.
+    /// True if this member has released its lease or a Remove had to fence it, and it has not been heard from since.
     pub fn is_unresponsive(&self, node: &str) -> bool {
-        self.unresponsive.lock().contains(node)
+        self.released_by(node).is_some() || self.unresponsive.lock().contains(node)
     }
 
     /// Marks members that a local Remove must fence as unresponsive. Other voters learn of them from the request.
@@ -301,8 +345,12 @@ impl Leases {
     }
 
     /// Records that a member is alive: the next Remove waits for it again.
-    pub fn note_alive(&self, node: &str) {
+    pub fn note_alive(&self, Process { node, boot }: Process<'_>) {
         self.unresponsive.lock().remove(node);
+        let mut released = self.released_peers.lock();
+        if released.get(node).is_some_and(|released| *released != boot) {
+            released.remove(node);
+        }
     }
 
     /// As a voter: renews the fences of a Remove, and returns the nodes that are still fenced for it (R3).

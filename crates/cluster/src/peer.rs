@@ -161,6 +161,21 @@ impl Ask for Request {
     }
 }
 
+/// One process of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Process<'a> {
+    /// The node's name.
+    pub node: &'a str,
+    /// The random id of the process; 0 if it is unknown.
+    pub boot: u64,
+}
+
+impl<'a, N: AsRef<str> + ?Sized> From<&'a N> for Process<'a> {
+    fn from(node: &'a N) -> Self {
+        Process { node: node.as_ref(), boot: 0 }
+    }
+}
+
 /// A request to a peer, with the fields that all requests share.
 #[derive(Clone, Debug)]
 pub struct Call<R = Request> {

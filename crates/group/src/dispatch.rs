@@ -10,7 +10,7 @@ use crate::group::ValueBudget;
 use crate::groups::Groups;
 use groupcache_cluster::peer::{
     Answer, BarRequest, Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeysRequest,
-    PeekManyRequest, PeekRequest, PeerError, Reply, Request, StoreRequest,
+    PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request, StoreRequest,
 };
 use groupcache_cluster::replica::{ReplicaAnswer, ReplicaQuestion};
 
@@ -22,14 +22,15 @@ impl Groups {
     ///
     /// # Errors
     /// The error to return to the sender.
-    pub async fn answer(
+    pub async fn answer<'a>(
         &self,
-        asker: &str,
+        asker: impl Into<Process<'a>>,
         call: Call,
         budget: impl ValueBudget,
     ) -> Result<Reply, PeerError> {
         let Call { group: name, version, deadline, request } = call;
-        let group = self.get(&name);
+        let (group, process) = (self.get(&name), asker.into());
+        let asker = process.node;
         // Large futures are boxed, so that a purge does not allocate and move their space.
         let answer = match request {
             Request::Fetch(FetchRequest { key }) => Answer::Fetch(match group {
@@ -70,7 +71,9 @@ impl Groups {
                 let keys = keys.map_err(|_| PeerError::DeadlineExceeded)?.ok_or_else(no_lease_error)?;
                 return Ok(Reply { version, answer: Answer::Keys(keys) });
             }
-            Request::Heartbeat(HeartbeatRequest) => Answer::Heartbeat(self.answer_heartbeat(asker, version)),
+            Request::Heartbeat(HeartbeatRequest) => {
+                Answer::Heartbeat(self.answer_heartbeat(process, version))
+            }
             Request::Bar(BarRequest { id, nodes, lift: unfence }) => {
                 Answer::Bar(self.leases().fence(id, &nodes, unfence))
             }

@@ -18,7 +18,7 @@ use crate::group::{Answer, Group, Origin, Served, Settings};
 use crate::leases::Leases;
 use groupcache_cluster::loader::Loader;
 use groupcache_cluster::named::{GroupName, GroupRef};
-use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, Peers, PurgeAck, PurgeRequest};
+use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, Peers, Process, PurgeAck, PurgeRequest};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::view::View;
@@ -224,10 +224,15 @@ impl Groups {
         let Some(view) = self.view() else { return };
         let sent = self.leases.clock().now();
         if let HeartbeatOutcome::Granted(length) =
-            self.leases.answer_heartbeat(view.me(), view.version(), &view).outcome
+            self.leases.answer_heartbeat(view.me().into(), view.version(), &view).outcome
         {
             self.granted(view.me(), term, sent, length);
         }
+    }
+
+    /// Gives up the lease for good, and drops all copies (G7).
+    pub fn release_lease(&self) {
+        self.leases.release(|| expire(&self.table.load(), false));
     }
 
     /// Drops all copies if the lease has expired (K5).
@@ -237,7 +242,7 @@ impl Groups {
 
     /// As a voter: answers a heartbeat. This node has already adopted the sender's version if it could (G3).
     #[must_use]
-    pub fn answer_heartbeat(&self, asker: &str, version: Version) -> HeartbeatReply {
+    pub fn answer_heartbeat(&self, asker: Process<'_>, version: Version) -> HeartbeatReply {
         match self.view() {
             Some(view) => self.leases.answer_heartbeat(asker, version, &view),
             None => HeartbeatReply { outcome: HeartbeatOutcome::NotYet(Duration::ZERO), uptime: None },

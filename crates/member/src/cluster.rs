@@ -9,7 +9,7 @@ use futures::{Stream, StreamExt, stream};
 use groupcache_group::group::{Group, ValueBudget};
 use groupcache_group::groups::Groups;
 use groupcache_group::named::GroupName;
-use groupcache_group::peer::{Ask, Call, PeerError, Reply};
+use groupcache_group::peer::{Ask, Call, PeerError, Process, Reply};
 use groupcache_group::trace::{Headers, Span};
 use groupcache_proto::cluster::cluster_service_server::ClusterService;
 use groupcache_proto::cluster::{self as wire, fetch_response};
@@ -128,7 +128,8 @@ impl ClusterServer {
         }
         let headers = Headers { parent: &*caller.traceparent, state: &*caller.tracestate };
         let span = Span::serve(&headers, None, || span_name(&call.request));
-        let reply = span.around(self.groups.answer(&caller.node, call, budget)).await;
+        let asker = Process { node: &caller.node, boot: caller.boot };
+        let reply = span.around(self.groups.answer(asker, call, budget)).await;
         span.note_result(&reply);
         reply
     }
@@ -242,12 +243,18 @@ impl ClusterService for ClusterServer {
         &self,
         request: Request<wire::AnnounceRequest>,
     ) -> Result<Response<wire::AnnounceResponse>, Status> {
-        let wire::AnnounceRequest { caller, address, draining, .. } = request.into_inner();
+        let wire::AnnounceRequest { caller, address, draining, released, .. } = request.into_inner();
         self.check_caller(caller.as_ref())?;
         if let Some(caller) = &caller {
             let recognised = self.control.recognise(caller, &address).await;
             recognised.map_err(Status::failed_precondition)?;
-            tracing::info!(node = caller.node, draining, "a member has announced its process");
+            let process = Process { node: &caller.node, boot: caller.boot };
+            if !released {
+                self.groups.leases().note_alive(process);
+            } else if self.groups.view().is_some_and(|view| view.member(process.node).is_some()) {
+                self.groups.leases().note_released(process);
+            }
+            tracing::info!(node = caller.node, draining, released, "a member has announced its process");
         }
         Ok(Response::new(wire::AnnounceResponse { version: self.wire_version() }))
     }

@@ -201,6 +201,7 @@ impl NodeControl {
             feeds: self.program.feed_states(),
             taking_over: self.groups.are_taking_over(),
             secrets: self.program.secret_files(),
+            draining: self.is_draining(),
             state: 0,
         };
         ApplyResponse { state: long_poll::state_hash(&response), ..response }

@@ -24,7 +24,7 @@ pub(crate) fn state_hash(answer: &ApplyResponse) -> u64 {
     let mut hasher = DefaultHasher::new();
     let version = answer.version.map(|version| (version.epoch, version.sequence));
     (version, answer.ring_hash, answer.boot, &answer.certificate, &answer.authorities).hash(&mut hasher);
-    (answer.taking_over, &answer.secrets).hash(&mut hasher);
+    (answer.taking_over, answer.draining, &answer.secrets).hash(&mut hasher);
     for loader in &answer.loaders {
         (&loader.group, &loader.loader, loader.reach, &loader.findings).hash(&mut hasher);
     }

@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout};
 use crate::cluster;
 use crate::cluster::control::Control;
 use crate::config::Config;
+use crate::control::NodeControl;
 use crate::first_lease;
 use crate::join;
 use crate::join::gossip::Gossip;
@@ -55,6 +56,9 @@ const SETTLING_TIMEOUT: Duration = Duration::from_secs(15);
 const PARTITIONS_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the remaining calls may take afterwards.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a restarted member waits between its announcement and its first heartbeat. It is longer than a Remove waits
+/// for a member that has stopped.
+const FIRST_HEARTBEAT_DELAY: Duration = Duration::from_millis(200);
 
 /// A process in a ring: it owns keys, serves other members and acknowledges their purges.
 pub struct Member {
@@ -144,7 +148,7 @@ impl Member {
             let control = Arc::clone(&parts.control);
             background.spawn(async move { control.update_ring_readiness(in_ring).await });
         }
-        background.spawn(heartbeats::renew_forever(Arc::clone(&parts.groups)));
+        background.spawn(renew_lease(Arc::clone(&parts.control), Arc::clone(&parts.groups)));
         background.spawn(first_lease::wait(has_lease, Arc::clone(&parts.groups)));
         background.spawn(key_value_readiness::update_readiness(readiness, Arc::clone(&parts.groups)));
         if let (Some(folder), Some(reloader)) = (&config.tls_dir, parts.certificates.clone()) {
@@ -182,6 +186,7 @@ impl Member {
         self.parts.control.drain();
         self.parts.control.announce().await;
         self.hand_over().await;
+        self.release_lease().await;
         self.port.close(Instant::now() + CLOSE_TIMEOUT).await;
         self.leave().await;
     }
@@ -204,12 +209,34 @@ impl Member {
         }
     }
 
+    /// Gives up the read lease and tells the other members, so that their writes do not wait for it to expire (G7).
+    /// Call it just before the port closes: this member caches nothing afterwards.
+    pub fn release_lease(&self) -> impl Future<Output = ()> + use<> {
+        let (groups, control) = (Arc::clone(self.groups()), Arc::clone(&self.parts.control));
+        async move {
+            groups.release_lease();
+            control.announce().await;
+        }
+    }
+
     /// Leaves the gossip. Call it after the port is closed.
     pub async fn leave(&mut self) {
         if let Some(gossip) = self.gossip.take() {
             gossip.leave().await;
         }
     }
+}
+
+/// Requests a lease, and keeps renewing it.
+///
+/// A process that starts with a membership may replace another. Until all peers call the new one, their Removes fence
+/// it, and would have to wait for any lease that it already had.
+async fn renew_lease(control: Arc<NodeControl>, groups: Arc<Groups>) {
+    if groups.view().is_some_and(|view| view.others().next().is_some()) {
+        control.announce().await;
+        tokio::time::sleep(FIRST_HEARTBEAT_DELAY).await;
+    }
+    heartbeats::renew_forever(groups).await;
 }
 
 /// Waits until this member is no longer an owner, and the others have had [`TRANSFER_TIME`] to copy its entries.

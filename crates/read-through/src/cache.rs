@@ -20,11 +20,11 @@ use groupcache_cluster::loader::Loader;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{Call, Peers, PurgeTarget};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
+use groupcache_cluster::rules;
 use groupcache_cluster::settings::{QuorumLoss, Settings};
 use groupcache_cluster::simulation::{self, USES_BLOCKING_THREADS, watch};
 use groupcache_cluster::stats::{Count, Sizes, Stats};
 use groupcache_cluster::view::View;
-use groupcache_cluster::rules;
 use groupcache_ring::Version;
 use groupcache_store::cache::{Cache, Caches};
 use groupcache_store::freshness::AgingPolicy;
@@ -194,6 +194,7 @@ impl LocalCache {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
         let keeps_copies = state.settings.on_quorum_loss == QuorumLoss::ServeStale
+            && !self.leases.is_released()
             && state.view().is_some_and(View::may_keep);
 
         if keeps_copies {

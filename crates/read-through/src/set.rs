@@ -89,6 +89,10 @@ pub(crate) async fn set(
             stored.map(|reply| reply.answer).map_err(|error| error.to_string())
         }
     };
+    // An owner that has stopped would have dropped the value anyway.
+    if cache.leases.released_by(name).is_some() {
+        return Ok(());
+    }
     // The value is stored, or a later Remove or Set has won.
     stored.map(drop).or_else(|reason| not_stored(name, &reason))
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use groupcache_control::configuration::to_wire;
+use groupcache_group::peer::RemoveId;
 use groupcache_node::node::Node;
 use groupcache_node::start::config::Config;
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};
@@ -28,7 +29,7 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
 use crate::support::{
-    Cluster, Source, apply, client, cluster_client, config, get, http, metric, snapshot, text, users,
+    Cluster, Source, apply, client, cluster_client, config, get, http, metric, remove, snapshot, text, users,
 };
 
 #[tokio::test]
@@ -391,4 +392,36 @@ async fn a_node_exports_exactly_the_declared_metrics() {
             |line: &str| line.strip_prefix(counter.name).is_some_and(|rest| rest.starts_with(['{', ' ']));
         assert!(exported.lines().any(is_sample), "{} does not start at zero", counter.name);
     }
+}
+
+/// Fails if a node exits without releasing its lease, or keeps its copies when it does.
+#[tokio::test]
+async fn voters_make_no_remove_wait_for_a_node_that_has_stopped() {
+    let source = Source::start().await;
+    let mut cluster = Cluster::start(2, users(source.address)).await;
+    let shutdown = Shutdown::new();
+    let config = Config { drain_delay: Duration::ZERO, ..config("c") };
+    cluster.nodes.push(Node::start(config, shutdown.clone(), None).await.unwrap());
+    for node in &cluster.nodes {
+        apply(node, cluster.snapshot(Version::new(1, 2))).await;
+    }
+    cluster.wait_until_serving().await;
+    while cluster.nodes.iter().any(|node| node.groups().leases().withholds_renewals()) {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let key = cluster.key_of(2, "k");
+    let stopping = cluster.nodes.pop().unwrap();
+    client(&stopping).await.get(get(key.clone())).await.unwrap();
+    let (groups, boot) = (Arc::clone(stopping.groups()), stopping.membership().me().boot);
+    shutdown.drain();
+    stopping.run().await;
+
+    assert!(!groups.leases().serves_now());
+    assert_eq!(groups.get("users").unwrap().sizes().main_entries, 0);
+    for voter in &cluster.nodes {
+        let leases = voter.groups().leases();
+        assert_eq!(leases.released_by("c"), Some(boot));
+        assert_eq!(leases.fence(RemoveId(1), &["c".to_owned()], false), Duration::ZERO);
+    }
+    client(&cluster.nodes[0]).await.remove(remove(&key)).await.unwrap();
 }

@@ -967,6 +967,9 @@ pub struct AnnounceRequest {
     /// True if the caller is shutting down and handing off its keys.
     #[prost(bool, tag = "4")]
     pub draining: bool,
+    /// True if the calling process has given up its read lease for good, so that no invalidation has to wait for it.
+    #[prost(bool, tag = "5")]
+    pub released: bool,
 }
 /// AnnounceResponse acknowledges an announcement.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1035,6 +1038,9 @@ pub struct ApplyResponse {
     /// The state of each change feed, as this node sees it.
     #[prost(message, repeated, tag = "12")]
     pub feeds: ::prost::alloc::vec::Vec<FeedState>,
+    /// True if the process is shutting down. Its pod may stay, as in a resize that restarts the container.
+    #[prost(bool, tag = "13")]
+    pub draining: bool,
 }
 /// FeedState is the health of a database's change feed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

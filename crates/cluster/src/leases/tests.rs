@@ -182,7 +182,7 @@ impl World {
             Message::Heartbeat { to, term, sent, bound } => {
                 let (clock, voter) = &mut self.voters[to];
                 let outcome = voter.answer_heartbeat(
-                    LEASE_HOLDER,
+                    LEASE_HOLDER.into(),
                     self.view.version(),
                     &self.view,
                     clock.at(self.time),
@@ -329,7 +329,7 @@ fn a_fence_lasts_until_the_last_lease_has_expired() {
     let mut voter = Voter::new(started_at, 60 * second);
     let now = started_at + 62 * second;
     assert!(matches!(
-        voter.answer_heartbeat(LEASE_HOLDER, view.version(), &view, now),
+        voter.answer_heartbeat(LEASE_HOLDER.into(), view.version(), &view, now),
         HeartbeatOutcome::Granted(_)
     ));
     // All other nodes have adopted a shorter bound, and no membership names the longer one any more.
@@ -387,4 +387,61 @@ fn a_lease_lasts_no_longer_than_its_voter_assumes() {
         LeaseEvent::WaitMillis(1_100),
     ];
     assert_eq!(run(1, &[TRUE_SPEED; 7], &steps), 1);
+}
+
+/// Catches: a release that is applied to the node's name instead of its process.
+#[test]
+fn a_release_ends_the_wait_only_for_the_process_that_sent_it() {
+    let view = view("a", &["a".to_owned()]);
+    let started = Instant::now();
+    let (mut voter, now) = (Voter::new(started, FIRST_BOUND), started + 2 * FIRST_BOUND);
+    let [old, new] = [1, 2].map(|boot| Process { node: LEASE_HOLDER, boot });
+    let is_granted = |voter: &mut Voter, process| {
+        matches!(voter.answer_heartbeat(process, view.version(), &view, now), HeartbeatOutcome::Granted(_))
+    };
+    let wait = |voter: &mut Voter| {
+        let nodes = [LEASE_HOLDER.to_owned()];
+        let wait = voter.fence(RemoveId(1), &nodes, now);
+        voter.unfence(RemoveId(1), &nodes, now);
+        wait
+    };
+    assert!(is_granted(&mut voter, old));
+    assert!(wait(&mut voter) >= FIRST_BOUND);
+    voter.release(old);
+    assert!(!is_granted(&mut voter, old), "a delayed heartbeat");
+    assert_eq!(wait(&mut voter), Duration::ZERO);
+
+    assert!(is_granted(&mut voter, new));
+    voter.release(old);
+    assert!(wait(&mut voter) >= FIRST_BOUND, "a delayed release");
+
+    assert!(is_granted(&mut voter, LEASE_HOLDER.into()));
+    voter.release(new);
+    voter.release(LEASE_HOLDER.into());
+    assert!(wait(&mut voter) >= FIRST_BOUND, "a process without a boot id");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_released_lease_is_never_renewed() {
+    let leases = Leases::new(Clock::runtime());
+    leases.adopt(&view(LEASE_HOLDER, &["a".to_owned()]), || {});
+    let term = leases.heartbeat_plan().unwrap().term;
+    let renew = |term| leases.add_lease("a", term, leases.clock().now(), FIRST_BOUND, || {}, || {});
+    renew(term);
+    assert!(leases.serves_now());
+    let mut has_expired = false;
+    leases.release(|| has_expired = true);
+    (term..term + 3).for_each(renew);
+    assert!(has_expired && !leases.serves_now() && leases.heartbeat_plan().is_none());
+}
+
+#[tokio::test]
+async fn only_another_process_makes_removes_wait_for_a_released_member_again() {
+    let leases = Leases::new(Clock::runtime());
+    let [old, new] = [1, 2].map(|boot| Process { node: LEASE_HOLDER, boot });
+    leases.note_released(old);
+    leases.note_alive(old);
+    assert!(leases.is_unresponsive(LEASE_HOLDER));
+    leases.note_alive(new);
+    assert!(!leases.is_unresponsive(LEASE_HOLDER));
 }

@@ -9,7 +9,7 @@ use groupcache_ring::Version;
 use tokio::time::Instant;
 
 use crate::expiry::after;
-use crate::peer::{HeartbeatOutcome, RemoveId};
+use crate::peer::{HeartbeatOutcome, Process, RemoveId};
 use crate::rules;
 use crate::view::View;
 
@@ -34,8 +34,10 @@ pub struct Voter {
     /// The highest value that `longest` ever had. The operator that sends it now may have forgotten an earlier one.
     longest_ever: Duration,
     started_at: Instant,
-    /// When each node's last renewal expires.
-    granted_until: HashMap<String, Instant>,
+    /// For each node, when the last renewal to each of its processes expires, by boot id.
+    granted_until: HashMap<String, HashMap<u64, Instant>>,
+    /// The boot id of each node's last process that has released its lease.
+    released: HashMap<String, u64>,
     /// For each node, the Removes that fence it and when each fence expires. A fence belongs to one Remove (R4).
     fences: HashMap<String, HashMap<RemoveId, Instant>>,
     /// When each node's last fence ended.
@@ -54,6 +56,7 @@ impl Voter {
             longest_ever,
             started_at,
             granted_until: HashMap::new(),
+            released: HashMap::new(),
             fences: HashMap::new(),
             unfenced_at: HashMap::new(),
         }
@@ -70,19 +73,34 @@ impl Voter {
     /// view.
     pub fn answer_heartbeat(
         &mut self,
-        lease_holder: &str,
+        Process { node, boot }: Process<'_>,
         version: Version,
         mine: &View,
         now: Instant,
     ) -> HeartbeatOutcome {
-        let outcome = self.decide(lease_holder, version, mine, now);
+        // The release has overtaken this heartbeat.
+        if self.released.get(node) == Some(&boot) {
+            return HeartbeatOutcome::Barred;
+        }
+        let outcome = self.decide(node, version, mine, now);
         if matches!(outcome, HeartbeatOutcome::Granted(_)) {
             let expires = after(now, with_drift(self.bound));
+            let processes = self.granted_until.entry(node.to_owned()).or_default();
+            processes.retain(|_, last| *last > now);
             // An earlier renewal with a longer bound may still be valid.
-            let last = self.granted_until.entry(lease_holder.to_owned()).or_insert(expires);
+            let last = processes.entry(boot).or_insert(expires);
             *last = expires.max(*last);
         }
         outcome
+    }
+
+    /// Forgets the renewals to a process that no longer uses them (G7). Those to other processes of the node stay, so a
+    /// delayed release cannot shorten the wait for a successor.
+    pub fn release(&mut self, Process { node, boot }: Process<'_>) {
+        if let Some(processes) = self.granted_until.get_mut(node).filter(|_| boot != 0) {
+            processes.remove(&boot);
+            self.released.insert(node.to_owned(), boot);
+        }
     }
 
     fn decide(
@@ -115,7 +133,7 @@ impl Voter {
     /// Fences nodes for a Remove. Returns how long the last renewal to any of them may still be valid (R2).
     pub fn fence(&mut self, id: RemoveId, nodes: &[String], now: Instant) -> Duration {
         let runs = |node: &String| {
-            self.granted_until.get(node).map(|expires| expires.saturating_duration_since(now))
+            self.granted_until.get(node)?.values().max().map(|expires| expires.saturating_duration_since(now))
         };
         let remaining = nodes.iter().filter_map(runs).fold(self.remaining_startup_delay(now), Duration::max);
         // A renewal with a longer bound, which no membership mentions any more, may still be valid.

@@ -77,6 +77,8 @@ pub struct RemoveId(pub u64);
 /// The acknowledgement of a purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PurgeAck {
+    /// The boot id of the process that acknowledges, which the transport fills in; 0 if it is unknown.
+    pub boot: u64,
     /// In round 2: the nodes that the peer, as a voter, still fences for this Remove.
     pub barred: Vec<String>,
     /// The key's new generation, if a single key was purged; see [`StoreRequest::generation`].

@@ -159,6 +159,10 @@ impl Group {
                 stored.map(|reply| reply.answer).map_err(|error| error.to_string())
             }
         };
+        // An owner that has stopped would have dropped the value anyway.
+        if self.leases.released_by(name).is_some() {
+            return Ok(());
+        }
         // The value is stored, or a later Remove or Set has won.
         stored.map(drop).or_else(|reason| not_stored(name, &reason))
     }

@@ -199,6 +199,7 @@ impl Group {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
         let keeps_copies = state.settings.on_quorum_loss == QuorumLoss::ServeStale
+            && !self.leases.is_released()
             && state.view().is_some_and(View::may_keep)
             && state.answers_whole(self);
         if let Some(engine) = &self.key_value {

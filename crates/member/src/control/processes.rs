@@ -32,7 +32,8 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(500);
 const ANNOUNCE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 impl NodeControl {
-    /// Sends every other member this process's boot id and address, and whether it drains.
+    /// Sends every other member this process's boot id and address, whether it drains, and whether it has
+    /// released its lease.
     pub async fn announce(&self) {
         self.announce_to(|_| true).await;
     }
@@ -46,6 +47,7 @@ impl NodeControl {
             pod_uid: self.me().pod_uid.clone(),
             address: self.address.clone(),
             draining: self.is_draining(),
+            released: self.groups.leases().is_released(),
         };
         let deadline = Instant::now() + ANNOUNCE_TIMEOUT;
         let announcements = in_force.view.others().filter(|member| is_recipient(member)).map(|member| {
@@ -149,7 +151,8 @@ impl NodeControl {
             }
             None => false,
         };
-        if known.boot != 0 && !has_replaced_former {
+        let has_released = self.groups.leases().released_by(node) == Some(known.boot);
+        if known.boot != 0 && !has_replaced_former && !(has_released && present.is_some()) {
             // The previous process stops serving from its cache once its lease has expired.
             let since = *self.unheard_since.lock().entry(node.clone()).or_insert_with(Instant::now);
             if since.elapsed() < self.groups.leases().bound() {

@@ -66,12 +66,12 @@ impl RequestMessage for wire::PurgeRequest {
     }
 
     fn new_answer(Reply { version, answer }: Reply<PurgeAck>, _: Instant) -> wire::PurgeResponse {
-        let PurgeAck { barred: fenced, generation, highest, refused, checks_basis, holds, is_latest } =
+        let PurgeAck { boot, barred: fenced, generation, highest, refused, checks_basis, holds, is_latest } =
             answer;
         let (version, is_latest) = (Some(convert::version_to_wire(version)), Some(is_latest));
         wire::PurgeResponse {
             version,
-            boot: 0,
+            boot,
             barred: fenced,
             generation,
             highest,
@@ -85,6 +85,7 @@ impl RequestMessage for wire::PurgeRequest {
     fn read_answer(answer: wire::PurgeResponse, _: Instant) -> Option<Reply<PurgeAck>> {
         let wire::PurgeResponse {
             version,
+            boot,
             barred: fenced,
             generation,
             highest,
@@ -92,11 +93,10 @@ impl RequestMessage for wire::PurgeRequest {
             checks_basis,
             holds,
             is_latest,
-            ..
         } = answer;
         let is_latest = is_latest.unwrap_or(holds);
         let answer =
-            PurgeAck { barred: fenced, generation, highest, refused, checks_basis, holds, is_latest };
+            PurgeAck { boot, barred: fenced, generation, highest, refused, checks_basis, holds, is_latest };
         Some(Reply { version: convert::version(version.as_ref()), answer })
     }
 }

@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::failure::NodeFailure;
-use groupcache_cluster::peer::{PeerError, PurgeAck, PurgeRequest, PurgeTarget, Reply};
+use groupcache_cluster::peer::{PeerError, Process, PurgeAck, PurgeRequest, PurgeTarget, Reply};
 use groupcache_cluster::rules;
 use groupcache_cluster::view::{MembershipsInEffect, Place};
 use groupcache_ring::Member;
@@ -186,8 +186,8 @@ impl Rounds {
             loop {
                 let purge = cache.peers.ask(&member, call.clone());
                 let ack = timeout_at(deadline, purge).await.unwrap_or(Err(PeerError::DeadlineExceeded));
-                if ack.is_ok() {
-                    cache.leases.note_alive(&member.name);
+                if let Ok(ack) = &ack {
+                    cache.leases.note_alive(Process { node: &member.name, boot: ack.answer.boot });
                 }
                 let is_refused = ack.as_ref().is_ok_and(|ack| ack.answer.refused);
                 let ack = if is_refused { Err(unknown_group_error()) } else { ack };

@@ -15,7 +15,7 @@ use crate::group::remove::failure::{OLD_RELEASE, TOO_LATE};
 use crate::group::remove::round_result::Round;
 use crate::group::whole::proposal::Refusal;
 use groupcache_cluster::expiry::after;
-use groupcache_cluster::peer::{PeerError, PurgeAck, PurgeRequest, PurgeTarget, Reply};
+use groupcache_cluster::peer::{PeerError, Process, PurgeAck, PurgeRequest, PurgeTarget, Reply};
 use groupcache_cluster::rules;
 use groupcache_cluster::view::{MembershipsInEffect, Place};
 
@@ -191,8 +191,8 @@ impl Removal {
             loop {
                 let purge = group.peers.ask(&member, call.clone());
                 let ack = timeout_at(deadline, purge).await.unwrap_or(Err(PeerError::DeadlineExceeded));
-                if ack.is_ok() {
-                    group.leases.note_alive(&member.name);
+                if let Ok(ack) = &ack {
+                    group.leases.note_alive(Process { node: &member.name, boot: ack.answer.boot });
                 }
                 let is_refused = ack.as_ref().is_ok_and(|ack| ack.answer.refused);
                 let ack = if is_refused { Err(unknown_group_error()) } else { ack };
