@@ -19,6 +19,8 @@ pub struct Report {
     pub fingerprints: Option<(String, String)>,
     /// Whether it is receiving a handoff from previous owners.
     pub taking_over: bool,
+    /// Whether its process is shutting down.
+    pub draining: bool,
     /// The names of the Secret files that it has.
     pub secrets: Vec<String>,
     /// Whether the loaders respond to this node, by group and loader.

@@ -1,8 +1,8 @@
 //! Computes the members of the ring from the endpoints, the previous members and the nodes' reports.
 //!
 //! A pod is Joining as soon as it has an address. It becomes Active, ready or not, once a membership that lists it as
-//! Joining has settled and it has acknowledged the latest version. It is Draining when it is terminating or is an
-//! excess pod, and is removed when it is gone.
+//! Joining has settled and it has acknowledged the latest version. It is Draining when it is terminating, is an
+//! excess pod, or its process is shutting down. It is removed when it is gone.
 //!
 //! A member that is not ready keeps its keys for [`HOLD_DOWN`], so that a brief stall does not trigger rebalancing. If
 //! more than half of the Active members would be lost at once, the endpoints may be wrong, so a guard keeps them for
@@ -50,7 +50,7 @@ pub struct RosterInput<'a> {
     pub before: &'a [Member],
     /// The version of the ledger.
     pub version: Version,
-    /// The uids of the pods that every acting node knows as Joining. Only these may become owners.
+    /// The uids of the Joining and Draining pods that every acting node knows. Only these may become owners.
     pub known_joining: &'a HashSet<String>,
     /// Every endpoint, from an up-to-date list.
     pub endpoints: &'a [Endpoint],
@@ -125,12 +125,22 @@ fn next_state(
     timers: &mut RosterTimers,
     expiry: &mut NextExpiry,
 ) -> State {
-    if endpoint.terminating || is_excess(&endpoint.name, input.staying) {
+    let report = input.reports.get(&endpoint.pod_uid).filter(|report| report.unreachable.is_none());
+    // A process also stops without its pod, for example when the memory is resized in place.
+    let is_stopping = endpoint.terminating || report.is_some_and(|report| report.draining);
+    if is_stopping || is_excess(&endpoint.name, input.staying) {
         return State::Draining;
     }
+    let is_same_process = report
+        .and_then(|report| report.applied)
+        .zip(before)
+        .is_some_and(|(now, before)| now.boot == before.boot);
     match before.map(|member| member.state) {
         Some(State::Active) => active_or_demoted(endpoint, input, timers, expiry),
-        // The node has started to hand off its keys, so it rejoins like a new one.
+        // A scale-down was undone. The node still has its lease and its entries, which it would drop as Joining.
+        Some(State::Draining) if is_same_process && input.known_joining.contains(&endpoint.pod_uid) => {
+            State::Active
+        }
         Some(State::Draining) => State::Joining,
         Some(State::Joining) if may_start && may_own(endpoint, input, timers, expiry) => State::Active,
         Some(State::Joining) | None => State::Joining,

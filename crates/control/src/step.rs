@@ -68,6 +68,7 @@ pub fn step(
         None => Vec::new(),
     };
     let mut known_joining = ledger.map_or_else(HashSet::new, |ledger| chain::known_joining(ledger, settled));
+    known_joining.extend(ledger.into_iter().flat_map(|ledger| chain::known_draining(ledger, settled)));
     if let Some(ledger) = ledger.filter(|_| seen.third_owner_early) {
         let has_adopted = |uid: &str, version| {
             !alive.contains(uid) || reports.get(uid).is_some_and(|report| report.has(version))

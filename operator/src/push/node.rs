@@ -194,6 +194,7 @@ fn update_report(report: &mut Report, snapshot: &VersionedSnapshot, answer: Resu
     });
     report.fingerprints = Some((answer.certificate.clone(), answer.authorities.clone()));
     report.taking_over = answer.taking_over;
+    report.draining = answer.draining;
     report.secrets.clone_from(&answer.secrets);
     report.loaders = loader_reports(&answer, &report.loaders);
     let findings = answer.loaders.iter().flat_map(|loader| {

@@ -62,6 +62,20 @@ pub fn known_joining(ledger: &Ledger, settled: Version) -> HashSet<String> {
     later.iter().fold(joining(first), |uids, membership| &uids & &joining(membership))
 }
 
+/// The uids of the Draining pods that the settled membership and all later ones list, and so may own keys again (G6).
+#[must_use]
+pub fn known_draining(ledger: &Ledger, settled: Version) -> HashSet<String> {
+    let chain = memberships(ledger);
+    let Some(position) = position(&chain, settled) else { return HashSet::new() };
+    let is_known = |uid: &String| {
+        chain[position..]
+            .iter()
+            .all(|membership| membership.members.iter().any(|member| member.pod_uid == *uid))
+    };
+    let draining = ledger.snapshot.members().iter().filter(|member| member.state == State::Draining);
+    draining.map(|member| member.pod_uid.clone()).filter(is_known).collect()
+}
+
 /// The uid of the only Joining member of a ring with two owners, once every member of every membership in effect has
 /// adopted the current one. It may then own keys before that membership has settled (G6).
 ///

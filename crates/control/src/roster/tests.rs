@@ -366,3 +366,33 @@ async fn excess_pods_drain_while_they_run_and_join_again_if_they_stay() {
     world.staying = 2;
     assert_eq!(world.step(&all), "c-0=Active c-1=Joining c-10=Draining");
 }
+
+/// Catches: a node that drops its entries, and rejects calls on open connections, when a scale-down is undone.
+#[tokio::test]
+async fn an_excess_pod_that_stays_is_an_owner_again_if_all_nodes_know_it() {
+    let mut world = World::active(&["c-0", "c-1"]);
+    let all = [endpoint("c-0"), endpoint("c-1").not_serving()];
+    world.staying = 1;
+    assert_eq!(world.step(&all), "c-0=Active c-1=Draining");
+    world.staying = 2;
+    world.known_joining.insert("c-1-uid".into());
+    assert_eq!(world.step(&all), "c-0=Active c-1=Active");
+}
+
+/// Catches: a container that is restarted in place without a handoff; a pod that stays Draining afterwards.
+#[tokio::test]
+async fn a_process_that_stops_in_a_running_pod_drains_and_its_successor_joins() {
+    let restarted =
+        Report { applied: Some(Applied { version: V, ring_hash: 1, boot: 2 }), ..Report::default() };
+    for is_reachable in [true, false] {
+        let mut world = World::active(&["a", "b", "c"]);
+        let all = ["a", "b", "c"].map(endpoint);
+        let mut report = Report { draining: true, ..world.reports["c-uid"].clone() };
+        world.reports.insert("c-uid".into(), report.clone());
+        assert_eq!(world.step(&all), "a=Active b=Active c=Draining");
+        report.unreachable = Some("connection refused".into());
+        world.reports.insert("c-uid".into(), if is_reachable { restarted.clone() } else { report });
+        world.known_joining.insert("c-uid".into());
+        assert_eq!(world.step(&all), "a=Active b=Active c=Joining");
+    }
+}
