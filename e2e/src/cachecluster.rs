@@ -13,6 +13,8 @@ use crate::wait;
 pub const NAME: &str = "quickstart";
 /// The label that all children of a cluster carry.
 pub const LABEL: &str = "groupcache.dev/cluster";
+/// The port of a pod's probes and metrics.
+pub const ADMIN_PORT: u16 = 9090;
 /// Loaders of the kind `http` run in the scenario's own process and compete with the nodes for CPU time. So their
 /// timeout is longer than the default of one second, but shorter than a Get's deadline.
 const HTTP_LOADER: &str = "timeoutMilliseconds: 4000, http: {url: ";

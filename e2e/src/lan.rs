@@ -7,7 +7,7 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command};
@@ -61,6 +61,21 @@ impl Lan {
     /// # Errors
     /// When the process is not root, or `ip` fails.
     pub fn create(scenario: &str, count: usize) -> Result<Self> {
+        // A range for documentation, which no real host uses.
+        Self::with_addresses(scenario, count, |last| Ipv4Addr::new(192, 0, 2, last).into())
+    }
+
+    /// Like [`Lan::create`], with only IPv6 addresses.
+    ///
+    /// # Errors
+    /// As [`Lan::create`].
+    pub fn create_ipv6(scenario: &str, count: usize) -> Result<Self> {
+        Self::with_addresses(scenario, count, |last| {
+            Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, last.into()).into()
+        })
+    }
+
+    fn with_addresses(scenario: &str, count: usize, address: fn(u8) -> IpAddr) -> Result<Self> {
         ensure!(
             rustix::process::geteuid().is_root(),
             "network namespaces need root: run the scenario {scenario} with sudo"
@@ -71,8 +86,7 @@ impl Lan {
         let mut hosts = tempfile::NamedTempFile::new()?;
         let host = |name: String, last: u8| LanHost {
             namespace: format!("{run}-{name}"),
-            // A range for documentation, which no real host uses.
-            address: Ipv4Addr::new(192, 0, 2, last).into(),
+            address: address(last),
             name,
             hosts: hosts.path().to_owned(),
         };
@@ -136,7 +150,7 @@ impl Lan {
         ip(["netns", "add", center])?;
         ip(["-n", center, "link", "set", "lo", "up"])?;
         ip(["-n", center, "link", "add", BRIDGE, "type", "bridge"])?;
-        ip(["-n", center, "address", "add", &format!("{}/24", self.clients.address), "dev", BRIDGE])?;
+        add_address(center, self.clients.address, BRIDGE)?;
         ip(["-n", center, "link", "set", BRIDGE, "up"])?;
         for LanHost { name, namespace, address, .. } in &self.nodes {
             ip(["netns", "add", namespace])?;
@@ -146,11 +160,18 @@ impl Lan {
             let peer = ["peer", "name", "eth0", "netns", namespace];
             ip(["-n", center, "link", "add", link, "type", "veth"].into_iter().chain(peer))?;
             ip(["-n", center, "link", "set", link, "master", BRIDGE, "up"])?;
-            ip(["-n", namespace, "address", "add", &format!("{address}/24"), "dev", "eth0"])?;
+            add_address(namespace, *address, "eth0")?;
             ip(["-n", namespace, "link", "set", "eth0", "up"])?;
         }
         Ok(())
     }
+}
+
+fn add_address(namespace: &str, address: IpAddr, device: &str) -> Result<()> {
+    // With duplicate address detection, an IPv6 address is unusable for its first seconds.
+    let (prefix, option) = if address.is_ipv6() { (64, Some("nodad")) } else { (24, None) };
+    let address = format!("{address}/{prefix}");
+    ip(["-n", namespace, "address", "add", &address, "dev", device].into_iter().chain(option)).map(drop)
 }
 
 impl LanHost {

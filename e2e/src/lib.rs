@@ -47,6 +47,7 @@ pub mod settings;
 pub mod sized;
 pub mod sources;
 pub mod stopped;
+pub mod timed_writes;
 pub mod undo;
 pub mod versions;
 pub mod wait;

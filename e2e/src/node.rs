@@ -250,14 +250,19 @@ impl Nodes {
             Some(host) => host.command(binary),
             None => Command::new(binary),
         };
+        // An IPv6 node gets its addresses as in a pod: its own without a port, and 0.0.0.0 to listen on.
+        let peer = node.peer_address();
+        let advertise = if peer.is_ipv6() { peer.ip().to_string() } else { peer.to_string() };
+        let listen =
+            |at: SocketAddr| if at.is_ipv6() { format!("0.0.0.0:{}", at.port()) } else { at.to_string() };
         command
             .args(["--name", &node.name, "--drain-delay", DRAIN])
             .args(&self.flags)
-            .args(["--redis-address", &node.ports.redis.to_string()])
-            .args(["--data-address", &node.ports.data.to_string()])
-            .args(["--cluster-address", &node.ports.cluster.to_string()])
-            .args(["--admin-address", &node.ports.admin.to_string()])
-            .args(["--advertise", &node.peer_address().to_string()])
+            .args(["--redis-address", &listen(node.ports.redis)])
+            .args(["--data-address", &listen(node.ports.data)])
+            .args(["--cluster-address", &listen(node.ports.cluster)])
+            .args(["--admin-address", &listen(node.ports.admin)])
+            .args(["--advertise", &advertise])
             .args(discovery)
             .arg("--config")
             .arg(folder.join("groups.json"));

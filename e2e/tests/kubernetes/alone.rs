@@ -1,6 +1,7 @@
 //! Scenarios that run one at a time, because they stop the operator or a host, or need the CPUs for measurements.
 
 mod api_server_down;
+mod heals;
 mod herd;
 mod kubelet_killed;
 mod ledger_lost;
@@ -9,6 +10,7 @@ mod node_killed;
 mod operator_down;
 mod operator_killed;
 mod rolling_restart;
+mod rolling_writes;
 mod scale;
 mod two_leaders;
 mod upgraded;

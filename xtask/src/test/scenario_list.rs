@@ -90,6 +90,7 @@ const PROCESS: &[Entry] = &[
     ),
     always("herd", Guarantee, "P4: one load for 1,000 callers"),
     with_all("herd::ten_thousand", Guarantee, "P4: one load for 10,000 callers at five nodes"),
+    always("ipv6", Behavior, "nodes with only IPv6 addresses serve on every port").waits(),
     always(
         "joined",
         Guarantee,
@@ -171,6 +172,7 @@ const PROCESS: &[Entry] = &[
         Guarantee,
         "P3: all nodes agree on a Replicated key-value group, through a kill and a network partition",
     ),
+    with_all("rolling_writes", Guarantee, "P1, and no write takes over 0.5 s during a rolling restart"),
     always(
         "traces",
         Behavior,
@@ -186,6 +188,11 @@ const PROCESS: &[Entry] = &[
 
 const KUBERNETES: &[Entry] = &[
     with_all("alone::api_server_down", Guarantee, "P8: a minute without an API server"),
+    with_all(
+        "alone::heals",
+        Guarantee,
+        "P1, and a cluster recovers from 30 random faults within two minutes",
+    ),
     always("alone::herd", Guarantee, "P4: one load for 1,000 callers, through the Service's name"),
     with_all("alone::kubelet_killed", Guarantee, "P1, and no Get fails while a kubelet is dead"),
     with_all(
@@ -206,6 +213,11 @@ const KUBERNETES: &[Entry] = &[
         "P1, and no failed Get during a rolling restart while the operator is killed twice; versions only increase",
     ),
     with_all("alone::rolling_restart", Guarantee, "P1, and a rolling restart of five nodes causes few loads"),
+    with_all(
+        "alone::rolling_writes",
+        Guarantee,
+        "P1, and no write takes over 0.5 s during a rolling restart",
+    ),
     with_all("alone::scale", Guarantee, "P1, and new nodes get their partitions and cause few loads"),
     with_all(
         "alone::two_leaders",
