@@ -8,6 +8,8 @@ use groupcache_local_kubernetes::tools::{self, cargo, host, previous_release};
 
 use crate::test::world::World;
 
+mod reexports;
+
 /// Pinned, because each version of cargo-semver-checks reads only some versions of rustdoc's output.
 const SEMVER_CHECKS: &str = "0.51.0";
 const BUF: &str = "@bufbuild/buf@1.76.0";
@@ -15,6 +17,9 @@ const BUF: &str = "@bufbuild/buf@1.76.0";
 /// The public crates, and those whose types appear in their API.
 const CRATES: [&str; 5] =
     ["groupcache-client", "groupcache-embedded", "groupcache-group", "groupcache-ring", "groupcache-store"];
+
+/// A public crate, and the internal crates whose items it re-exports. Each comes before those that it depends on.
+const FACADE: (&str, [&str; 2]) = ("groupcache-group", ["groupcache-read-through", "groupcache-cluster"]);
 
 /// buf's strictest rules: they also protect code that applications have generated from the files.
 /// The previous release names no packages for C#, Go and Java, and buf reports even naming the default as a change.
@@ -50,7 +55,7 @@ fn check_api(previous: &Path, folder: &Path, world: &World<'_>) -> Result<()> {
     let mut broken = Vec::new();
     for name in CRATES {
         world.progress.say(name);
-        let file = format!("{}.json", name.replace('-', "_"));
+        let file = json_file(name);
         let mut command = Command::new(&checker);
         // A minor release may add to the API, but not break it.
         command.args(["semver-checks", "--release-type", "minor"]);
@@ -74,7 +79,11 @@ fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<Pa
         .current_dir(workspace)
         .args(["doc", "--locked", "--lib", "--no-deps", "--target-dir"])
         .arg(target);
-    command.args(CRATES.iter().flat_map(|name| ["--package", name]));
+    let (facade, parts) = FACADE;
+    // An earlier release may not have them.
+    let lock = std::fs::read_to_string(workspace.join("Cargo.lock"))?;
+    let parts: Vec<&str> = parts.into_iter().filter(|part| lock.contains(&format!("\"{part}\""))).collect();
+    command.args(CRATES.iter().chain(&parts).flat_map(|name| ["--package", name]));
     // Leaves out the client's internal `cli` module, whose types change with every new flag.
     command.arg("--no-default-features");
     // The JSON format is unstable. This is how cargo-semver-checks gets it from a stable compiler, too.
@@ -83,5 +92,22 @@ fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<Pa
         "-Zunstable-options --output-format=json --document-private-items --document-hidden-items --cap-lints=allow",
     );
     world.run(&mut command)?;
-    Ok(target.join("doc"))
+    // Written elsewhere, because cargo does not regenerate its own files while the sources are unchanged.
+    let (generated, merged) = (target.join("doc"), target.join("api"));
+    std::fs::create_dir_all(&merged)?;
+    let read = |name: &str| {
+        Ok::<_, anyhow::Error>(serde_json::from_slice(&std::fs::read(generated.join(json_file(name)))?)?)
+    };
+    for name in CRATES {
+        let mut api = read(name)?;
+        for part in parts.iter().filter(|_| name == facade) {
+            reexports::inline(&mut api, read(part)?).context("unknown format of rustdoc's JSON")?;
+        }
+        std::fs::write(merged.join(json_file(name)), serde_json::to_vec(&api)?)?;
+    }
+    Ok(merged)
+}
+
+fn json_file(name: &str) -> String {
+    format!("{}.json", name.replace('-', "_"))
 }
