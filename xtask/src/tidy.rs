@@ -10,6 +10,7 @@ mod imports;
 mod length;
 mod links;
 mod local_paths;
+mod methods;
 mod missing_paths;
 mod modules;
 mod names;
@@ -28,6 +29,7 @@ use crate::tidy::violation::Violation;
 const RULES: &[fn(&Tree) -> Vec<Violation>] = &[
     headers::check,
     length::check,
+    methods::check,
     names::check,
     dead::check,
     ignored::check,
