@@ -18,7 +18,7 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("client/", &["Builder", "Client"]),
     ("crates/embedded/", &["Group"]),
     ("crates/group/", &["Flights", "Group", "Groups", "GroupState", "KeyValueEngine", "Removal"]),
-    ("crates/member/", &["ClusterServer", "NodeControl", "Writer"]),
+    ("crates/member/", &["NodeControl", "Writer"]),
     ("crates/ports/", &["Outgoing", "UnsentResponses"]),
     ("crates/read-through/", &["Flights"]),
     ("crates/sources/", &["Feed"]),
