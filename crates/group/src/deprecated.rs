@@ -1,4 +1,4 @@
-//! Deprecated aliases for names of earlier releases. Those of the `group` module are in `group/deprecated.rs`.
+//! Deprecated aliases for names of earlier releases. Those of the `group` module are in that module.
 
 use std::sync::Arc;
 

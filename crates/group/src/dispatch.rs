@@ -1,18 +1,20 @@
 //! Dispatches requests from peers, independently of the transport.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_store::metadata::Item;
-use groupcache_store::value::Outcome;
-use tokio::time::{Instant, timeout_at};
-
-use crate::group::ValueBudget;
-use crate::groups::Groups;
+use groupcache_cluster::loader::SourceError;
 use groupcache_cluster::peer::{
     Answer, BarRequest, Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeysRequest,
     PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request, StoreRequest,
 };
 use groupcache_cluster::replica::{ReplicaAnswer, ReplicaQuestion};
+use groupcache_store::metadata::Item;
+use groupcache_store::value::{Key, Outcome};
+use tokio::time::{Instant, timeout_at};
+
+use crate::group::{GetError, Group, Origin, ServeError, Served, ValueBudget};
+use crate::groups::Groups;
 
 /// How long a peek may wait for this node's lease after a view change. Shorter than the sender's peek timeout.
 const PEEK_WAIT: Duration = Duration::from_millis(40);
@@ -34,17 +36,18 @@ impl Groups {
         // Large futures are boxed, so that a purge does not allocate and move their space.
         let answer = match request {
             Request::Fetch(FetchRequest { key }) => Answer::Fetch(match group {
-                Some(group) => Box::pin(group.answer_fetch(key, deadline)).await?,
+                Some(group) => Box::pin(answer_fetch(&group, key, deadline)).await?,
                 None => FetchOutcome::UnknownGroup,
             }),
             Request::FetchMany(FetchManyRequest { keys }) => Answer::FetchMany(match group {
-                Some(group) => Box::pin(group.answer_fetch_many(keys, deadline, budget)).await?,
+                Some(group) => Box::pin(answer_fetch_many(&group, keys, deadline, budget)).await?,
                 None => vec![FetchOutcome::UnknownGroup; keys.len()],
             }),
             Request::Purge(request) => Answer::Purge(self.purge(&name, &request)),
             Request::Store(StoreRequest { key, entry, generation }) => Answer::Store(match group {
                 Some(group) => {
-                    let stored = group.check_key(&key)?.store_item(&key, &entry, generation);
+                    check_key(&group, &key)?;
+                    let stored = group.kind.store_item(&key, &entry, generation);
                     stored.map_err(|error| PeerError::Refused(error.to_string().into()))?
                 }
                 // A node that does not know the group has nothing cached for it.
@@ -52,12 +55,12 @@ impl Groups {
             }),
             Request::Peek(PeekRequest { key }) => {
                 self.wait_for_leases().await;
-                Answer::Peek(group.and_then(|group| group.held_item(key.as_bytes())))
+                Answer::Peek(group.and_then(|group| group.kind.held_item(key.as_bytes())))
             }
             Request::PeekMany(PeekManyRequest { keys }) => {
                 self.wait_for_leases().await;
                 let entries =
-                    group.map_or_else(|| Some(vec![None; keys.len()]), |group| group.held_items(&keys));
+                    group.map_or_else(|| Some(vec![None; keys.len()]), |group| group.kind.held_items(&keys));
                 let entries = entries.ok_or_else(no_lease_error)?.into_iter();
                 Answer::PeekMany(entries.map(|entry| entry.filter(has_value)).collect())
             }
@@ -78,7 +81,7 @@ impl Groups {
                 Answer::Bar(self.leases().fence(id, &nodes, unfence))
             }
             Request::Replica(question) => Answer::Replica(match group {
-                Some(group) => Box::pin(group.answer_question(asker, question, deadline)).await,
+                Some(group) => Box::pin(group.kind.answer_question(asker, question, deadline)).await,
                 None => ReplicaAnswer::NotWhole,
             }),
         };
@@ -102,6 +105,46 @@ impl Groups {
     async fn wait_for_leases(&self) {
         self.leases().wait_after_change(Instant::now() + PEEK_WAIT).await;
     }
+}
+
+/// Serves a peer's fetch as the key's owner. It is never forwarded to another owner.
+async fn answer_fetch(group: &Arc<Group>, key: Key, deadline: Instant) -> Result<FetchOutcome, PeerError> {
+    check_key(group, &key)?;
+    let get = group.serve(key, Origin::Peer, deadline);
+    fetch_outcome(timeout_at(deadline, get).await.unwrap_or(Err(GetError::DeadlineExceeded.into())))
+}
+
+/// Serves a fetch of several keys. The results stop at the first key that fails.
+async fn answer_fetch_many(
+    group: &Arc<Group>,
+    keys: Vec<Key>,
+    deadline: Instant,
+    budget: impl ValueBudget,
+) -> Result<Vec<FetchOutcome>, PeerError> {
+    keys.iter().try_for_each(|key| check_key(group, key))?;
+    let mut outcomes = Vec::with_capacity(keys.len());
+    for result in group.serve_many(&keys, Origin::Peer, deadline, budget).await {
+        match fetch_outcome(result) {
+            Ok(outcome) => outcomes.push(outcome),
+            Err(error) if outcomes.is_empty() => return Err(error),
+            Err(_) => break,
+        }
+    }
+    Ok(outcomes)
+}
+
+/// Rejects a peer's key that exceeds the group's length limit.
+fn check_key(group: &Group, key: &Key) -> Result<(), PeerError> {
+    let checked = key.check_length(group.settings().max_key_bytes);
+    checked.map_err(|error| PeerError::Refused(error.to_string().into()))
+}
+
+fn fetch_outcome(result: Result<Served, ServeError>) -> Result<FetchOutcome, PeerError> {
+    result.map(FetchOutcome::Found).or_else(|ServeError { error, status, .. }| match error {
+        GetError::Load(error) => Ok(FetchOutcome::LoadError(SourceError::new(error, status))),
+        GetError::DeadlineExceeded => Err(PeerError::DeadlineExceeded),
+        GetError::NotReady => Err(PeerError::Unreachable(error.to_string().into())),
+    })
 }
 
 /// A handoff takes only values, not negative entries.

@@ -1,127 +1,56 @@
-//! [`Group`], the main type of this crate, and the steps of a Get in order.
+//! [`Group`], the main type of this crate: passes each call to a read-through cache or a key-value group.
 
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
+use std::borrow::Borrow;
+use std::sync::Arc;
+use std::time::Duration;
 
-use ahash::RandomState;
-use arc_swap::ArcSwap;
-use groupcache_ring::Version;
-use groupcache_store::value::{IntoKey, Key, Outcome};
-use tokio::sync::Semaphore;
+use bytes::Bytes;
+use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
+use groupcache_cluster::hit::without_metadata;
+use groupcache_cluster::key_list::KeyList;
+use groupcache_cluster::leases::Leases;
+use groupcache_cluster::loader::{LoadError, Loaded, Loader};
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::{NoPeers, Peers, PurgeTarget};
+use groupcache_cluster::replica::Filling;
+use groupcache_cluster::stats::{Sizes, Stats};
+use groupcache_cluster::view::View;
+use groupcache_read_through::{ReadThrough, TooManyChanges};
+use groupcache_store::metadata::Metadata;
+use groupcache_store::value::{Entry, IntoKey, Key};
 use tokio::time::Instant;
 
-use crate::flight::{Flights, Waiter};
-use crate::generation::{Generations, PurgeEffect};
-use crate::group::counting::{count_for_answer, count_for_result, miss_count};
-use crate::group::fetch::{FetchContext, OWNERS_ASKED};
-use crate::group::handoff::HandoffTask;
-use crate::group::miss::KeyRequest;
-use crate::group::peer_health::PeerHealth;
-use crate::group::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
-use crate::group::state::{GroupState, LookupTime};
-use crate::group::whole::KeyValueEngine;
-use crate::leases::Leases;
-use crate::sync::Mutex;
-use groupcache_cluster::activity::Activity;
-use groupcache_cluster::activity::recent::Event;
-use groupcache_cluster::hit::{FromHit, without_metadata};
-use groupcache_cluster::hot::RecentKeys;
-use groupcache_cluster::loader::{LoadError, Loader};
-use groupcache_cluster::peer::{NoPeers, Peers};
-use groupcache_cluster::purges::PurgeNotifier;
-use groupcache_cluster::rules;
-use groupcache_cluster::simulation::{self, watch};
-use groupcache_cluster::stats::{Count, Counters};
-use groupcache_cluster::view::{Place, View};
+use crate::key_value::KeyValueGroup;
+use crate::kind::{Kind, either};
 
-mod admission;
-mod calls;
-mod counting;
-mod deprecated;
-mod fetch;
-mod gather;
-mod handoff;
-mod handoff_source;
-mod inspect;
-mod keep;
-mod load;
-mod local;
-mod many;
-mod miss;
-mod peek;
-mod peer_health;
-mod previous_rings;
-mod purge;
-mod refresh;
-mod remove;
-mod revalidation;
-mod scan;
-mod set;
-mod stale;
-mod state;
-mod stats;
-mod whole;
-
-pub use deprecated::*;
-pub use gather::ValueBudget;
 pub use groupcache_cluster::answer::{Answer, GetError, Origin, ServeError, Served, Source};
+pub use groupcache_cluster::budget::ValueBudget;
+pub use groupcache_cluster::failure::{NodeFailure, RemoveError, SetError};
+pub use groupcache_cluster::operation::{Expiry, Update};
 pub use groupcache_cluster::settings::{AbandonedLoads, Mode, QuorumLoss, Settings};
-pub use remove::failure::{NodeFailure, RemoveError};
-pub use set::SetError;
-pub use whole::{Expiry, FillError, FillLock, GetOrLock, Update, UpdateError};
 
-/// The limit on concurrent loads per group and node, and likewise on fetches. Each is a task of a few kilobytes.
-/// Further callers are told to retry later.
-const MAX_FLIGHTS: usize = 16_384;
+pub use crate::write_results::{FillError, FillLock, GetOrLock, UpdateError};
 
-/// The result of a flight, and of each Get that waits for it.
-type FlightResult = Result<Served, ServeError>;
+// These two are re-exports, which cannot warn: a type alias cannot name a trait, or import variants.
+#[deprecated(note = "renamed to `GetOrLock`")]
+#[doc(hidden)]
+pub use GetOrLock as GetOrTurn;
+#[deprecated(note = "renamed to `ValueBudget`")]
+#[doc(hidden)]
+pub use ValueBudget as ValueRoom;
 
-/// A Get that waits for a flight; or its result, if no flight could be started for it.
-type PendingGet = Result<Waiter<FlightResult>, FlightResult>;
-
-/// One of a group's two caches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CacheKind {
-    Main,
-    Hot,
-}
+#[deprecated(note = "renamed to `FillLock`")]
+#[doc(hidden)]
+pub type FillTurn = FillLock;
 
 /// A cache group on one node. Share it behind an `Arc`.
 pub struct Group {
-    name: Arc<str>,
-    state: ArcSwap<GroupState>,
-    /// Held while the state is replaced by one that is derived from it.
-    update_lock: Mutex<()>,
-    adopted: watch::Sender<Version>,
-    generations: Generations,
-    recent_requests: RecentKeys,
-    /// Keys that this node has loaded since the ring changed. A previous owner's copies of them are older.
-    recent_loads: RecentKeys,
-    loads: Arc<Flights<FlightResult>>,
-    fetches: Arc<Flights<FlightResult>>,
-    remove_permits: Arc<Semaphore>,
-    refresh_permits: Arc<Semaphore>,
-    /// Limits concurrent calls of [`Group::keys_owned_by`].
-    list_permits: Arc<Semaphore>,
-    peer_health: PeerHealth,
-    handoff: HandoffTask,
-    counters: Counters,
-    activity: Activity,
-    /// Evictions from caches that were replaced since.
-    previous_evictions: AtomicU64,
-    peers: Arc<dyn Peers>,
-    leases: Arc<Leases>,
-    hasher: RandomState,
-    /// Notifies purge listeners; unset in a standalone group.
-    purge_notifier: OnceLock<PurgeNotifier>,
-    /// Only in a key-value group.
-    key_value: Option<KeyValueEngine>,
+    pub(crate) kind: Kind,
 }
 
 impl std::fmt::Debug for Group {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Group").field("name", &self.name).finish_non_exhaustive()
+        f.debug_struct("Group").field("name", &self.settings().name).finish_non_exhaustive()
     }
 }
 
@@ -135,46 +64,12 @@ impl Group {
         peers: Arc<dyn Peers>,
         leases: Arc<Leases>,
     ) -> Arc<Self> {
-        let now = leases.clock().now();
-        let key_value = KeyValueEngine::of(&settings, &*loader);
-        let caches = Arc::new(settings.new_caches(key_value.is_some()));
-        let most_removes = remove::max_concurrent(key_value.is_some());
-        let (window, lag) = (settings.purge_timeout, settings.source_lag);
-        let effect = PurgeEffect { window, lag, ..PurgeEffect::default() };
-        Arc::new(Group {
-            name: settings.name.clone(),
-            generations: Generations::new(now, effect),
-            state: ArcSwap::from_pointee(GroupState {
-                named: settings.named(key_value.is_none()),
-                settings: Arc::new(settings),
-                loader,
-                revalidates_since: now,
-                view: None,
-                caches,
-                leases: leases.clone(),
-                previous_rings: PreviousRings::default(),
-                cut_off: false,
-            }),
-            update_lock: Mutex::new(()),
-            adopted: watch::Sender::new(Version::PROVISIONAL),
-            recent_requests: RecentKeys::new(now),
-            recent_loads: RecentKeys::within(PREVIOUS_RING_LIFETIME, now),
-            loads: Arc::new(Flights::new(MAX_FLIGHTS)),
-            fetches: Arc::new(Flights::new(MAX_FLIGHTS)),
-            remove_permits: Arc::new(Semaphore::new(most_removes)),
-            refresh_permits: Arc::new(Semaphore::new(refresh::MAX_REFRESHES)),
-            list_permits: Arc::new(Semaphore::new(handoff_source::CONCURRENT_LISTS)),
-            peer_health: PeerHealth::default(),
-            handoff: HandoffTask::default(),
-            counters: Counters::new(),
-            activity: Activity::new(simulation::random_state()),
-            previous_evictions: AtomicU64::new(0),
-            peers,
-            leases,
-            hasher: simulation::random_state(),
-            purge_notifier: OnceLock::new(),
-            key_value,
-        })
+        let kind = if loader.knows_values() {
+            Kind::ReadThrough(ReadThrough::new(settings, loader, peers, leases))
+        } else {
+            Kind::KeyValue(KeyValueGroup::new(settings, peers, leases))
+        };
+        Arc::new(Group { kind })
     }
 
     /// Creates a group for a standalone process, which owns every key.
@@ -246,14 +141,7 @@ impl Group {
         origin: Origin,
         deadline: Instant,
     ) -> Result<Served, ServeError> {
-        if self.wait_for_new_leases(&key, origin, deadline).await
-            && let Some(answer) = self.serve_cached(key.as_bytes(), origin)
-        {
-            return Ok(answer);
-        }
-        let get = self.begin_get(&key, origin);
-        let (result, end) = self.miss(key, origin, deadline).await;
-        self.count_result(get, result, end)
+        either!(&self.kind, group => group.serve_uncached(key, origin, deadline).await)
     }
 
     /// The fast path: returns a fresh entry that needs no refresh, without waiting or copying. On `None` nothing is
@@ -261,127 +149,486 @@ impl Group {
     ///
     /// This is the first cache lookup, and for most Gets the only one.
     #[must_use]
+    #[inline]
     pub fn cached(&self, key: &[u8], origin: Origin) -> Option<Answer> {
-        let state = self.state.load();
-        self.cached_at(&state, key, origin, state.lookup_time(origin)?)
+        either!(&self.kind, group => group.cached(key, origin))
     }
 
     /// Like [`Group::cached`], with the value's metadata.
     #[must_use]
+    #[inline]
     pub fn serve_cached(&self, key: &[u8], origin: Origin) -> Option<Served> {
-        let state = self.state.load();
-        self.cached_at(&state, key, origin, state.lookup_time(origin)?)
+        either!(&self.kind, group => group.serve_cached(key, origin))
     }
 
-    /// Like [`Group::cached`], for one of several keys that share one reading of the clock.
-    #[inline(always)]
-    fn cached_at<A: FromHit>(
-        &self,
-        state: &GroupState,
-        key: &[u8],
-        origin: Origin,
-        at: LookupTime,
-    ) -> Option<A> {
-        let ((mut hit, extra), source) = state.look_up::<A>(key, origin, at)?;
-        let mut keep = true;
-        if let Some(engine) = &self.key_value {
-            if !state.answers_whole(self) {
-                return None;
-            }
-            keep = engine.may_be_copied(hit.source_version, origin);
-            // This is the version of a write. Only peers need it, for their hot copies.
-            hit.source_version = hit.source_version.filter(|_| origin == Origin::Peer && engine.has_shares());
-        }
-        self.counters.add(match (source, origin) {
-            (Source::Hot, _) => Count::HotHits,
-            (_, Origin::Peer) => Count::PeerMainHits,
-            (_, Origin::Client) => Count::MainHits,
-        });
-        if hit.outcome == Outcome::NotFound {
-            self.counters.add(Count::NotFound);
-        }
-        if origin == Origin::Client && self.activity.samples_hit(hit.entry_number()) {
-            self.note_sampled_hit(key);
-        }
-        // Built last, so that the compiler constructs the entry in place of the return value.
-        Some(A::from_hit(hit.entry(), source, keep, extra))
-    }
-
-    /// The slow path: joins or starts the key's flight, and waits until the deadline.
-    async fn miss(self: &Arc<Self>, key: Key, origin: Origin, deadline: Instant) -> (FlightResult, Count) {
-        if deadline <= Instant::now() {
-            return (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded);
-        }
-        if self.key_value.is_some() {
-            return self.answer_whole(&key, origin, deadline).await;
-        }
-        // The second lookup finds what the first one skips: stale entries, and entries that are due for a refresh.
-        if let Some(answer) = self.answer_and_refresh(&key, origin, self.leases.clock().now()) {
-            let end = count_for_answer(&answer);
-            return (Ok(answer), end);
-        }
-        simulation::set_leader_deadline(deadline);
-        match self.join_flights([key], origin, deadline).pop() {
-            Some(pending) => self.wait(pending, deadline).await,
-            None => unreachable!("there is one result for each key"),
-        }
-    }
-
-    /// Joins or starts a flight for each key: a load if this node is responsible, otherwise a fetch. A peer's Get is
-    /// never forwarded, so requests cannot loop.
+    /// Gets a key only if it is cached and fresh, on this node or on its owner; `None` otherwise. It starts no load or
+    /// refresh, waits for none, and makes no hot copy. In a key-value group it is an ordinary Get.
     ///
-    /// Loads that start together are batched into loader calls, and fetches are batched by owner.
-    fn join_flights(
+    /// # Errors
+    /// If this node has no membership yet, or the deadline passes. An unreachable owner is not an error.
+    pub async fn serve_without_loading(
         self: &Arc<Self>,
-        keys: impl IntoIterator<Item = Key>,
+        key: Key,
+        deadline: Instant,
+    ) -> Result<Option<Served>, ServeError> {
+        match &self.kind {
+            Kind::ReadThrough(group) => group.serve_without_loading(key, deadline).await,
+            Kind::KeyValue(_) => self.serve(key, Origin::Client, deadline).await.map(Some),
+        }
+    }
+
+    /// Gets several keys by `deadline`, and returns the results in order. Each key counts as a Get and is coalesced
+    /// like one. `keys` is a slice, an array or a `Vec` of [`Key`]s or byte strings. Keys before the first miss are not
+    /// copied.
+    ///
+    /// If the values together exceed `budget`, only the leading keys have a result. The first key always has one.
+    pub async fn get_many<K: Borrow<[u8]> + Sync>(
+        self: &Arc<Self>,
+        keys: impl AsRef<[K]>,
         origin: Origin,
         deadline: Instant,
-    ) -> Vec<PendingGet> {
-        // The generations are read before the view: see `load_conditions`.
-        let (requests, state) = (self.key_requests(keys), self.state.load_full());
-        let Some(view) = &state.view else {
-            return requests.iter().map(|_| Err(Err(GetError::NotReady.into()))).collect();
-        };
-        let serves = state.may_serve_to(origin, self.leases.clock().now());
-        if !serves {
-            self.counters.add_many(Count::PassedThrough, requests.len() as u64);
+        budget: impl ValueBudget,
+    ) -> Vec<Result<Answer, GetError>>
+    where
+        for<'k> &'k K: IntoKey,
+    {
+        self.serve_many(keys, origin, deadline, budget).await.into_iter().map(without_metadata).collect()
+    }
+
+    /// Like [`Group::get_many`], with the results of [`Group::serve`]. Metadata counts against the budget.
+    pub async fn serve_many<K: Borrow<[u8]> + Sync>(
+        self: &Arc<Self>,
+        keys: impl AsRef<[K]>,
+        origin: Origin,
+        deadline: Instant,
+        budget: impl ValueBudget,
+    ) -> Vec<Result<Served, ServeError>>
+    where
+        for<'k> &'k K: IntoKey,
+    {
+        either!(&self.kind, group => group.serve_many(keys, origin, deadline, budget).await)
+    }
+
+    /// Looks up keys like [`Group::cached`], and passes each hit to `see`, which returns whether to continue. Stops at
+    /// the first key that is not a fast-path hit. Call [`Group::get_many`] for the remaining keys; if none remain, this
+    /// call counts as the GetMany.
+    ///
+    /// `keys` is a slice of keys or an iterator of byte slices. A slice is faster, because its entries are prefetched.
+    pub fn cached_first<'a>(&self, keys: impl KeyList<'a>, origin: Origin, see: impl FnMut(Answer) -> bool) {
+        either!(&self.kind, group => group.cached_first(keys, origin, see));
+    }
+
+    /// Like [`Group::cached_first`], with the values' metadata.
+    pub fn serve_cached_first<'a>(
+        &self,
+        keys: impl KeyList<'a>,
+        origin: Origin,
+        see: impl FnMut(Served) -> bool,
+    ) {
+        match &self.kind {
+            Kind::ReadThrough(group) => group.serve_cached_first(keys, origin, see),
+            Kind::KeyValue(group) => group.cached_first(keys, origin, see),
         }
-        let (mut loads, mut fetches) = (Vec::new(), Vec::new());
-        let start_flight = |request: &KeyRequest| {
-            self.note(Event::Wait, &request.key, origin);
-            let mine = rules::must_answer_locally(origin == Origin::Peer) || is_mine(view, &request.key);
-            let joined = if mine {
-                self.join_or_start_load(request, &state, origin, None)
-            } else {
-                self.join_or_start_fetch(request, serves)
-            };
-            let (waiter, miss) = joined.map_err(|error| self.answer_rejected(request, origin, error))?;
-            waiter.extend_deadline(deadline);
-            if mine { &mut loads } else { &mut fetches }.extend(miss);
-            Ok(waiter)
-        };
-        let pending = requests.iter().map(start_flight).collect();
-        self.spawn_loads(loads);
-        if !fetches.is_empty() {
-            self.spawn_fetches(fetches, &FetchContext::new(&state, view.clone(), serves));
+    }
+
+    /// Replaces a cached value on all nodes by `deadline`. The group's TTL applies if it is shorter than `ttl`.
+    ///
+    /// The source is not updated, so after an eviction a Get loads the key again. If the caller cancels before the old
+    /// value is invalidated everywhere, the new one is not stored, because the caller may have Set a newer one through
+    /// another node.
+    ///
+    /// In a key-value group, success means that the key's replicas have the value, and `source_version` is ignored. A
+    /// failed Set may still take effect later, unless another Set or Remove of the key is called first.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub async fn set(
+        self: &Arc<Self>,
+        key: Key,
+        value: Bytes,
+        ttl: Option<Duration>,
+        source_version: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), SetError> {
+        self.set_with_metadata(key, value, Metadata::NONE, ttl, source_version, deadline).await
+    }
+
+    /// Like [`Group::set`], for a value with metadata such as a content type.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub async fn set_with_metadata(
+        self: &Arc<Self>,
+        key: Key,
+        value: Bytes,
+        metadata: Metadata,
+        ttl: Option<Duration>,
+        source_version: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), SetError> {
+        match &self.kind {
+            Kind::ReadThrough(group) => {
+                group.set_with_metadata(key, value, metadata, ttl, source_version, deadline).await
+            }
+            Kind::KeyValue(group) => group.set(key, value, metadata, ttl, deadline).await,
         }
-        pending
+    }
+
+    /// Invalidates keys on every node by `deadline`. Values loaded later with a source version below `source_version`
+    /// are not cached.
+    ///
+    /// The Remove continues if the caller cancels. Concurrent Removes of a key are never merged, because the source may
+    /// have changed between them.
+    ///
+    /// # Errors
+    /// See [`RemoveError`], which lists every node that may still serve a copy.
+    pub async fn remove(
+        self: &Arc<Self>,
+        keys: Vec<Key>,
+        source_version: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), RemoveError> {
+        match &self.kind {
+            Kind::ReadThrough(group) => group.remove(keys, source_version, deadline).await,
+            Kind::KeyValue(group) => group.remove(PurgeTarget::Keys(keys.into()), deadline).await,
+        }
+    }
+
+    /// Invalidates all keys of the group on every node; see [`Group::remove`].
+    ///
+    /// # Errors
+    /// See [`RemoveError`].
+    pub async fn flush(self: &Arc<Self>, deadline: Instant) -> Result<(), RemoveError> {
+        match &self.kind {
+            Kind::ReadThrough(group) => group.flush(deadline).await,
+            Kind::KeyValue(group) => group.remove(PurgeTarget::Group, deadline).await,
+        }
+    }
+
+    /// Reads a key and replaces it. No other change of the key comes in between. `decide` gets the present entry, and
+    /// returns what to do and the result of the call; it is called again if another change was faster.
+    ///
+    /// If this fails, the update may have taken effect, once. A value keeps its metadata only if its bytes stay the
+    /// same, as when it gets a new TTL.
+    ///
+    /// # Errors
+    /// See [`UpdateError`]. Only groups without a loader can do this.
+    pub async fn update<T>(
+        self: &Arc<Self>,
+        key: Key,
+        decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        deadline: Instant,
+    ) -> Result<T, UpdateError> {
+        self.for_updates()?.update(key, None, decide, deadline).await
+    }
+
+    /// Like [`Group::update`], and a value that it stores gets this metadata.
+    ///
+    /// # Errors
+    /// See [`UpdateError`].
+    pub async fn update_with_metadata<T>(
+        self: &Arc<Self>,
+        key: Key,
+        metadata: Metadata,
+        decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        deadline: Instant,
+    ) -> Result<T, UpdateError> {
+        self.for_updates()?.update(key, Some(metadata), decide, deadline).await
+    }
+
+    fn for_updates(&self) -> Result<&Arc<KeyValueGroup>, UpdateError> {
+        self.kind.key_value().ok_or_else(|| UpdateError::HasLoader(self.settings().name.clone()))
+    }
+
+    /// Answers a key, or gives this caller the turn to fill it in. All other callers in the cluster wait meanwhile. In
+    /// a group with a loader no caller gets a turn.
+    ///
+    /// # Errors
+    /// See [`GetError`].
+    pub async fn get_or_lock(self: &Arc<Self>, key: Key, deadline: Instant) -> Result<GetOrLock, GetError> {
+        match &self.kind {
+            Kind::ReadThrough(_) => self.get(key, Origin::Client, deadline).await.map(GetOrLock::Answer),
+            Kind::KeyValue(group) => group.get_or_lock(key, deadline).await,
+        }
+    }
+
+    /// Answers a key. If it is missing, and no other caller in the cluster has the turn, fills it in with `load`.
+    ///
+    /// In a group with a loader, `load` is not called.
+    ///
+    /// # Errors
+    /// See [`GetError`]. An error of `load` goes to this caller alone, and the next one gets the turn.
+    pub async fn get_or_fill<R>(
+        self: &Arc<Self>,
+        key: Key,
+        load: impl FnOnce() -> R,
+        deadline: Instant,
+    ) -> Result<Answer, GetError>
+    where
+        R: Future<Output = Result<Loaded, LoadError>>,
+    {
+        match &self.kind {
+            Kind::ReadThrough(_) => self.get(key, Origin::Client, deadline).await,
+            Kind::KeyValue(group) => group.get_or_fill(key, load, deadline).await,
+        }
+    }
+
+    /// Fills a key in with the value for a turn, or gives the turn up if the value is `None`. A Set or Remove that was
+    /// called after the turn was given wins.
+    ///
+    /// # Errors
+    /// See [`FillError`].
+    pub async fn fill(self: &Arc<Self>, filling: Filling, deadline: Instant) -> Result<(), FillError> {
+        self.kind.key_value().ok_or(FillError::Foreign)?.fill(filling, deadline).await
+    }
+
+    /// Lets a turn begin anew, because its caller still computes the value. The value is also accepted if this fails.
+    ///
+    /// # Errors
+    /// See [`FillError`].
+    pub async fn extend_fill_lock(
+        self: &Arc<Self>,
+        key: Key,
+        token: Bytes,
+        deadline: Instant,
+    ) -> Result<(), FillError> {
+        self.kind.key_value().ok_or(FillError::Foreign)?.extend_fill_lock(key, token, deadline).await
+    }
+
+    /// How many of these keys have a value; `None` in a read-through group, where nodes do not know all keys. A key
+    /// whose replicas have not responded by `deadline` is not counted. These reads do not count as Gets.
+    pub async fn count_present(&self, keys: Vec<Key>, deadline: Instant) -> Option<usize> {
+        Some(self.kind.key_value()?.count_present(keys, deadline).await)
+    }
+
+    /// The number of entries: in an Owned group without a loader those of the cluster, of which moving ones may count
+    /// twice; otherwise those of this node.
+    pub async fn count_entries(&self) -> u64 {
+        match &self.kind {
+            Kind::ReadThrough(group) => group.sizes().main_entries,
+            Kind::KeyValue(group) => group.count_entries().await,
+        }
+    }
+
+    /// Lists up to `limit` keys that `is_wanted` accepts, in hash order, starting at the hash `from`. The order is
+    /// stable and the same on every node, so a scan can resume on any node. Every wanted key must start with one of
+    /// `prefixes`, which lets peers filter before sending.
+    ///
+    /// Returns `None` in a read-through group, or if this node cannot currently list all keys.
+    pub async fn keys(
+        self: &Arc<Self>,
+        from: u64,
+        limit: usize,
+        prefixes: Vec<Bytes>,
+        is_wanted: impl Fn(&[u8]) -> bool + Send + 'static,
+    ) -> Option<Vec<(u64, Key)>> {
+        self.kind.key_value()?.keys(from, limit, prefixes, is_wanted).await
+    }
+
+    /// Purges keys on this node only, including results that are still in flight.
+    pub fn remove_here(self: &Arc<Self>, keys: Vec<Key>) {
+        self.purge(&PurgeTarget::Keys(keys.into()), self.settings().purge_timeout, None, false);
+    }
+
+    /// Replaces a value on this node only. Returns whether it is cached. The group's TTL applies if it is shorter than
+    /// `ttl`.
+    ///
+    /// A node that does not own the key only drops it, because peers would neither fetch nor purge it here.
+    pub fn set_here(self: &Arc<Self>, key: &Key, value: Bytes, ttl: Option<Duration>) -> bool {
+        either!(&self.kind, group => group.set_here(key, value, ttl))
+    }
+
+    /// Drops keys on this node and opens their windows, for a purge of this or another node (K1, K2).
+    ///
+    /// Returns the key's new generation, for [`Group::store`], if a single key was purged. Returns 0 for several keys,
+    /// and if an earlier purge of the key has specified a higher version: then a value of this version must not be
+    /// stored.
+    ///
+    /// `store_follows`: the purge belongs to a Set.
+    pub fn purge(
+        self: &Arc<Self>,
+        what: &PurgeTarget,
+        window: Duration,
+        source_version: Option<u64>,
+        store_follows: bool,
+    ) -> u64 {
+        match &self.kind {
+            Kind::ReadThrough(group) => group.purge(what, window, source_version, store_follows),
+            Kind::KeyValue(group) => group.purge(what, window),
+        }
+    }
+
+    /// Stores the value of a client's Set in the main cache. Returns false if the key has been purged since
+    /// `generation`, in which case the later Remove or Set wins.
+    ///
+    /// Earlier loads can no longer be cached. A node that has no lease or is joining stores nothing, which is not an
+    /// error, because the source has the value.
+    ///
+    /// # Errors
+    /// If it is unknown whether the key has been purged since.
+    pub fn store(&self, key: &Key, entry: &Entry, generation: u64) -> Result<bool, TooManyChanges> {
+        self.kind.store_item(key, &entry.clone().into(), generation)
+    }
+
+    /// The key's entry in the main cache, if this node may serve it to peers (K6).
+    #[must_use]
+    pub fn held(&self, key: &[u8]) -> Option<Entry> {
+        self.kind.held_item(key).map(|item| item.entry)
+    }
+
+    /// The entries for as many leading keys as fit into one response; `None` if this node may not serve from its cache.
+    #[must_use]
+    pub fn held_of(&self, keys: &[Key]) -> Option<Vec<Option<Entry>>> {
+        Some(self.kind.held_items(keys)?.into_iter().map(|item| Some(item?.entry)).collect())
+    }
+
+    /// Up to `limit` keys in the main cache that `owner` owns, most recently used first; `None` if this node may not
+    /// serve from its cache.
+    ///
+    /// Scans all entries on a blocking thread, while Gets continue.
+    pub async fn keys_owned_by(self: &Arc<Self>, owner: &str, limit: usize) -> Option<Vec<Key>> {
+        either!(&self.kind, group => group.keys_owned_by(owner, limit).await)
+    }
+
+    /// The name by which nodes refer to this group in requests to each other.
+    #[must_use]
+    pub fn named(&self) -> GroupName {
+        either!(&self.kind, group => group.named())
+    }
+
+    /// The group's settings.
+    #[must_use]
+    pub fn settings(&self) -> Arc<Settings> {
+        either!(&self.kind, group => group.settings())
+    }
+
+    /// The current view.
+    #[must_use]
+    pub fn view(&self) -> Option<Arc<View>> {
+        either!(&self.kind, group => group.view())
+    }
+
+    /// True for a key-value group, which has no loader.
+    #[must_use]
+    pub fn is_key_value(&self) -> bool {
+        self.kind.key_value().is_some()
+    }
+
+    /// How many nodes hold each entry; `None` unless this is an Owned group without a loader.
+    #[must_use]
+    pub fn copies(&self) -> Option<usize> {
+        self.kind.key_value()?.copies()
+    }
+
+    /// Adopts a view, unless it is older than the current one.
+    ///
+    /// If this node is Joining or not a member in the new view, it drops all its copies (G2).
+    pub fn adopt(self: &Arc<Self>, view: Arc<View>) {
+        either!(&self.kind, group => group.adopt(view));
+    }
+
+    /// Replaces the settings and the loader, effective from the next Get and load. The group's name and mode do not
+    /// change.
+    ///
+    /// Entries are retained with their expiry, unless the budget changes or the cache is too small for the new value
+    /// limit. The group then starts with empty caches: a cache cannot be resized, and copying its entries would need
+    /// both budgets at the same time. A key-value group does copy them, because they exist nowhere else.
+    pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
+        match &self.kind {
+            Kind::ReadThrough(group) => group.configure(settings, loader),
+            Kind::KeyValue(group) => group.configure(settings),
+        }
+    }
+
+    /// True while this node has no lease and serves its own clients stale copies, which Removes may have missed.
+    #[must_use]
+    pub fn serves_stale(&self) -> bool {
+        either!(&self.kind, group => group.serves_stale())
+    }
+
+    /// What this node is waiting for in order to get in sync, as shown to users; `None` if it is in sync, or in a
+    /// read-through group.
+    #[must_use]
+    pub fn waiting_for(&self) -> Option<String> {
+        self.kind.key_value()?.waiting_for()
+    }
+
+    /// True during a handoff to this node, which takes at most a minute. A key-value group copies all its entries,
+    /// however long that takes.
+    #[must_use]
+    pub fn is_taking_over(&self) -> bool {
+        either!(&self.kind, group => group.is_taking_over())
+    }
+
+    /// Waits until the other members have copied the entries of this draining one that exist nowhere else. Returns at
+    /// once in other groups than Owned ones without a loader.
+    pub async fn wait_until_handed_over(&self) {
+        if let Some(group) = self.kind.key_value() {
+            group.wait_until_handed_over().await;
+        }
+    }
+
+    /// The group's counters since it was created.
+    #[must_use]
+    pub fn stats(&self) -> Stats {
+        either!(&self.kind, group => group.stats())
+    }
+
+    /// The current sizes of the group's caches.
+    #[must_use]
+    pub fn sizes(&self) -> Sizes {
+        either!(&self.kind, group => group.sizes())
+    }
+
+    /// The keys with the most Gets, waits and loads on this node in the last 30 to 60 seconds, unordered. Includes at
+    /// least the top 32 by each rate.
+    #[must_use]
+    pub fn hot_keys(&self) -> Vec<HotKey> {
+        either!(&self.kind, group => group.hot_keys())
+    }
+
+    /// What this node knows about a key. Does not load the key or count as a use of it.
+    #[must_use]
+    pub fn explain(&self, key: &Key) -> Explanation {
+        either!(&self.kind, group => group.explain(key))
+    }
+
+    /// A histogram of load latencies over the last 30 to 60 seconds, shortest first. Durations are rounded up by at
+    /// most 1/8.
+    #[must_use]
+    pub fn load_times(&self) -> Vec<(Duration, u64)> {
+        match &self.kind {
+            Kind::ReadThrough(group) => group.load_times(),
+            Kind::KeyValue(_) => Vec::new(),
+        }
+    }
+
+    /// The last Remove or Flush that this node coordinated and that failed.
+    #[must_use]
+    pub fn last_failed_remove(&self) -> Option<FailedRemove> {
+        either!(&self.kind, group => group.last_failed_remove())
+    }
+
+    #[deprecated(note = "renamed to `is_key_value`")]
+    #[doc(hidden)]
+    pub fn has_no_loader(&self) -> bool {
+        self.is_key_value()
+    }
+
+    #[deprecated(note = "renamed to `get_or_lock`")]
+    #[doc(hidden)]
+    pub async fn get_or_turn(self: &Arc<Self>, key: Key, deadline: Instant) -> Result<GetOrLock, GetError> {
+        self.get_or_lock(key, deadline).await
+    }
+
+    #[deprecated(note = "renamed to `extend_fill_lock`")]
+    #[doc(hidden)]
+    pub async fn extend_turn(
+        self: &Arc<Self>,
+        key: Key,
+        token: Bytes,
+        deadline: Instant,
+    ) -> Result<(), FillError> {
+        self.extend_fill_lock(key, token, deadline).await
     }
 }
-
-/// True if this node owns the key, or no member does.
-fn is_mine(view: &View, key: &Key) -> bool {
-    !matches!(view.owner(key.as_bytes()), Some(Place::Peer(_)))
-}
-
-/// True if peers ask this node for the key: as its owner, or as its second owner while the owner is unreachable. What
-/// it loads for them is then the cluster's only copy, and stays useful after the ring changes.
-fn is_asked_by_peers(view: &View, key: &Key) -> bool {
-    is_mine(view, key) || view.ranked(key.as_bytes(), OWNERS_ASKED).contains(&Place::Me)
-}
-
-#[cfg(test)]
-#[cfg(feature = "shuttle")]
-mod schedules;
-#[cfg(test)]
-mod tests;

@@ -4,24 +4,23 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-
 use std::time::Duration;
 
 use ahash::RandomState;
 use arc_swap::ArcSwap;
-use groupcache_ring::Version;
-use parking_lot::Mutex;
-use tokio::sync::broadcast::Receiver;
-use tokio::time::Instant;
-
-use crate::group::{Answer, Group, Origin, Served, Settings};
-use crate::leases::Leases;
+use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::Loader;
 use groupcache_cluster::named::{GroupName, GroupRef};
 use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, Peers, Process, PurgeAck, PurgeRequest};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::view::View;
+use groupcache_ring::Version;
+use parking_lot::Mutex;
+use tokio::sync::broadcast::Receiver;
+use tokio::time::Instant;
+
+use crate::group::{Answer, Group, Origin, Served, Settings};
 
 /// The groups of one node.
 pub struct Groups {
@@ -157,13 +156,13 @@ impl Groups {
         for (settings, loader) in groups {
             let name = settings.name.clone();
             // A group with another mode counts as a new one, because its entries are of another kind.
-            let same = previous.all.get(&name).filter(|group| group.has_same_kind(&settings, &*loader));
+            let same = previous.all.get(&name).filter(|group| group.kind.is_same(&settings, &*loader));
             let group = if let Some(group) = same {
                 group.configure(settings, loader);
                 group.clone()
             } else {
                 let group = Group::new(settings, loader, self.peers.clone(), self.leases.clone());
-                group.set_notifier(self.purges.clone());
+                group.kind.set_notifier(self.purges.clone());
                 if let Some(view) = &table.view {
                     group.adopt(view.clone());
                 }
@@ -184,7 +183,7 @@ impl Groups {
         // This comes last, so that no call finds a group that was emptied already.
         for (name, group) in &previous.all {
             if !table.all.get(name).is_some_and(|present| Arc::ptr_eq(present, group)) {
-                group.retire();
+                group.kind.retire();
             }
         }
     }
@@ -210,7 +209,7 @@ impl Groups {
 
     /// Records a lease renewal from a heartbeat reply; see [`Leases::add_lease`].
     pub fn granted(&self, by: &str, term: u64, sent: Instant, length: Duration) {
-        let regain = || self.table.load().all.values().for_each(|group| group.regain());
+        let regain = || self.table.load().all.values().for_each(|group| group.kind.regain());
         self.leases.add_lease(by, term, sent, length, || expire(&self.table.load(), false), regain);
     }
 
@@ -259,7 +258,7 @@ impl Groups {
         }
         let mut ack = PurgeAck::default();
         match (&group, &request.change) {
-            (Some(group), Some(change)) => ack = group.receive_change(&request.what, change),
+            (Some(group), Some(change)) => ack = group.kind.receive_change(&request.what, change),
             (Some(group), None) => {
                 let PurgeRequest { what, window, source_version, store_follows, .. } = request;
                 ack.generation = group.purge(what, *window, *source_version, *store_follows);
@@ -283,9 +282,9 @@ impl Groups {
     }
 }
 
-/// Drops the copies of all groups because the lease has expired; see [`Group::on_lease_expiry`].
+/// Drops the copies of all groups because the lease has expired; see `Kind::on_lease_expiry`.
 fn expire(table: &GroupTable, distrust: bool) {
     for group in table.all.values() {
-        group.on_lease_expiry(distrust);
+        group.kind.on_lease_expiry(distrust);
     }
 }

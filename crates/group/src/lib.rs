@@ -55,24 +55,22 @@
 //!
 //! # Implementation
 //!
-//! Start reading at [`group::Group::get`], which has the steps of a Get in order. The private modules are:
+//! [`group::Group`] passes each call to one of two implementations. A group with a loader is the `ReadThrough` of
+//! `groupcache-read-through`. What both kinds share is in `groupcache-cluster`. The private modules are:
 //!
-//! * `flight`: request coalescing (singleflight). `generation`: the check that orders loads against purges.
-//! * `hot`: which keys get a hot copy. `expiry`: TTLs. The caches themselves are in `groupcache-store`.
-//! * `dispatch`: handles peer requests. `activity`: tracks hot keys and recent loads.
-//! * `rules`: the rules of the invalidation protocol, which `docs/design/invalidation.md` states.
-//! * `sync`: locks and tasks that a model checker can replace.
+//! * `key_value`: a group without a loader. `write_results`: the results of its fill locks and atomic operations.
+//! * `kind`: the two implementations behind one type. `dispatch`: handles peer requests.
 //!
 //! The library does no I/O, and knows nothing of Kubernetes, environment variables or wire formats.
 
 mod deprecated;
 mod dispatch;
-mod flight;
-mod generation;
 pub mod group;
 pub mod groups;
+mod key_value;
+mod kind;
 pub mod leases;
-mod sync;
+mod write_results;
 
 pub use deprecated::*;
 pub use groupcache_cluster::{

@@ -62,7 +62,7 @@ impl Generation {
 }
 
 /// What the purges of a key mean for a load or fetch that starts now.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct PurgeState {
     /// The current generation. The result may be cached while no later purge of the key comes.
     pub(crate) generation: Generation,

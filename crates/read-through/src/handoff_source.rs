@@ -52,16 +52,7 @@ impl HandoffSource {
         if !self.cache.state.load().may_serve_to(Origin::Peer, self.cache.leases.clock().now()) {
             return None;
         }
-        let (mut entries, mut bytes) = (Vec::with_capacity(keys.len()), 0);
-        for key in keys {
-            let entry = self.held_item(key.as_bytes());
-            bytes += entry.as_ref().map_or(0, Item::bytes);
-            if bytes > MAX_VALUE_BYTES && !entries.is_empty() {
-                break;
-            }
-            entries.push(entry);
-        }
-        Some(entries)
+        Some(leading_items(keys, |key| self.held_item(key)))
     }
 
     /// Lists keys that `owner` owns, most recently used first; `None` without a lease.
@@ -81,7 +72,23 @@ impl HandoffSource {
     }
 }
 
-fn most_recently_used(main: &Cache, view: &View, owner: &str, limit: usize) -> Vec<Key> {
+/// Looks up as many leading keys as fit into one response, at least one.
+pub fn leading_items(keys: &[Key], look_up: impl Fn(&[u8]) -> Option<Item>) -> Vec<Option<Item>> {
+    let (mut entries, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+    for key in keys {
+        let entry = look_up(key.as_bytes());
+        bytes += entry.as_ref().map_or(0, Item::bytes);
+        if bytes > MAX_VALUE_BYTES && !entries.is_empty() {
+            break;
+        }
+        entries.push(entry);
+    }
+    entries
+}
+
+/// Up to `limit` keys that `owner` owns, most recently used first, as far as they fit into one response.
+#[must_use]
+pub fn most_recently_used(main: &Cache, view: &View, owner: &str, limit: usize) -> Vec<Key> {
     // The least recently used entry is on top, and is removed first.
     let mut newest: BinaryHeap<Reverse<(u32, Key)>> = BinaryHeap::new();
     main.for_each(&mut |entry: StoredEntry| {

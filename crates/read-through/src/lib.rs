@@ -37,6 +37,7 @@ mod state;
 mod sync;
 
 pub use generation::TooManyChanges;
+pub use handoff_source::{leading_items, most_recently_used};
 pub use read_through::ReadThrough;
 pub use recorder::{FlightResult, count_for_answer, count_for_result, miss_count};
 pub use remove::cancellation::check_for_cancellation;

@@ -12,16 +12,16 @@ use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::hit::without_metadata;
 use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::leases::Leases;
-use groupcache_cluster::loader::{LoadError, Loader, SourceError};
+use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_cluster::named::GroupName;
-use groupcache_cluster::peer::{FetchOutcome, NoPeers, PeerError, Peers, PurgeTarget};
+use groupcache_cluster::peer::{NoPeers, Peers, PurgeTarget};
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::stats::{Count, Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_store::metadata::{Item, Metadata};
-use groupcache_store::value::{Entry, IntoKey, Key};
-use tokio::time::{Instant, timeout_at};
+use groupcache_store::value::{IntoKey, Key};
+use tokio::time::Instant;
 
 use crate::cache::LocalCache;
 use crate::generation::TooManyChanges;
@@ -29,7 +29,6 @@ use crate::get::Gets;
 use crate::handoff::Handoff;
 use crate::handoff_source::HandoffSource;
 use crate::owners::is_mine;
-use crate::recorder::FlightResult;
 use crate::remove::Removes;
 use crate::{inspect, many, peek, purge, set};
 
@@ -94,37 +93,7 @@ impl ReadThrough {
         }
         let key = key.into_key(self.settings().max_key_bytes).map_err(LoadError::invalid_key)?;
         // Boxed, so that a hit does not reserve space for a large future.
-        Box::pin(self.get_uncached(key, origin, deadline)).await
-    }
-
-    /// Continues a Get for which [`Self::cached`] has just returned `None`.
-    ///
-    /// # Errors
-    /// See [`GetError`].
-    pub async fn get_uncached(
-        &self,
-        key: Key,
-        origin: Origin,
-        deadline: Instant,
-    ) -> Result<Answer, GetError> {
-        without_metadata(self.serve_uncached(key, origin, deadline).await)
-    }
-
-    /// Like [`Self::get`], with the value's metadata, or with what the source said instead of a value.
-    ///
-    /// # Errors
-    /// See [`ServeError`].
-    pub async fn serve(
-        &self,
-        key: impl IntoKey,
-        origin: Origin,
-        deadline: Instant,
-    ) -> Result<Served, ServeError> {
-        if let Some(answer) = self.serve_cached(key.bytes(), origin) {
-            return Ok(answer);
-        }
-        let key = key.into_key(self.settings().max_key_bytes).map_err(LoadError::invalid_key)?;
-        Box::pin(self.serve_uncached(key, origin, deadline)).await
+        without_metadata(Box::pin(self.serve_uncached(key, origin, deadline)).await)
     }
 
     /// Continues a Get for which [`Self::serve_cached`] has just returned `None`.
@@ -141,7 +110,7 @@ impl ReadThrough {
     }
 
     /// The fast path: returns a fresh entry that needs no refresh, without waiting or copying. On `None` nothing is
-    /// counted; continue with [`Self::get_uncached`], which also serves stale entries and starts refreshes.
+    /// counted; continue with [`Self::serve_uncached`], which also serves stale entries and starts refreshes.
     ///
     /// This is the first cache lookup, and for most Gets the only one.
     #[must_use]
@@ -155,25 +124,7 @@ impl ReadThrough {
         self.cache.cached(key, origin)
     }
 
-    /// Gets several keys by `deadline`, and returns the results in order. Each key counts as a Get and is coalesced
-    /// like one. `keys` is a slice, an array or a `Vec` of [`Key`]s or byte strings. Keys before the first miss are not
-    /// copied.
-    ///
-    /// If the values together exceed `budget`, only the leading keys have a result. The first key always has one.
-    pub async fn get_many<K: Borrow<[u8]> + Sync>(
-        &self,
-        keys: impl AsRef<[K]>,
-        origin: Origin,
-        deadline: Instant,
-        budget: impl ValueBudget,
-    ) -> Vec<Result<Answer, GetError>>
-    where
-        for<'k> &'k K: IntoKey,
-    {
-        self.serve_many(keys, origin, deadline, budget).await.into_iter().map(without_metadata).collect()
-    }
-
-    /// Like [`Self::get_many`], with the results of [`Self::serve`]. Metadata counts against the budget.
+    /// Gets several keys, and returns the results of as many leading keys as fit the budget, at least one.
     pub async fn serve_many<K: Borrow<[u8]> + Sync>(
         &self,
         keys: impl AsRef<[K]>,
@@ -188,8 +139,8 @@ impl ReadThrough {
     }
 
     /// Looks up keys like [`Self::cached`], and passes each hit to `see`, which returns whether to continue. Stops at
-    /// the first key that is not a fast-path hit. Call [`Self::get_many`] for the remaining keys; if none remain, this
-    /// call counts as the GetMany.
+    /// the first key that is not a fast-path hit. Call [`Self::serve_many`] for the remaining keys; if none remain,
+    /// this call counts as the GetMany.
     ///
     /// `keys` is a slice of keys or an iterator of byte slices. A slice is faster, because its entries are prefetched.
     pub fn cached_first<'a>(&self, keys: impl KeyList<'a>, origin: Origin, see: impl FnMut(Answer) -> bool) {
@@ -275,7 +226,7 @@ impl ReadThrough {
 
     /// Drops keys on this node and opens their windows, for a purge of this or another node (K1, K2).
     ///
-    /// Returns the key's new generation, for [`Self::store`], if a single key was purged. Returns 0 for several keys,
+    /// Returns the key's new generation, for [`Self::store_item`], if one key was purged. Returns 0 for several keys,
     /// and if an earlier purge of the key has specified a higher version: then a value of this version must not be
     /// stored.
     ///
@@ -290,19 +241,7 @@ impl ReadThrough {
         purge::purge(&self.cache, what, window, source_version, store_follows)
     }
 
-    /// Stores the value of a client's Set in the main cache. Returns false if the key has been purged since
-    /// `generation`, in which case the later Remove or Set wins.
-    ///
-    /// Earlier loads can no longer be cached. A node that has no lease or is joining stores nothing, which is not an
-    /// error, because the source has the value.
-    ///
-    /// # Errors
-    /// If it is unknown whether the key has been purged since.
-    pub fn store(&self, key: &Key, entry: &Entry, generation: u64) -> Result<bool, TooManyChanges> {
-        self.store_item(key, &entry.clone().into(), generation)
-    }
-
-    /// Like [`Self::store`], with the value's metadata.
+    /// Stores the value of a Set in the main cache. Returns false if the key has been purged since `generation`.
     ///
     /// # Errors
     /// If it is unknown whether the key has been purged since.
@@ -323,46 +262,6 @@ impl ReadThrough {
         peek::serve_without_loading(&self.cache, key, deadline).await
     }
 
-    /// Serves a peer's fetch as the key's owner: from the main cache or the loader, never from another node.
-    ///
-    /// # Errors
-    /// The error to return to the peer.
-    pub async fn answer_fetch(&self, key: Key, deadline: Instant) -> Result<FetchOutcome, PeerError> {
-        let get = self.check_key(&key)?.serve(key, Origin::Peer, deadline);
-        fetch_outcome(timeout_at(deadline, get).await.unwrap_or(Err(GetError::DeadlineExceeded.into())))
-    }
-
-    /// Serves a fetch of several keys. The results stop at the first key that fails.
-    ///
-    /// # Errors
-    /// The error to return to the peer.
-    pub async fn answer_fetch_many(
-        &self,
-        keys: Vec<Key>,
-        deadline: Instant,
-        budget: impl ValueBudget,
-    ) -> Result<Vec<FetchOutcome>, PeerError> {
-        keys.iter().try_for_each(|key| self.check_key(key).map(drop))?;
-        let mut outcomes = Vec::with_capacity(keys.len());
-        for result in self.serve_many(&keys, Origin::Peer, deadline, budget).await {
-            match fetch_outcome(result) {
-                Ok(outcome) => outcomes.push(outcome),
-                Err(error) if outcomes.is_empty() => return Err(error),
-                Err(_) => break,
-            }
-        }
-        Ok(outcomes)
-    }
-
-    /// Rejects a peer's key that exceeds this group's length limit.
-    ///
-    /// # Errors
-    /// The error to return to the peer.
-    pub fn check_key(&self, key: &Key) -> Result<&Self, PeerError> {
-        let checked = key.check_length(self.settings().max_key_bytes);
-        checked.map(|()| self).map_err(|error| PeerError::Refused(error.to_string().into()))
-    }
-
     /// True during a handoff to this node, which takes at most a minute.
     #[must_use]
     pub fn is_taking_over(&self) -> bool {
@@ -371,23 +270,11 @@ impl ReadThrough {
 
     /// The key's entry in the main cache, if this node may serve it to peers (K6).
     #[must_use]
-    pub fn held(&self, key: &[u8]) -> Option<Entry> {
-        self.held_item(key).map(|item| item.entry)
-    }
-
-    /// Like [`Self::held`], with the entry's metadata.
-    #[must_use]
     pub fn held_item(&self, key: &[u8]) -> Option<Item> {
         self.source.held_item(key)
     }
 
     /// The entries for as many leading keys as fit into one response; `None` if this node may not serve from its cache.
-    #[must_use]
-    pub fn held_of(&self, keys: &[Key]) -> Option<Vec<Option<Entry>>> {
-        Some(self.held_items(keys)?.into_iter().map(|item| Some(item?.entry)).collect())
-    }
-
-    /// Like [`Self::held_of`], with the entries' metadata.
     #[must_use]
     pub fn held_items(&self, keys: &[Key]) -> Option<Vec<Option<Item>>> {
         self.source.held_items(keys)
@@ -427,11 +314,6 @@ impl ReadThrough {
         self.cache.recorder.activity.with_notes(|notes| notes.failed_remove.clone())
     }
 
-    /// Purges keys on this node only, including results that are still in flight.
-    pub fn remove_here(&self, keys: Vec<Key>) {
-        self.purge(&PurgeTarget::Keys(keys.into()), self.settings().purge_timeout, None, false);
-    }
-
     /// Replaces a value on this node only. Returns whether it is cached. The group's TTL applies if it is shorter than
     /// `ttl`.
     ///
@@ -442,7 +324,7 @@ impl ReadThrough {
         let owns = self.cache.view().is_some_and(|view| is_mine(&view, key));
         owns && self.cache.fits(value.len()) && {
             let entry = self.cache.new_entry(key, value, ttl, None);
-            self.store(key, &entry, generation).unwrap_or(false)
+            self.store_item(key, &entry.into(), generation).unwrap_or(false)
         }
     }
 
@@ -473,25 +355,6 @@ impl ReadThrough {
 
     /// Replaces a cached value on all nodes by `deadline`. The group's TTL applies if it is shorter than `ttl`.
     ///
-    /// The source is not updated, so after an eviction a Get loads the key again. If the caller cancels before the old
-    /// value is invalidated everywhere, the new one is not stored, because the caller may have Set a newer one through
-    /// another node.
-    ///
-    /// # Errors
-    /// See [`SetError`].
-    pub async fn set(
-        &self,
-        key: Key,
-        value: Bytes,
-        ttl: Option<Duration>,
-        source_version: Option<u64>,
-        deadline: Instant,
-    ) -> Result<(), SetError> {
-        self.set_with_metadata(key, value, Metadata::NONE, ttl, source_version, deadline).await
-    }
-
-    /// Like [`Self::set`], for a value with metadata such as a content type.
-    ///
     /// # Errors
     /// See [`SetError`].
     pub async fn set_with_metadata(
@@ -510,14 +373,6 @@ impl ReadThrough {
         self.cache.count(if result.is_ok() { Count::Sets } else { Count::SetsFailed });
         result
     }
-}
-
-fn fetch_outcome(result: FlightResult) -> Result<FetchOutcome, PeerError> {
-    result.map(FetchOutcome::Found).or_else(|ServeError { error, status, .. }| match error {
-        GetError::Load(error) => Ok(FetchOutcome::LoadError(SourceError::new(error, status))),
-        GetError::DeadlineExceeded => Err(PeerError::DeadlineExceeded),
-        GetError::NotReady => Err(PeerError::Unreachable(error.to_string().into())),
-    })
 }
 
 #[cfg(test)]

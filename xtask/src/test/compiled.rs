@@ -70,7 +70,9 @@ impl Build {
                     "build --workspace --features groupcache-sim/wire --bin sim --test runs {COMMON_TARGETS}"
                 )
             }
-            Self::Schedules => "test --no-run --lib --package groupcache-group --features shuttle".to_owned(),
+            Self::Schedules => {
+                "test --no-run --lib --package groupcache-read-through --features shuttle".to_owned()
+            }
         }
     }
 }

@@ -17,7 +17,7 @@ const EXEMPT: &[&str] = &["crates/group/src/key_value", "crates/group/src/legacy
 const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("client/", &["Builder", "Client"]),
     ("crates/embedded/", &["Group"]),
-    ("crates/group/", &["Flights", "Group", "Groups", "GroupState", "KeyValueEngine", "Removal"]),
+    ("crates/group/", &["Groups"]),
     ("crates/member/", &["NodeControl", "Writer"]),
     ("crates/ports/", &["Outgoing", "UnsentResponses"]),
     ("crates/read-through/", &["Flights"]),

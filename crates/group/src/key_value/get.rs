@@ -1,0 +1,196 @@
+//! The steps of a Get and of a GetMany in a key-value group.
+
+use std::borrow::Borrow;
+
+use futures::{StreamExt, stream};
+use groupcache_cluster::activity::recent::Event;
+use groupcache_cluster::answer::{Answer, GetError, Origin, Served, Source};
+use groupcache_cluster::budget::ValueBudget;
+use groupcache_cluster::hit::FromHit;
+use groupcache_cluster::key_list::KeyList;
+use groupcache_cluster::loader::LoadError;
+use groupcache_cluster::stats::{Count, GetInProgress};
+use groupcache_read_through::miss_count;
+use groupcache_store::value::{IntoKey, Key, Outcome};
+use tokio::time::Instant;
+
+use crate::key_value::state::{GroupState, LookupTime};
+use crate::key_value::{FlightResult, KeyValueGroup};
+
+/// Concurrent Gets of one GetMany.
+const CONCURRENT_GETS: usize = 64;
+
+impl KeyValueGroup {
+    /// The fast path: returns an entry of this node, without waiting or copying. On `None` nothing is counted.
+    pub(crate) fn cached(&self, key: &[u8], origin: Origin) -> Option<Answer> {
+        let state = self.state.load();
+        self.cached_at(&state, key, origin, state.lookup_time(origin)?)
+    }
+
+    /// Like [`KeyValueGroup::cached`], with the value's metadata.
+    pub(crate) fn serve_cached(&self, key: &[u8], origin: Origin) -> Option<Served> {
+        let state = self.state.load();
+        self.cached_at(&state, key, origin, state.lookup_time(origin)?)
+    }
+
+    /// Like [`KeyValueGroup::cached`], for one of several keys that share one reading of the clock.
+    #[inline(always)]
+    fn cached_at<A: FromHit>(
+        &self,
+        state: &GroupState,
+        key: &[u8],
+        origin: Origin,
+        at: LookupTime,
+    ) -> Option<A> {
+        let ((mut hit, extra), source) = state.look_up::<A>(key, origin, at)?;
+        if !state.answers_whole(self) {
+            return None;
+        }
+        let keep = self.engine.may_be_copied(hit.source_version, origin);
+        // This is the version of a write. Only peers need it, for their hot copies.
+        hit.source_version =
+            hit.source_version.filter(|_| origin == Origin::Peer && self.engine.has_shares());
+        self.counters.add(match (source, origin) {
+            (Source::Hot, _) => Count::HotHits,
+            (_, Origin::Peer) => Count::PeerMainHits,
+            (_, Origin::Client) => Count::MainHits,
+        });
+        if hit.outcome == Outcome::NotFound {
+            self.counters.add(Count::NotFound);
+        }
+        if origin == Origin::Client && self.activity.samples_hit(hit.entry_number()) {
+            self.note_sampled_hit(key);
+        }
+        // Built last, so that the compiler constructs the entry in place of the return value.
+        Some(A::from_hit(hit.entry(), source, keep, extra))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn note_sampled_hit(&self, key: &[u8]) {
+        self.activity.note_sampled_hit(key, self.leases.clock().now());
+    }
+
+    /// Continues a Get for which [`KeyValueGroup::cached`] has just returned `None`.
+    pub(crate) async fn serve_uncached(&self, key: Key, origin: Origin, deadline: Instant) -> FlightResult {
+        if self.wait_for_new_leases(origin, deadline).await
+            && let Some(answer) = self.serve_cached(key.as_bytes(), origin)
+        {
+            return Ok(answer);
+        }
+        let get = self.begin_get(&key, origin);
+        let (result, end) = if deadline <= Instant::now() {
+            (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded)
+        } else {
+            self.answer_whole(&key, origin, deadline).await
+        };
+        self.count_result(get, result, end)
+    }
+
+    async fn serve(&self, key: impl IntoKey, origin: Origin, deadline: Instant) -> FlightResult {
+        if let Some(answer) = self.serve_cached(key.bytes(), origin) {
+            return Ok(answer);
+        }
+        let key = key.into_key(self.settings().max_key_bytes).map_err(LoadError::invalid_key)?;
+        Box::pin(self.serve_uncached(key, origin, deadline)).await
+    }
+
+    /// Gets several keys, and returns the results of as many leading keys as fit the budget, at least one.
+    pub(crate) async fn serve_many<K: Borrow<[u8]> + Sync>(
+        &self,
+        keys: impl AsRef<[K]>,
+        origin: Origin,
+        deadline: Instant,
+        mut budget: impl ValueBudget,
+    ) -> Vec<FlightResult>
+    where
+        for<'k> &'k K: IntoKey,
+    {
+        self.counters.add_many(Count::GetManys, u64::from(origin == Origin::Client));
+        let keys = keys.as_ref();
+        let (mut results, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+        let mut add = |result: FlightResult| {
+            bytes += result.as_ref().map_or(0, Served::bytes);
+            let fits = budget.holds(bytes) || results.is_empty();
+            if fits {
+                results.push(result);
+            }
+            fits
+        };
+        let mut has_room = true;
+        let (hits, is_complete) = self.see_first_hits(keys, origin, |hit| {
+            has_room = add(Ok(hit));
+            has_room
+        });
+        if has_room && !is_complete {
+            let get = |at: usize| self.serve(&keys[at], origin, deadline);
+            // Boxed, so that a call with only hits does not reserve space for it.
+            let mut rest = Box::pin(stream::iter(hits..keys.len()).map(get).buffered(CONCURRENT_GETS));
+            while rest.next().await.is_some_and(&mut add) {}
+        }
+        results
+    }
+
+    /// Passes the leading hits to `see`, which returns whether to continue. Counts as a GetMany if no key remains.
+    pub(crate) fn cached_first<'a, A: FromHit>(
+        &self,
+        keys: impl KeyList<'a>,
+        origin: Origin,
+        see: impl FnMut(A) -> bool,
+    ) {
+        let (_, is_complete) = self.see_first_hits(keys, origin, see);
+        if is_complete && origin == Origin::Client {
+            self.counters.add(Count::GetManys);
+        }
+    }
+
+    /// The same without counting a GetMany. Returns the number of hits, and whether they were all the keys.
+    fn see_first_hits<'a, A: FromHit>(
+        &self,
+        keys: impl KeyList<'a>,
+        origin: Origin,
+        mut see: impl FnMut(A) -> bool,
+    ) -> (usize, bool) {
+        let state = self.state.load();
+        let at = state.lookup_time(origin);
+        let mut keys = keys.prefetched(&state.caches);
+        let Some(at) = at else { return (0, keys.next().is_none()) };
+        let mut hits = 0;
+        for key in keys.by_ref() {
+            let Some(answer) = self.cached_at(&state, key, origin, at) else { return (hits, false) };
+            hits += 1;
+            if !see(answer) {
+                return (hits, keys.next().is_none());
+            }
+        }
+        (hits, true)
+    }
+
+    /// Starts counting a Get that misses the fast path. A peer's Get is recorded by the node that the client called.
+    fn begin_get(&self, key: &Key, origin: Origin) -> GetInProgress<'_> {
+        if origin == Origin::Client {
+            self.activity.note(Event::Get, key.as_bytes(), self.leases.clock().now());
+        }
+        GetInProgress::new(&self.counters, miss_count(origin))
+    }
+
+    /// Starts counting a Get that waits for a fill lock or for another caller's value.
+    pub(super) fn begin_fill(&self, key: &Key) -> GetInProgress<'_> {
+        self.activity.note(Event::Wait, key.as_bytes(), self.leases.clock().now());
+        self.begin_get(key, Origin::Client)
+    }
+
+    /// Counts how a Get ended that missed the fast path.
+    pub(super) fn count_result(
+        &self,
+        get: GetInProgress<'_>,
+        result: FlightResult,
+        end: Count,
+    ) -> FlightResult {
+        if matches!(&result, Ok(answer) if answer.entry.outcome == Outcome::NotFound) {
+            self.counters.add(Count::NotFound);
+        }
+        get.end_with(end);
+        result
+    }
+}

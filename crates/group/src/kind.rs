@@ -1,0 +1,102 @@
+//! The two kinds of group, and the calls that a node's own code makes to either: configuration, leases and peers.
+
+use std::sync::Arc;
+
+use groupcache_cluster::loader::Loader;
+use groupcache_cluster::peer::{PurgeAck, PurgeTarget};
+use groupcache_cluster::purges::PurgeNotifier;
+use groupcache_cluster::replica::{Change, ReplicaAnswer, ReplicaQuestion};
+use groupcache_cluster::settings::Settings;
+use groupcache_read_through::{ReadThrough, TooManyChanges};
+use groupcache_store::metadata::Item;
+use groupcache_store::value::Key;
+use tokio::time::Instant;
+
+use crate::key_value::KeyValueGroup;
+
+/// The implementation of a group. Its kind never changes.
+pub(crate) enum Kind {
+    ReadThrough(Arc<ReadThrough>),
+    KeyValue(Arc<KeyValueGroup>),
+}
+
+/// Evaluates the same expression for either kind of group.
+macro_rules! either {
+    ($kind:expr, $group:ident => $call:expr) => {
+        match $kind {
+            $crate::kind::Kind::ReadThrough($group) => $call,
+            $crate::kind::Kind::KeyValue($group) => $call,
+        }
+    };
+}
+pub(crate) use either;
+
+impl Kind {
+    pub(crate) fn key_value(&self) -> Option<&Arc<KeyValueGroup>> {
+        match self {
+            Kind::ReadThrough(_) => None,
+            Kind::KeyValue(group) => Some(group),
+        }
+    }
+
+    /// True if a group with these settings and this loader would be of the same kind.
+    pub(crate) fn is_same(&self, settings: &Settings, loader: &dyn Loader) -> bool {
+        let present = either!(self, group => group.settings());
+        (present.mode, present.copies) == (settings.mode, settings.copies)
+            && self.key_value().is_none() == loader.knows_values()
+    }
+
+    /// Sets the notifier for later purges.
+    pub(crate) fn set_notifier(&self, notifier: PurgeNotifier) {
+        either!(self, group => group.set_notifier(notifier));
+    }
+
+    /// Stops serving because the lease has expired (K5). `distrust`: this node cannot tell when its lease ended.
+    pub(crate) fn on_lease_expiry(&self, distrust: bool) {
+        match self {
+            Kind::ReadThrough(group) => group.on_lease_expiry(),
+            Kind::KeyValue(group) => group.on_lease_expiry(distrust),
+        }
+    }
+
+    /// Stops serving stale copies just before a new lease takes effect.
+    pub(crate) fn regain(&self) {
+        either!(self, group => group.regain());
+    }
+
+    /// Empties a group that was removed from the configuration.
+    pub(crate) fn retire(&self) {
+        either!(self, group => group.retire());
+    }
+
+    /// The key's entry in the main cache, if this node may serve it to peers (K6).
+    pub(crate) fn held_item(&self, key: &[u8]) -> Option<Item> {
+        either!(self, group => group.held_item(key))
+    }
+
+    /// The entries for as many leading keys as fit into one response; `None` if this node may not serve them.
+    pub(crate) fn held_items(&self, keys: &[Key]) -> Option<Vec<Option<Item>>> {
+        either!(self, group => group.held_items(keys))
+    }
+
+    /// Stores the value of a Set, unless the key has been purged since `generation`.
+    pub(crate) fn store_item(&self, key: &Key, item: &Item, generation: u64) -> Result<bool, TooManyChanges> {
+        either!(self, group => group.store_item(key, item, generation))
+    }
+
+    /// Applies a peer's write. A read-through group rejects it.
+    pub(crate) fn receive_change(&self, what: &PurgeTarget, change: &Change) -> PurgeAck {
+        self.key_value().map_or_else(PurgeAck::default, |group| group.receive_change(what, change))
+    }
+
+    /// Handles a peer's request about a key-value group.
+    pub(crate) async fn answer_question(
+        &self,
+        asker: &str,
+        question: ReplicaQuestion,
+        deadline: Instant,
+    ) -> ReplicaAnswer {
+        let Some(group) = self.key_value() else { return ReplicaAnswer::NotWhole };
+        group.answer_question(asker, question, deadline).await
+    }
+}
