@@ -131,7 +131,7 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
         let present = shard[policy.table_index()].get(key);
         if let Some(flight) = present.filter(|flight| flight.can_join(policy, start)) {
             flight.waiters.fetch_add(1, Ordering::Relaxed);
-            return Ok((self.waiter(flight.clone(), true), None));
+            return Ok((Waiter::new(self.clone(), flight.clone(), true), None));
         }
         if self.running.fetch_add(1, Ordering::Relaxed) >= self.limit {
             self.running.fetch_sub(1, Ordering::Relaxed);
@@ -154,7 +154,7 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
             shared: !flight.until_sent,
             started: flight.started,
         };
-        let waiter = self.waiter(flight.clone(), false);
+        let waiter = Waiter::new(self.clone(), flight.clone(), false);
         let leader = FlightLeader { flights: self.clone(), flight, predecessor_result, outcome, flying };
         Ok((waiter, Some(leader)))
     }
@@ -173,6 +173,13 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
             let forgotten = std::mem::take(&mut *shard.0.lock());
             drop(forgotten);
         }
+    }
+
+    /// The Gets that wait for those flights of the key that others can join; `None` if there is no such flight.
+    pub fn waiting_for(&self, key: &Key, hash: u64) -> Option<usize> {
+        let shard = self.shards[(hash >> 16) as usize % SHARDS].0.lock();
+        let flights = shard.iter().filter_map(|flights| flights.get(key));
+        flights.map(|flight| flight.waiters.load(Ordering::Relaxed)).reduce(|one, other| one + other)
     }
 
     /// The number of flights that have not ended, including forgotten ones.

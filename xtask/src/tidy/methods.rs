@@ -20,7 +20,6 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("crates/group/", &["Groups"]),
     ("crates/member/", &["NodeControl", "Writer"]),
     ("crates/ports/", &["Outgoing", "UnsentResponses"]),
-    ("crates/read-through/", &["Flights"]),
     ("crates/sources/", &["Feed"]),
     ("crates/tls/", &["Authority"]),
     ("node/", &["CallerCalls", "Calls", "GoPeerServer", "GoPeers"]),

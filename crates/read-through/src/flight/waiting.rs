@@ -3,26 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
-use crate::flight::{Flight, Flights, SHARDS, WaitError};
+use crate::flight::{Flight, Flights, WaitError};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::trace;
-
-impl<T: Clone + Send + Sync + 'static> Flights<T> {
-    pub(super) fn waiter(self: &Arc<Self>, flight: Arc<Flight<T>>, joined: bool) -> Waiter<T> {
-        let result = flight.result.clone();
-        Waiter { flights: self.clone(), flight, result, joined }
-    }
-
-    /// The Gets that wait for those flights of the key that others can join; `None` if there is no such flight.
-    pub fn waiting_for(&self, key: &Key, hash: u64) -> Option<usize> {
-        let shard = self.shards[(hash >> 16) as usize % SHARDS].0.lock();
-        let flights = shard.iter().filter_map(|flights| flights.get(key));
-        flights.map(|flight| flight.waiters.load(Ordering::Relaxed)).reduce(|one, other| one + other)
-    }
-}
 
 /// A Get that waits for a flight. Dropping it leaves the flight.
 pub struct Waiter<T: Clone + Send + Sync + 'static> {
@@ -34,6 +19,11 @@ pub struct Waiter<T: Clone + Send + Sync + 'static> {
 }
 
 impl<T: Clone + Send + Sync + 'static> Waiter<T> {
+    pub(super) fn new(flights: Arc<Flights<T>>, flight: Arc<Flight<T>>, joined: bool) -> Self {
+        let result = flight.result.clone();
+        Waiter { flights, flight, result, joined }
+    }
+
     /// Tells the flight that its result is of use until `deadline`. The Get that starts a flight calls this before the
     /// flight runs.
     pub fn extend_deadline(&self, deadline: Instant) {
