@@ -123,6 +123,8 @@ struct PurgeLog {
 struct PurgeRecord {
     hash: u64,
     purged: u64,
+    /// The generation of the purge before that one.
+    previous: u64,
     open: OpenUntil,
     /// The highest version that a purge has specified; see [`PurgeEffect::min_version`].
     min_version: Option<u64>,
@@ -230,6 +232,14 @@ impl Generations {
         record.is_some_and(|record| record.outdates(version))
     }
 
+    /// True if the purge that returned `own` is certainly the key's only one after `since`.
+    pub(crate) fn is_only_purge(&self, hash: u64, since: Generation, own: Generation) -> bool {
+        let purges = self.stripe(hash).lock();
+        let record = purges.records.iter().find(|record| record.hash == hash);
+        record
+            .is_some_and(|record| record.purged == own.0 && record.previous.max(purges.all_purged) <= since.0)
+    }
+
     /// Runs `put` if the key has not been purged since the purge that returned `generation`, and invalidates all
     /// earlier loads so that they cannot overwrite the value. Returns false if a later purge intervened.
     ///
@@ -307,6 +317,7 @@ impl PurgeLog {
         let open = OpenUntil::from(now, effect);
         let PurgeEffect { min_version, store_follows: awaits_store, .. } = effect;
         if let Some(record) = self.records.iter_mut().find(|record| record.hash == hash) {
+            record.previous = record.purged;
             record.purged = purged;
             record.open.extend(open);
             record.awaits_store = awaits_store;
@@ -315,8 +326,9 @@ impl PurgeLog {
                 min_version.map(|stated| record.min_version.map_or(stated, |known| known.max(stated)));
             return true;
         }
+        let previous = self.floor;
         let had_space = self.records.len() < MAX_RECORDS || self.drop_record(now);
-        self.records.push(PurgeRecord { hash, purged, open, min_version, awaits_store });
+        self.records.push(PurgeRecord { hash, purged, previous, open, min_version, awaits_store });
         had_space
     }
 

@@ -19,6 +19,7 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
+use crate::generation::Generation;
 use crate::purge;
 use crate::remove::Removes;
 use crate::remove::cancellation::check_for_cancellation;
@@ -38,15 +39,15 @@ pub(crate) async fn set(
     let started = Instant::now();
     let (in_task, hash) = (removes.clone(), cache.hasher.hash_one(&key));
     let at_call = cache.generations.purge_state(hash, called).generation;
+    let is_late = || cache.leases.clock().now() >= after(called, cache.settings().purge_timeout);
+    // After a pause, `at_call` may include purges that came after the call.
+    let started_late = is_late();
     let purge = trace::spawn(async move {
         let (_permit, was_queued) = in_task.wait_for_permit(deadline).await?;
-        let now = in_task.cache.leases.clock().now();
-        let is_overtaken = in_task.cache.generations.purge_state(hash, now).last_purge > at_call;
         removal.coordinate().await?;
-        Ok((removal, was_queued, is_overtaken))
+        Ok((removal, was_queued))
     });
-    let (removal, was_queued, is_overtaken) =
-        purge.await.unwrap_or_else(|_| Err(removes.task_failed_error()))?;
+    let (removal, was_queued) = purge.await.unwrap_or_else(|_| Err(removes.task_failed_error()))?;
     check_for_cancellation(started).await;
     let view = removal.view().clone();
     let owner = view.owner(key.as_bytes());
@@ -58,13 +59,16 @@ pub(crate) async fn set(
     }
     // More than a window has passed since the call. A Remove called in the meantime may have purged the key on its
     // owner before this Set did, so the value may be outdated.
-    if cache.leases.clock().now() >= after(called, cache.settings().purge_timeout) {
+    if is_late() {
         let has_peers = view.in_effect().members.len() > 1;
-        if has_peers && !was_queued && !removal.has_fenced() {
+        if has_peers && !was_queued && !removal.was_delayed() {
             return not_stored(view.me(), "this node took longer than the purge timeout; set it again");
         }
+        // 0 stands for an outdated version, which is reported below.
+        let is_only_purge =
+            |own| own == 0 || cache.generations.is_only_purge(hash, at_call, Generation::from_number(own));
         // The old value is gone, and the next Get loads the key.
-        if has_peers || is_overtaken {
+        if has_peers || started_late || !removal.generation_at(view.me()).is_some_and(is_only_purge) {
             return Ok(());
         }
     }
@@ -73,7 +77,7 @@ pub(crate) async fn set(
     let name = if let Place::Peer(owner) = owner { &owner.name } else { view.me() };
     let Some(generation) = removal.generation_at(name) else {
         // A fenced owner holds no value that could be served.
-        return if removal.has_fenced() { Ok(()) } else { not_stored(name, "it was not purged") };
+        return if removal.was_delayed() { Ok(()) } else { not_stored(name, "it was not purged") };
     };
     // A purge returns 0 if the version is outdated.
     if let (0, Some(version)) = (generation, version) {

@@ -19,11 +19,13 @@ pub(crate) struct Removal {
     scope: Scope,
     rounds: Rounds,
     fences: Fences,
+    /// True if a first round was repeated because this node was paused.
+    was_paused: bool,
 }
 
 impl Removal {
     pub(super) fn new(scope: Scope, rounds: Rounds) -> Self {
-        Removal { scope, rounds, fences: Fences::default() }
+        Removal { scope, rounds, fences: Fences::default(), was_paused: false }
     }
 
     /// The newest view that the Remove has used.
@@ -31,9 +33,9 @@ impl Removal {
         &self.scope.view
     }
 
-    /// True if it had to fence nodes.
-    pub(crate) fn has_fenced(&self) -> bool {
-        self.fences.has_fenced()
+    /// True if one round was not enough: it had to fence nodes, or this node was paused.
+    pub(crate) fn was_delayed(&self) -> bool {
+        self.fences.has_fenced() || self.was_paused
     }
 
     /// The generation that the purge at `node` returned in the last round.
@@ -80,10 +82,15 @@ impl Removal {
     /// Succeeds if all members acknowledge the first round (R1). Otherwise fences the missing ones, waits for their
     /// leases to expire (R2), and purges all other members again (R3).
     async fn attempt(&mut self) -> Result<(), AttemptError> {
-        let Removal { scope, rounds, fences } = self;
+        let Removal { scope, rounds, fences, was_paused } = self;
         scope.restart();
         fences.restart();
-        let first = rounds.run(scope, 1, &[].into()).await;
+        let mut first = rounds.run(scope, 1, &[].into()).await;
+        // Only once, so that a node that is always late still gets past members that are really unreachable.
+        if first.was_paused && !first.is_complete() && Instant::now() < scope.deadline {
+            *was_paused = true;
+            first = Box::pin(rounds.run(scope, 1, &[].into())).await;
+        }
         if first.is_complete() {
             return Ok(());
         }

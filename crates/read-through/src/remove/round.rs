@@ -28,6 +28,9 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// How long a round waits for a member that was unresponsive in an earlier Remove: enough if it has recovered.
 const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// A round that ends this long after its window shows that this node was paused.
+const PAUSE_THRESHOLD: Duration = Duration::from_millis(100);
+
 /// Stands for the generation of a key at a Go process, which has none. It is not 0, which would mean that the value is
 /// rejected.
 const NO_GENERATION: u64 = 1;
@@ -102,6 +105,7 @@ impl Rounds {
             round.reasons.entry(node).or_insert_with(|| PeerError::DeadlineExceeded.to_string());
         }
         round.newer_membership = scope.newer_membership();
+        round.was_paused = clock.now() > after(window_end, PAUSE_THRESHOLD);
         round
     }
 
@@ -158,6 +162,7 @@ impl Rounds {
             confirmed,
             required: BTreeSet::new(),
             newer_membership: None,
+            was_paused: false,
         }
     }
 

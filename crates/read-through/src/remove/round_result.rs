@@ -16,6 +16,8 @@ pub(super) struct Round {
     pub(super) required: BTreeSet<String>,
     /// Set if a member knows a newer membership, which this node could not adopt in time.
     pub(super) newer_membership: Option<NodeFailure>,
+    /// True if this node was paused during the round, so that missing answers say nothing about the other nodes.
+    pub(super) was_paused: bool,
 }
 
 impl Round {
