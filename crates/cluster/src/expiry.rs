@@ -16,7 +16,7 @@ const JITTER_SHARE: u32 = 10;
 /// 30 years: longer than any caller waits, and short enough to be added to any `Instant`.
 const MAX_DURATION: Duration = Duration::from_secs(30 * 365 * 24 * 3_600);
 
-/// `now + time`, with `time` capped at [`MAX_DURATION`].
+/// `now + time`, with `time` capped at `MAX_DURATION`.
 pub fn after(now: Instant, time: Duration) -> Instant {
     now + time.min(MAX_DURATION)
 }

@@ -4,11 +4,11 @@
 //! is checked and inserted under the same lock. Otherwise a purge could slip in between the check and the insert.
 //!
 //! **Windows (K2).** For a while after a purge, a *fetch* may return the old value from an owner that has not been
-//! purged yet. [`PurgeState::in_window`] marks such a fetch: it answers the Get that started it, but is neither cached
+//! purged yet. `PurgeState::in_window` marks such a fetch: it answers the Get that started it, but is neither cached
 //! nor shared.
 //!
 //! **Replication lag.** A source that reads from replicas may return the old value for a while after a purge.
-//! [`PurgeState::in_lag`] marks such a load: other Gets may join it, but its result is not cached.
+//! `PurgeState::in_lag` marks such a load: other Gets may join it, but its result is not cached.
 //!
 //! **Source versions.** A purge may carry the source's own version of the key. Results with a lower version are not
 //! cached, whenever they were loaded. A purge without a version clears it, because a recreated row or a restored

@@ -39,9 +39,9 @@ pub const MAX_KEY_BYTES: usize = 1024;
 pub enum Event {
     /// One Get of an application.
     Get,
-    /// [`SOME_HITS`] hits of applications.
+    /// `SOME_HITS` hits of applications.
     SomeHits,
-    /// [`MANY_HITS`] of them.
+    /// `MANY_HITS` of them.
     ManyHits,
     /// A Get of an application has to wait. It is also counted as a [`Event::Get`].
     Wait,
