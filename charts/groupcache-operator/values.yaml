@@ -7,14 +7,14 @@ podDisruptionBudget:
 
 # Operator image. A digest takes precedence over the tag. The tag defaults to the chart's appVersion.
 image:
-  repository: groupcache-operator
+  repository: localhost/groupcache-operator
   tag: ""
   digest: ""
   pullPolicy: IfNotPresent
 
 # Default cache node image. A CacheCluster can override it.
 nodeImage:
-  repository: groupcache-node
+  repository: localhost/groupcache-node
   tag: ""
   digest: ""
 
@@ -92,7 +92,7 @@ podMonitor:
 prometheusRule:
   enabled: false
   labels: {}
-  # URL of your copy of docs/operations/alerts.md, without an #anchor. Default: the page under the chart's home URL.
+  # URL of your copy of docs/operations/alerts.md, without an #anchor. If empty, alerts name only that path.
   runbookUrl: ""
   # Names of alerts to disable.
   disabled: []

@@ -19,7 +19,7 @@ const NAME: &str = "unicode-loader";
 const GRPC_PORT: u16 = 9000;
 const ADMIN_PORT: u16 = 9090;
 /// The image in the manifest of the quickstart.
-const PLACEHOLDER: &str = "groupcache.dev/unicode-loader:latest";
+const PLACEHOLDER: &str = "localhost/unicode-loader:latest";
 /// The timeout for a start, in which the loader fills its table.
 const START_LIMIT: Duration = Duration::from_secs(60);
 

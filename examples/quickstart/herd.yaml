@@ -21,7 +21,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: herd
-          image: groupcache.dev/groupcachectl:latest
+          image: localhost/groupcachectl:latest
           imagePullPolicy: IfNotPresent
           args: ["--address=dns:///quickstart:8080", "--output=json", "load", "--quiet", "--group=unicode", "--cold-key=U+1F980", "--concurrent=1000"]
           securityContext:

@@ -21,7 +21,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: load
-          image: groupcache.dev/groupcachectl:latest
+          image: localhost/groupcachectl:latest
           imagePullPolicy: IfNotPresent
           args: ["--address=dns:///quickstart:8080", "--output=json", "load", "--quiet", "--group=unicode", "--keys-from=unicode", "--keys=10000", "--callers=32", "--duration=10s"]
           securityContext:

@@ -1,7 +1,7 @@
 # The quickstart loader: a gRPC service that looks up Unicode character names in an SQLite table.
 #
 # The image is a placeholder that `cargo xtask demo` and the tests replace with the image that they build.
-# To apply this file manually, replace groupcache.dev/unicode-loader:latest with the image that you pushed.
+# To apply this file manually, replace localhost/unicode-loader:latest with the image that you pushed.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -24,7 +24,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: loader
-          image: groupcache.dev/unicode-loader:latest
+          image: localhost/unicode-loader:latest
           imagePullPolicy: IfNotPresent
           args: ["--listen=0.0.0.0:9000", "--admin=0.0.0.0:9090", "--database=:memory:"]
           ports:

@@ -8,6 +8,7 @@ mod deny;
 mod fuzz;
 mod metrics;
 mod package;
+mod publish;
 mod quickstart;
 mod scale;
 mod sim;
@@ -56,8 +57,10 @@ enum Command {
     Cluster(cluster::command::ClusterCommand),
     /// Build the images and load them into a local cluster
     Images(images::command::ImagesCommand),
-    /// Build the release artifacts: binaries, Helm chart and images
+    /// Write the files of a release: images, Helm chart, install.yaml, binaries, krew manifest, SBOM and checksums
     Package(package::PackageCommand),
+    /// Push a package's images and chart to its registry; optionally sign them and create a GitHub release
+    Publish(publish::PublishCommand),
     /// Fuzz the decoders
     ///
     /// libFuzzer mutates the seeds in tests/fuzz/corpus, guided by code coverage. Inputs that add coverage are saved in
@@ -96,6 +99,7 @@ fn main() -> ExitCode {
         Command::Cluster(command) => cluster::command::run(command, &progress),
         Command::Images(command) => images::command::run(&command, &progress),
         Command::Package(command) => package::run(&command, &progress),
+        Command::Publish(command) => publish::run(&command, &progress),
         Command::Fuzz(command) => fuzz::run(&command, &progress),
         Command::Tidy => tidy::run(host::workspace()),
         Command::Deny => deny::run(&progress),

@@ -1,27 +1,31 @@
-//! `cargo xtask package`: writes the release artifacts to one directory.
+//! `cargo xtask package`: writes the files of a release to one directory.
 //!
-//! The binaries, chart and images are self-contained: they do not need the source tree.
+//! The files are self-contained: they do not need the source tree.
+
+pub(crate) mod binaries;
+mod krew;
+pub(crate) mod location;
+mod manifests;
+pub(crate) mod output;
+mod sbom;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
-use groupcache_local_kubernetes::images::archive::{self, Archive, Content, append};
-use groupcache_local_kubernetes::images::build::{self, IMAGES, ImageDefinition};
-use groupcache_local_kubernetes::install;
+use groupcache_local_kubernetes::images::archive::{self, Content, append};
+use groupcache_local_kubernetes::images::build::IMAGES;
 use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{cargo, host, run};
+use groupcache_local_kubernetes::tools::{self, cargo, host};
 use tar::Builder;
-use walkdir::WalkDir;
+
+use crate::package::binaries::{Binaries, BuildOptions, PLUGIN};
+use crate::package::location::{Location, LocationOptions};
+use crate::package::output::{CHECKSUMS, IMAGE_LIST, INSTALL, Output, QUICKSTART, VERSION};
 
 /// The binaries that users run on their own machines.
-const BINARIES: [&str; 3] = ["groupcache-node", "groupcachectl", PLUGIN.program];
-
-/// The kubectl plugin. It is built like the binaries in the images, but has no image.
-const PLUGIN: ImageDefinition =
-    ImageDefinition { image: "", package: "groupcache-kubectl", program: "kubectl-groupcache" };
+const PROGRAMS: [&str; 3] = ["groupcache-node", "groupcachectl", PLUGIN.program];
 
 /// The arguments of `cargo xtask package`.
 #[derive(Args)]
@@ -29,150 +33,87 @@ pub(crate) struct PackageCommand {
     /// The output directory; files from an earlier run are overwritten [default: target/package]
     #[arg(value_name = "FOLDER")]
     folder: Option<PathBuf>,
+    #[command(flatten)]
+    location: LocationOptions,
+    #[command(flatten)]
+    build: BuildOptions,
 }
 
-/// The paths of the files of a package.
-#[derive(Debug)]
-pub(crate) struct Package {
-    /// An archive with static binaries.
-    pub(crate) binaries: PathBuf,
-    /// The chart, for `helm install`.
-    pub(crate) chart: PathBuf,
-    /// One archive for each image, for `docker load`, `kind load image-archive` and `ctr images import`.
-    pub(crate) images: Vec<PathBuf>,
-}
-
-/// Writes the package, and prints its files and how to use them.
+/// Writes the package, and prints its files.
 ///
 /// # Errors
-/// When a build fails or the directory cannot be written.
+/// When an option is invalid, a build fails or the directory cannot be written.
 pub(crate) fn run(command: &PackageCommand, progress: &Progress) -> Result<()> {
-    let folder = match &command.folder {
-        Some(folder) => folder.clone(),
-        None => cargo::target_folder()?.join("package"),
-    };
-    let package = write(&folder, progress)?;
-    for file in [&package.binaries, &package.chart].into_iter().chain(&package.images) {
-        println!("{:>6.1} MB  {}", fs::metadata(file)?.len() as f64 / 1e6, file.display());
+    let folder = folder_or_default(command.folder.as_deref())?;
+    let location = command.location.resolve()?;
+    write(&folder, &location, &command.build, progress)?;
+    for name in output::verified_files(&folder)?.iter().map(String::as_str).chain([CHECKSUMS]) {
+        let file = folder.join(name);
+        println!("{:>6.1} MB  {}", fs::metadata(&file)?.len() as f64 / 1e6, file.display());
     }
-    println!("\n{}", usage(&package));
+    println!("\nThe chart and the manifests use the images in {}.", location.registry);
+    println!("Push them there with `cargo xtask publish`, or preload them; see docs/install.md.");
     Ok(())
 }
 
-fn usage(package: &Package) -> String {
-    let Package { binaries, chart, images } = package;
-    let images = images.first().and_then(|image| image.parent()).unwrap_or(Path::new("."));
-    format!(
-        "On a machine:   tar xzf {} && groupcache-{}/groupcache-node dev\n\
-         On a cluster:   kind load image-archive {}/*.tar, or on each Kubernetes node ctr --namespace k8s.io images import FILE\n\
-         \x20               helm install groupcache-operator {} --namespace groupcache-system --create-namespace",
-        binaries.display(),
-        version(),
-        images.display(),
-        chart.display()
-    )
-}
-
-/// The version of the workspace and of the chart.
-pub(crate) fn version() -> &'static str {
-    env!("CARGO_PKG_VERSION")
+/// The directory of a package.
+///
+/// # Errors
+/// When cargo does not report its target directory.
+pub(crate) fn folder_or_default(folder: Option<&Path>) -> Result<PathBuf> {
+    folder.map_or_else(|| Ok(cargo::target_folder()?.join("package")), |folder| Ok(folder.to_owned()))
 }
 
 /// Builds and writes all files of the package.
 ///
 /// # Errors
 /// When a build fails or the directory cannot be written.
-pub(crate) fn write(folder: &Path, progress: &Progress) -> Result<Package> {
-    let built = build::programs(&[IMAGES.as_slice(), &[PLUGIN]].concat(), progress)?;
+pub(crate) fn write(folder: &Path, location: &Location, build: &BuildOptions, progress: &Progress) -> Result<()> {
+    let helm = tools::ensure_clients(progress)?.helm;
+    let built = build.binaries(progress)?;
     progress.step(&format!("writing {}", folder.display()), || {
-        fs::create_dir_all(folder.join("images"))?;
-        let name = format!("groupcache-{}", version());
-        let mut binaries = Builder::new(Vec::new());
-        for program in BINARIES {
-            let path = built.get(program).context("a binary is missing from the build")?;
-            append(&mut binaries, &format!("{name}/{program}"), &fs::read(path)?, 0o755)?;
+        let mut output = Output::create(folder)?;
+        let mut downloads = Vec::new();
+        for binaries in &built {
+            let name = output::binaries_file(binaries.architecture.target());
+            downloads.push((binaries.architecture, output.add_compressed(&name, &programs(binaries)?)?));
         }
-        let licence = fs::read(host::workspace().join("LICENSE"))?;
-        append(&mut binaries, &format!("{name}/LICENSE"), &licence, 0o644)?;
-        let target = cargo::host_target()?;
-        let binaries =
-            write_compressed(&folder.join(format!("{name}-{target}.tar.gz")), &binaries.into_inner()?)?;
-
-        let chart = format!("{}-{}.tgz", install::RELEASE, version());
-        let chart = write_compressed(&folder.join(chart), &chart_files()?)?;
-        let mut written = Vec::new();
-        for definition in IMAGES {
-            let program = built.get(definition.program).context("a binary is missing from the build")?;
-            let file = folder.join("images").join(format!("{}-{}.tar", definition.image, version()));
-            fs::write(&file, image(definition, program)?.bytes)?;
-            written.push(file);
-        }
-        Ok(Package { binaries, chart, images: written })
+        output.add("groupcache.yaml", krew::manifest(location, &downloads).as_bytes())?;
+        add_images(&mut output, location, &built)?;
+        output.add_compressed(&output::chart_file(), &manifests::chart(location)?)?;
+        output.add(INSTALL, manifests::install(&helm, &folder.join(output::chart_file()))?.as_bytes())?;
+        output.add(QUICKSTART, manifests::quickstart(location)?.as_bytes())?;
+        let architectures: Vec<_> = built.iter().map(|binaries| binaries.architecture).collect();
+        output.add(&format!("groupcache-{VERSION}.cdx.json"), &sbom::write(&architectures)?)?;
+        output.finish()
     })
 }
 
-fn image(definition: ImageDefinition, program: &Path) -> Result<Archive> {
-    let inner = format!("/{}", definition.program);
-    let mut content = Content::new(&[&inner]);
-    content.add_file(&inner, program, 0o755)?;
-    archive::pack_for_release(definition.image, version(), &content)
-}
-
-/// The files of the chart as Helm packages them, in a directory with the name of the chart.
-fn chart_files() -> Result<Vec<u8>> {
-    let chart = install::chart();
+/// A tar with the binaries for users' machines, and the license.
+fn programs(binaries: &Binaries) -> Result<Vec<u8>> {
     let mut tar = Builder::new(Vec::new());
-    for entry in WalkDir::new(&chart).sort_by_file_name() {
-        let entry = entry?;
-        let path = entry.path().strip_prefix(&chart)?;
-        if entry.file_type().is_file() && path != Path::new(".helmignore") {
-            let name = format!("{}/{}", install::RELEASE, path.display());
-            append(&mut tar, &name, &fs::read(entry.path())?, 0o644)?;
-        }
+    for program in PROGRAMS {
+        let bytes = fs::read(binaries.folder.join(program))?;
+        append(&mut tar, &format!("groupcache-{VERSION}/{program}"), &bytes, 0o755)?;
     }
+    let license = fs::read(host::workspace().join("LICENSE"))?;
+    append(&mut tar, &format!("groupcache-{VERSION}/LICENSE"), &license, 0o644)?;
     Ok(tar.into_inner()?)
 }
 
-/// Writes a tar, compressed by the system's gzip. A library would add to the compile time of xtask, which every
-/// command waits for.
-fn write_compressed(file: &Path, tar: &[u8]) -> Result<PathBuf> {
-    let plain = file.with_extension("uncompressed");
-    fs::write(&plain, tar)?;
-    run::output(Command::new("gzip").args(["--no-name", "--force", "--suffix=.gz"]).arg(&plain))?;
-    fs::rename(plain.with_extension("uncompressed.gz"), file)?;
-    Ok(file.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io::Read;
-
-    use super::*;
-
-    #[test]
-    fn the_archive_contains_the_chart_in_a_folder_of_its_name() {
-        let bytes = chart_files().unwrap();
-        let mut archive = tar::Archive::new(bytes.as_slice());
-        let mut found = Vec::new();
-        for entry in archive.entries().unwrap() {
-            let mut entry = entry.unwrap();
-            let path = entry.path().unwrap().display().to_string();
-            if path == "groupcache-operator/Chart.yaml" {
-                let mut text = String::new();
-                entry.read_to_string(&mut text).unwrap();
-                assert!(
-                    text.contains(&format!("\nversion: {}\n", version())),
-                    "the chart's version is not the workspace's"
-                );
-                assert!(
-                    text.contains(&format!("\nappVersion: \"{}\"\n", version())),
-                    "the chart would install images of another version"
-                );
-            }
-            found.push(path);
+fn add_images(output: &mut Output, location: &Location, built: &[Binaries]) -> Result<()> {
+    let mut list = Vec::new();
+    for definition in IMAGES {
+        let path = format!("/{}", definition.program);
+        let mut contents = Vec::new();
+        for binaries in built {
+            let mut content = Content::new(&[&path]);
+            content.add_file(&path, &binaries.folder.join(definition.program), 0o755)?;
+            contents.push((binaries.architecture.name(), content));
         }
-        for file in ["Chart.yaml", "values.yaml", "values.schema.json", "templates/crds/cacheclusters.yaml"] {
-            assert!(found.contains(&format!("groupcache-operator/{file}")), "{file} is not in {found:?}");
-        }
+        let image = archive::pack_index(location.image(definition.image), &contents)?;
+        output.add(&output::image_file(definition.image), &image.bytes)?;
+        list.push(format!("{}@{}\n", image.reference, image.digest));
     }
+    output.add(IMAGE_LIST, list.concat().as_bytes()).map(drop)
 }

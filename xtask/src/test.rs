@@ -20,10 +20,12 @@ mod report;
 mod rust;
 mod scenario_list;
 mod scenarios;
+mod server;
 mod simulation;
 mod tier;
 mod world;
 
+use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
@@ -57,6 +59,9 @@ pub(crate) struct TestCommand {
     /// Run only the tests whose name contains this word, including those of --all
     #[arg(long, value_name = "WORD")]
     only: Option<String>,
+    /// In the tier package, take static binaries from FOLDER/amd64 and FOLDER/arm64 instead of building them
+    #[arg(long, value_name = "FOLDER")]
+    binaries: Option<PathBuf>,
     #[command(flatten)]
     repeat: Repeat,
 }
@@ -76,6 +81,7 @@ fn run_tier(tier: Tier, world: &mut World<'_>) -> Result<()> {
         Tier::Kubernetes => kubernetes::run(world),
         Tier::Model => rust::model(world),
         Tier::Compatibility => compatibility::run(world),
+        Tier::Package => packaged::run(world),
     }
 }
 

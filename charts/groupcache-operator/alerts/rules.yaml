@@ -13,7 +13,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has no ready nodes"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterunavailable
+          runbook_url: docs/operations/alerts.md#groupcacheclusterunavailable
       - alert: GroupcacheClusterDegraded
         expr: |
           max without (instance, pod, status, reason) (
@@ -23,7 +23,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.cluster }} is degraded: check its Degraded condition"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterdegraded
+          runbook_url: docs/operations/alerts.md#groupcacheclusterdegraded
       # Paused clusters have their own alert. MemoryPending is expected for the duration of a rolling update.
       - alert: GroupcacheConfigurationNotApplied
         expr: |
@@ -34,7 +34,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has not applied its configuration: check its ConfigurationApplied condition"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheconfigurationnotapplied
+          runbook_url: docs/operations/alerts.md#groupcacheconfigurationnotapplied
       - alert: GroupcacheCertificatesNotReady
         expr: |
           max without (instance, pod, status, reason) (
@@ -44,7 +44,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "certificates for {{ $labels.namespace }}/{{ $labels.cluster }} are not ready: check its CertificatesReady condition"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificatesnotready
+          runbook_url: docs/operations/alerts.md#groupcachecertificatesnotready
       - alert: GroupcacheChangesMissed
         expr: |
           max without (instance, pod, status, reason) (
@@ -54,7 +54,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "a change feed of {{ $labels.namespace }}/{{ $labels.cluster }} is missing database changes: check its ChangesFollowed condition"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachechangesmissed
+          runbook_url: docs/operations/alerts.md#groupcachechangesmissed
       - alert: GroupcacheDatabaseSetupIncomplete
         expr: |
           max without (instance, pod, status, reason) (
@@ -64,7 +64,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "a change feed database of {{ $labels.namespace }}/{{ $labels.cluster }} has an unsafe setting: check its ChangesFollowed condition"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatabasesetupincomplete
+          runbook_url: docs/operations/alerts.md#groupcachedatabasesetupincomplete
       # The 15-minute window bridges a leader change, which would otherwise reset the one-day timer.
       - alert: GroupcacheClusterPaused
         expr: |
@@ -75,28 +75,28 @@ groups:
         labels: { severity: info }
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.cluster }} has been paused for a day"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterpaused
+          runbook_url: docs/operations/alerts.md#groupcacheclusterpaused
       - alert: GroupcacheRingNotConverged
         expr: max without (instance, pod) (groupcache_operator_unconverged_nodes) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} nodes of {{ $labels.namespace }}/{{ $labels.cluster }} have not acknowledged the current membership"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotconverged
+          runbook_url: docs/operations/alerts.md#groupcacheringnotconverged
       - alert: GroupcacheMembersMissing
         expr: max without (instance, pod) (groupcache_operator_guarded_members) > 0
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} members of {{ $labels.namespace }}/{{ $labels.cluster }} appear to be down but are still in the ring"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachemembersmissing
+          runbook_url: docs/operations/alerts.md#groupcachemembersmissing
       - alert: GroupcacheRingNotSettled
         expr: max without (instance, pod) (groupcache_operator_earlier_memberships) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} previous memberships of {{ $labels.namespace }}/{{ $labels.cluster }} are still in effect"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotsettled
+          runbook_url: docs/operations/alerts.md#groupcacheringnotsettled
       # For certificates that are valid for less than four months, fires when a quarter of the lifetime remains. The
       # operator and cert-manager both renew before that.
       - alert: GroupcacheCertificateEndsSoon
@@ -109,7 +109,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the {{ $labels.certificate }} certificate of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }} and has not been renewed"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificateendssoon
+          runbook_url: docs/operations/alerts.md#groupcachecertificateendssoon
   - name: groupcache-operator
     rules:
       # Evaluated per installation, so that a healthy one does not mask a failed one. An installation that stops
@@ -123,14 +123,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "the operator in namespace {{ $labels.namespace }} has no leader: memberships are not updated and replacement nodes cannot join"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenobodyleads
+          runbook_url: docs/operations/alerts.md#groupcachenobodyleads
       - alert: GroupcacheOperatorNotScraped
         expr: absent(groupcache_operator_leader)
         for: 15m
         labels: { severity: critical }
         annotations:
           summary: "the operator is down or not scraped, so most alerts cannot fire"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheoperatornotscraped
+          runbook_url: docs/operations/alerts.md#groupcacheoperatornotscraped
       # The for duration exceeds the query range, because an API server restart normally fails one reconcile per
       # cluster.
       - alert: GroupcacheReconcilesFail
@@ -142,7 +142,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value | humanize }} reconciles failed in 10 minutes"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachereconcilesfail
+          runbook_url: docs/operations/alerts.md#groupcachereconcilesfail
   - name: groupcache-nodes
     rules:
       - alert: GroupcacheNodeCutOff
@@ -151,7 +151,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} has no read lease: every Get bypasses the cache"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenodecutoff
+          runbook_url: docs/operations/alerts.md#groupcachenodecutoff
       # Suppressed if the operator also reports that the certificate expires soon. In that case either
       # GroupcacheCertificateEndsSoon fires or the CA is short-lived.
       - alert: GroupcacheNodeCertificateIsOld
@@ -163,21 +163,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the cluster port certificate on node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}: the node has not received a renewed certificate"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenodecertificateisold
+          runbook_url: docs/operations/alerts.md#groupcachenodecertificateisold
       - alert: GroupcacheDataCertificateEndsSoon
         expr: groupcache_data_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "the data port certificate on node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatacertificateendssoon
+          runbook_url: docs/operations/alerts.md#groupcachedatacertificateendssoon
       - alert: GroupcacheDataCertificateEnds
         expr: groupcache_data_certificate_expiry_timestamp_seconds - time() < 3 * 24 * 3600
         for: 15m
         labels: { severity: critical }
         annotations:
           summary: "the data port certificate on node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} expires in {{ $value | humanizeDuration }}: clients will be unable to connect"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatacertificateends
+          runbook_url: docs/operations/alerts.md#groupcachedatacertificateends
       # An open breaker becomes half-open when a trial load is allowed, and stays half-open until one is made. Failed or
       # rejected loads show that the group is still in use.
       - alert: GroupcacheLoaderDown
@@ -188,14 +188,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "the loader for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} is failing and its circuit breaker is open on node {{ $labels.instance }}"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheloaderdown
+          runbook_url: docs/operations/alerts.md#groupcacheloaderdown
       - alert: GroupcacheLoadsShed
         expr: rate(groupcache_loads_shed_total[5m]) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "node {{ $labels.instance }} is shedding {{ $value | humanize }} loads/s for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }}: the concurrency limits are exceeded"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheloadsshed
+          runbook_url: docs/operations/alerts.md#groupcacheloadsshed
       - alert: GroupcacheRemovesFail
         expr: |
           sum by (namespace, cluster, group) (rate(groupcache_removes_total{outcome!="ok"}[5m]))
@@ -204,4 +204,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "more than 10% of Removes for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} are failing"
-          runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheremovesfail
+          runbook_url: docs/operations/alerts.md#groupcacheremovesfail

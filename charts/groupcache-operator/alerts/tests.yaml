@@ -20,7 +20,7 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: slow }
             exp_annotations:
               summary: 1 nodes of shop/slow have not acknowledged the current membership
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotconverged
+              runbook_url: docs/operations/alerts.md#groupcacheringnotconverged
       - eval_time: 9m
         alertname: GroupcacheRingNotConverged
         exp_alerts: []
@@ -30,21 +30,21 @@ tests:
           - exp_labels: { severity: critical, namespace: shop, cluster: slow }
             exp_annotations:
               summary: 2 members of shop/slow appear to be down but are still in the ring
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachemembersmissing
+              runbook_url: docs/operations/alerts.md#groupcachemembersmissing
       - eval_time: 30m
         alertname: GroupcacheRingNotSettled
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: slow }
             exp_annotations:
               summary: 3 previous memberships of shop/slow are still in effect
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotsettled
+              runbook_url: docs/operations/alerts.md#groupcacheringnotsettled
       - eval_time: 30m
         alertname: GroupcacheNodeCutOff
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: a }
             exp_annotations:
               summary: "node a of shop/c has no read lease: every Get bypasses the cache"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenodecutoff
+              runbook_url: docs/operations/alerts.md#groupcachenodecutoff
 
   - name: persistent conditions fire, and keep firing after a leader change
     interval: 1m
@@ -76,7 +76,7 @@ tests:
           - exp_labels: { severity: critical, namespace: shop, cluster: down, type: Available }
             exp_annotations:
               summary: shop/down has no ready nodes
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterunavailable
+              runbook_url: docs/operations/alerts.md#groupcacheclusterunavailable
       - <<: *down
         eval_time: 16m
       - eval_time: 14m
@@ -88,7 +88,7 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: down, type: Degraded }
             exp_annotations:
               summary: "shop/down is degraded: check its Degraded condition"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterdegraded
+              runbook_url: docs/operations/alerts.md#groupcacheclusterdegraded
       - eval_time: 9m
         alertname: GroupcacheConfigurationNotApplied
         exp_alerts: []
@@ -98,7 +98,7 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: wrong, type: ConfigurationApplied }
             exp_annotations:
               summary: "shop/wrong has not applied its configuration: check its ConfigurationApplied condition"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheconfigurationnotapplied
+              runbook_url: docs/operations/alerts.md#groupcacheconfigurationnotapplied
       - eval_time: 9m
         alertname: GroupcacheCertificatesNotReady
         exp_alerts: []
@@ -108,7 +108,7 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: own, type: CertificatesReady }
             exp_annotations:
               summary: "certificates for shop/own are not ready: check its CertificatesReady condition"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificatesnotready
+              runbook_url: docs/operations/alerts.md#groupcachecertificatesnotready
       - eval_time: 9m
         alertname: GroupcacheChangesMissed
         exp_alerts: []
@@ -118,7 +118,7 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: fed, type: ChangesFollowed }
             exp_annotations:
               summary: "a change feed of shop/fed is missing database changes: check its ChangesFollowed condition"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachechangesmissed
+              runbook_url: docs/operations/alerts.md#groupcachechangesmissed
       - eval_time: 9m
         alertname: GroupcacheDatabaseSetupIncomplete
         exp_alerts: []
@@ -128,7 +128,7 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: risky, type: ChangesFollowed }
             exp_annotations:
               summary: "a change feed database of shop/risky has an unsafe setting: check its ChangesFollowed condition"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatabasesetupincomplete
+              runbook_url: docs/operations/alerts.md#groupcachedatabasesetupincomplete
 
   - name: membership and certificate alerts keep firing after a leader change
     interval: 1m
@@ -150,28 +150,28 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: c }
             exp_annotations:
               summary: 1 nodes of shop/c have not acknowledged the current membership
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotconverged
+              runbook_url: docs/operations/alerts.md#groupcacheringnotconverged
       - eval_time: 9m
         alertname: GroupcacheMembersMissing
         exp_alerts:
           - exp_labels: { severity: critical, namespace: shop, cluster: c }
             exp_annotations:
               summary: 1 members of shop/c appear to be down but are still in the ring
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachemembersmissing
+              runbook_url: docs/operations/alerts.md#groupcachemembersmissing
       - eval_time: 16m
         alertname: GroupcacheRingNotSettled
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c }
             exp_annotations:
               summary: 1 previous memberships of shop/c are still in effect
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheringnotsettled
+              runbook_url: docs/operations/alerts.md#groupcacheringnotsettled
       - eval_time: 62m
         alertname: GroupcacheCertificateEndsSoon
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, certificate: node }
             exp_annotations:
               summary: the node certificate of shop/c expires in 9d 22h 58m 0s and has not been renewed
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificateendssoon
+              runbook_url: docs/operations/alerts.md#groupcachecertificateendssoon
 
   - name: a paused cluster fires after a day, even if the leader changes
     interval: 5m
@@ -189,7 +189,7 @@ tests:
           - exp_labels: { severity: info, namespace: shop, cluster: c, type: Paused }
             exp_annotations:
               summary: shop/c has been paused for a day
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterpaused
+              runbook_url: docs/operations/alerts.md#groupcacheclusterpaused
 
   - name: a failing loader fires even if its breaker is sometimes half-open, and an unused group does not
     interval: 1m
@@ -219,11 +219,11 @@ tests:
           - exp_labels: { severity: critical, namespace: shop, cluster: c, instance: a, group: users }
             exp_annotations:
               summary: the loader for group users of shop/c is failing and its circuit breaker is open on node a
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheloaderdown
+              runbook_url: docs/operations/alerts.md#groupcacheloaderdown
           - exp_labels: { severity: critical, namespace: shop, cluster: c, instance: a, group: seldom }
             exp_annotations:
               summary: the loader for group seldom of shop/c is failing and its circuit breaker is open on node a
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheloaderdown
+              runbook_url: docs/operations/alerts.md#groupcacheloaderdown
 
   - name: an installation without a leader fires, even next to a healthy one or without metrics
     interval: 1m
@@ -246,11 +246,11 @@ tests:
           - exp_labels: { severity: critical, namespace: waits, job: op }
             exp_annotations:
               summary: "the operator in namespace waits has no leader: memberships are not updated and replacement nodes cannot join"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenobodyleads
+              runbook_url: docs/operations/alerts.md#groupcachenobodyleads
           - exp_labels: { severity: critical, namespace: dead, job: op }
             exp_annotations:
               summary: "the operator in namespace dead has no leader: memberships are not updated and replacement nodes cannot join"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenobodyleads
+              runbook_url: docs/operations/alerts.md#groupcachenobodyleads
       - eval_time: 30m
         alertname: GroupcacheOperatorNotScraped
         exp_alerts: []
@@ -268,7 +268,7 @@ tests:
           - exp_labels: { severity: critical }
             exp_annotations:
               summary: "the operator is down or not scraped, so most alerts cannot fire"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheoperatornotscraped
+              runbook_url: docs/operations/alerts.md#groupcacheoperatornotscraped
       - eval_time: 30m
         alertname: GroupcacheNobodyLeads
         exp_alerts: []
@@ -295,11 +295,11 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, certificate: node }
             exp_annotations:
               summary: the node certificate of shop/c expires in 21d 21h 46m 40s and has not been renewed
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificateendssoon
+              runbook_url: docs/operations/alerts.md#groupcachecertificateendssoon
           - exp_labels: { severity: warning, namespace: shop, cluster: late, certificate: authority }
             exp_annotations:
               summary: the authority certificate of shop/late expires in 1d 22h 0m 0s and has not been renewed
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachecertificateendssoon
+              runbook_url: docs/operations/alerts.md#groupcachecertificateendssoon
 
   - name: a node with an old certificate fires, and one with a short-lived CA does not
     interval: 1m
@@ -319,11 +319,11 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: stuck }
             exp_annotations:
               summary: "the cluster port certificate on node stuck of shop/c expires in 9d 22h 0m 0s: the node has not received a renewed certificate"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenodecertificateisold
+              runbook_url: docs/operations/alerts.md#groupcachenodecertificateisold
           - exp_labels: { severity: warning, namespace: left, cluster: l, instance: l }
             exp_annotations:
               summary: "the cluster port certificate on node l of left/l expires in 9d 22h 0m 0s: the node has not received a renewed certificate"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachenodecertificateisold
+              runbook_url: docs/operations/alerts.md#groupcachenodecertificateisold
 
   - name: the data port certificate warns two weeks before expiry, and is critical three days before
     interval: 1m
@@ -339,18 +339,18 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: soon }
             exp_annotations:
               summary: the data port certificate on node soon of shop/c expires in 9d 22h 0m 0s
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatacertificateendssoon
+              runbook_url: docs/operations/alerts.md#groupcachedatacertificateendssoon
           - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: now }
             exp_annotations:
               summary: the data port certificate on node now of shop/c expires in 1d 22h 0m 0s
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatacertificateendssoon
+              runbook_url: docs/operations/alerts.md#groupcachedatacertificateendssoon
       - eval_time: 2h
         alertname: GroupcacheDataCertificateEnds
         exp_alerts:
           - exp_labels: { severity: critical, namespace: shop, cluster: c, instance: now }
             exp_annotations:
               summary: "the data port certificate on node now of shop/c expires in 1d 22h 0m 0s: clients will be unable to connect"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachedatacertificateends
+              runbook_url: docs/operations/alerts.md#groupcachedatacertificateends
 
   - name: frequent failures fire, occasional ones do not
     interval: 1m
@@ -379,14 +379,14 @@ tests:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, group: users }
             exp_annotations:
               summary: more than 10% of Removes for group users of shop/c are failing
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheremovesfail
+              runbook_url: docs/operations/alerts.md#groupcacheremovesfail
       - eval_time: 30m
         alertname: GroupcacheLoadsShed
         exp_alerts:
           - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: a, group: users }
             exp_annotations:
               summary: "node a is shedding 1 loads/s for group users of shop/c: the concurrency limits are exceeded"
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheloadsshed
+              runbook_url: docs/operations/alerts.md#groupcacheloadsshed
       # op-4's brief outage falls within the ten-minute query range.
       - eval_time: 29m
         alertname: GroupcacheReconcilesFail
@@ -394,10 +394,10 @@ tests:
           - exp_labels: { severity: warning, instance: op-0 }
             exp_annotations: &ten
               summary: 10 reconciles failed in 10 minutes
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachereconcilesfail
+              runbook_url: docs/operations/alerts.md#groupcachereconcilesfail
           - exp_labels: { severity: warning, instance: op-2 }
             exp_annotations: *ten
           - exp_labels: { severity: warning, instance: op-3 }
             exp_annotations:
               summary: 20 reconciles failed in 10 minutes
-              runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcachereconcilesfail
+              runbook_url: docs/operations/alerts.md#groupcachereconcilesfail

@@ -1,6 +1,7 @@
 {{- if .Values.prometheusRule.enabled }}
-{{- $home := printf "%s/docs/operations/alerts.md" .Chart.Home }}
-{{- $text := .Files.Get "alerts/rules.yaml" | replace $home (default $home .Values.prometheusRule.runbookUrl) }}
+{{- $page := "docs/operations/alerts.md" }}
+{{- $url := default $page .Values.prometheusRule.runbookUrl }}
+{{- $text := .Files.Get "alerts/rules.yaml" | replace (print "runbook_url: " $page) (print "runbook_url: " $url) }}
 {{- $text = include "groupcache-operator.withClusterLabel" (list $text .Values.clusterLabel) }}
 {{- $disabled := .Values.prometheusRule.disabled }}
 {{- range $disabled }}

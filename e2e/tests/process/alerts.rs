@@ -9,7 +9,7 @@ use groupcache_e2e::scenario::Scenario;
 /// The folder with the rules and their tests.
 const FOLDER: &str = "charts/groupcache-operator/alerts";
 /// The address of the runbooks, unless the chart sets another.
-const RUNBOOKS: &str = "https://groupcache.dev/docs/operations/alerts.md";
+const RUNBOOKS: &str = "docs/operations/alerts.md";
 
 /// Catches: a rule that does not parse, or fires at another time than its test expects; an alert without a test or a
 /// runbook, or on an unknown metric or condition.

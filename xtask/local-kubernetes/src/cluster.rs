@@ -239,6 +239,14 @@ impl Cluster {
         self.plan.all_nodes().try_for_each(|node| node::import_image(&self.plan, &node, archive))
     }
 
+    /// A command that runs in the network namespace of a node.
+    ///
+    /// # Errors
+    /// When there is no such node.
+    pub fn inside_node(&self, node: &str, program: impl AsRef<OsStr>) -> Result<Command> {
+        Ok(network::enter(&self.node(node)?.namespace, program))
+    }
+
     fn node(&self, name: &str) -> Result<NodePlan> {
         let found = self.plan.all_nodes().find(|node| node.name == name);
         found.with_context(|| format!("unknown node {name:?}: the nodes are {}", self.nodes().join(", ")))

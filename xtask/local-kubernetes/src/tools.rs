@@ -13,6 +13,7 @@ pub mod languages;
 pub mod pgbouncer;
 pub mod previous_release;
 pub mod run;
+pub mod rust;
 
 use std::path::PathBuf;
 

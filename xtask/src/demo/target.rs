@@ -222,8 +222,8 @@ impl Target {
 
 fn with_images(text: &str, images: &Images) -> String {
     let placeholders: [(&str, &ImageRef); 2] = [
-        ("groupcache.dev/unicode-loader:latest", &images.unicode_loader),
-        ("groupcache.dev/groupcachectl:latest", &images.ctl),
+        ("localhost/unicode-loader:latest", &images.unicode_loader),
+        ("localhost/groupcachectl:latest", &images.ctl),
     ];
     let replace = |text: String, (placeholder, image): &(&str, &ImageRef)| {
         text.replace(placeholder, &image.to_string())

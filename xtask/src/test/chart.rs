@@ -222,15 +222,15 @@ fn check_monitoring(server: &ApiServer) -> Result<()> {
         bail!("{part} is missing");
     }
     if let Some(part) =
-        ["GroupcacheClusterPaused", "groupcache.dev/docs"].iter().find(|p| objects.contains(**p))
+        ["GroupcacheClusterPaused", "runbook_url: docs/"].iter().find(|p| objects.contains(**p))
     {
         bail!("{part} is present, although the values replace or disable it");
     }
     let objects = template(server, &["prometheusRule.enabled=true"])?;
     if !objects
-        .contains("runbook_url: https://groupcache.dev/docs/operations/alerts.md#groupcacheclusterpaused")
+        .contains("runbook_url: docs/operations/alerts.md#groupcacheclusterpaused")
     {
-        bail!("without prometheusRule.runbookUrl, runbooks do not link to groupcache.dev");
+        bail!("without prometheusRule.runbookUrl, runbooks do not name the page in the repository");
     }
     let unknown = ["prometheusRule.enabled=true", "prometheusRule.disabled[0]=GroupcacheNoAlert"];
     match template(server, &unknown) {

@@ -15,7 +15,7 @@ use groupcache_local_kubernetes::tools::{self, previous_release};
 use crate::test::compiled::Build;
 use crate::test::scenarios::Scenarios;
 use crate::test::world::{self, World};
-use crate::test::{minutes, packaged, rbac, registry, release};
+use crate::test::{minutes, rbac, registry, release};
 
 /// Installs the operator and runs the scenarios. Each prints its result in one line.
 ///
@@ -44,7 +44,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         scenarios.set("PYTHON_IMAGE", python::load(cluster, progress)?.to_string());
     }
     let installed = if full_run {
-        packaged::run(cluster, progress).and_then(|()| release::run(cluster, images, progress))
+        release::run(cluster, images, progress)
     } else {
         install::operator(cluster.helm(), &images.operator, &images.node, progress)
     };

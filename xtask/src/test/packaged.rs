@@ -1,94 +1,90 @@
-//! Checks that the artifacts of `cargo xtask package` are self-contained, locally and on Kubernetes.
+//! The tier `package`: uses the files of a release as users do, and checks the crates and the minimum Rust version.
 
-use std::fs;
-use std::io::{BufRead, BufReader};
+mod binaries;
+mod cluster;
+
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::thread;
 
-use anyhow::{Context, Result, bail};
-use groupcache_local_kubernetes::cluster::Cluster;
-use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::run;
-use serde_json::Value;
+use anyhow::{Result, ensure};
+use groupcache_local_kubernetes::images::push;
+use groupcache_local_kubernetes::tools::{self, cargo, run, rust};
 
-use crate::package::{self, Package};
-use crate::quickstart::{self, CLUSTER_FILE};
+use crate::package::binaries::{Architecture, BuildOptions};
+use crate::package::location::Location;
+use crate::package::output::VERSION;
+use crate::test::registry::Registry;
+use crate::test::world::World;
+use crate::{package, publish};
 
-/// Pods start within seconds, and later on a busy machine.
-const READY_TIMEOUT: &str = "--timeout=180s";
-const KEY_PATH: &str = "/v1/groups/unicode/keys/U+1F980";
+const ARCHITECTURES: [Architecture; 2] = [Architecture::Amd64, Architecture::Arm64];
+/// The names of the checks, for `--only`.
+const CHECKS: [&str; 4] = ["crates", "minimum_rust", "binaries", "install"];
 
-/// Writes a package, and uses it without the other files of the workspace.
+/// Runs the selected checks.
 ///
 /// # Errors
-/// When a file is missing in the package, or does not work.
-pub(crate) fn run(cluster: &Cluster, progress: &Progress) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let package = package::write(folder.path(), progress)?;
-    progress
-        .step("the packaged binaries serve a Get from an empty directory", || check_binaries(&package))?;
-    progress.step("the packaged chart and images work on a cluster", || {
-        let result = check_chart(cluster, &package);
-        result.and(uninstall(cluster))
-    })
-}
-
-fn check_binaries(package: &Package) -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    run::output(Command::new("tar").arg("xzf").arg(&package.binaries).current_dir(&folder))?;
-    let binaries = folder.path().join(format!("groupcache-{}", package::version()));
-    run::output(Command::new(binaries.join("kubectl-groupcache")).arg("--help"))?;
-    let mut nodes = Command::new(binaries.join("groupcache-node"));
-    // Not the default ports, on which a demo may be running.
-    nodes.args(["dev", "--output=json", "--port=18080", "--admin-port=19090"]).current_dir(&folder);
-    let mut nodes = nodes.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
-    let mut lines = BufReader::new(nodes.stdout.take().context("standard output is not a pipe")?).lines();
-    let ready = lines
-        .by_ref()
-        .map_while(Result::ok)
-        .any(|line| serde_json::from_str::<Value>(&line).is_ok_and(|event| event["event"] == "ready"));
-    // The process would exit if it wrote to a closed pipe.
-    thread::spawn(move || lines.for_each(drop));
-    let get = ["--address=127.0.0.1:18080", "get", "unicode", "U+1F980"];
-    let value = run::output(Command::new(binaries.join("groupcachectl")).args(get));
-    nodes.kill()?;
-    nodes.wait()?;
-    let value = value?;
-    if ready && value.trim() == "CRAB" { Ok(()) } else { bail!("the Get returned {value:?}") }
-}
-
-fn check_chart(cluster: &Cluster, package: &Package) -> Result<()> {
-    package.images.iter().try_for_each(|image| cluster.import_file(image))?;
-    let mut helm = cluster.helm();
-    helm.arg("install").arg(RELEASE).arg(&package.chart);
-    run::output(helm.args(["--namespace", NAMESPACE, "--create-namespace", "--wait", "--timeout", "180s"]))?;
-    for file in ["loader.yaml", CLUSTER_FILE] {
-        let text = fs::read_to_string(quickstart::path(file))?;
-        let image = format!("groupcache-unicode-loader:{}", package::version());
-        let file_with_image = tempfile::NamedTempFile::new()?;
-        fs::write(file_with_image.path(), text.replace("groupcache.dev/unicode-loader:latest", &image))?;
-        quickstart::apply(cluster.kubectl(), file_with_image.path())?;
+/// When one fails.
+pub(crate) fn run(world: &World<'_>) -> Result<()> {
+    let progress = world.progress;
+    let is_selected = |name: &str| world.only.as_ref().is_none_or(|word| name.contains(word));
+    ensure!(CHECKS.into_iter().any(is_selected), "--only matches none of {}", CHECKS.join(", "));
+    if is_selected("crates") {
+        progress.step("packaging and building the public crates", || check_crates(world))?;
     }
-    run::output(cluster.kubectl().args([
-        "wait",
-        "cachecluster/quickstart",
-        "--for=condition=Available",
-        READY_TIMEOUT,
-    ]))?;
-    let path = format!("/api/v1/namespaces/default/services/quickstart-lb:8080/proxy{KEY_PATH}");
-    let value = run::output(cluster.kubectl().args(["get", "--raw", &path]))?;
-    if value == "CRAB" { Ok(()) } else { bail!("the cluster returned {value:?}") }
-}
-
-fn uninstall(cluster: &Cluster) -> Result<()> {
-    for file in [CLUSTER_FILE, "loader.yaml"] {
-        delete(cluster, &quickstart::path(file))?;
+    if is_selected("minimum_rust") {
+        progress.step(&format!("building with Rust {}", rust::MINIMUM), || check_minimum_rust(world))?;
     }
-    install::uninstall(cluster.helm(), || cluster.kubectl())
+    if !is_selected("binaries") && !is_selected("install") {
+        return Ok(());
+    }
+    tools::ensure_test_tools(progress)?;
+    tools::ensure_registry(progress)?;
+    let (storage, folder) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let registry = Registry::start(storage.path())?;
+    let location = Location::new("", Some(&format!("{}/team", registry.address)))?;
+    let build = BuildOptions {
+        architectures: ARCHITECTURES.to_vec(),
+        profile: "release".to_owned(),
+        binaries: world.binaries.clone(),
+    };
+    package::write(folder.path(), &location, &build, progress)?;
+    if is_selected("binaries") {
+        progress.step("an arm64 node serves in a ring of amd64 nodes", || binaries::check(folder.path(), progress))?;
+    }
+    if is_selected("install") {
+        check_push(folder.path(), world)?;
+        cluster::check(folder.path(), &registry, storage.path(), progress)?;
+    }
+    Ok(())
 }
 
-fn delete(cluster: &Cluster, file: &Path) -> Result<()> {
-    run::output(cluster.kubectl().args(["delete", "--ignore-not-found", "--filename"]).arg(file)).map(drop)
+/// Builds each crate that may be published from its archive, as a user of crates.io would.
+fn check_crates(world: &World<'_>) -> Result<()> {
+    let metadata = cargo_metadata::MetadataCommand::new().no_deps().current_dir(tools::host::workspace()).exec()?;
+    let public = metadata.packages.iter().filter(|package| package.publish.is_none());
+    let selection: Vec<_> = public.map(|package| format!("--package={}", package.name)).collect();
+    ensure!(!selection.is_empty(), "no crate may be published");
+    world.run(cargo::command().args(["package", "--locked", "--allow-dirty"]).args(selection))
+}
+
+fn check_minimum_rust(world: &World<'_>) -> Result<()> {
+    let mut build = cargo::command();
+    build.env("RUSTC", rust::ensure_minimum(world.progress)?).env("CARGO_PROFILE_DEV_DEBUG", "false");
+    // In the usual directory, the two compilers would replace each other's binaries.
+    world.run(build.args(["build", "--locked", "--target-dir"]).arg(cargo::target_folder()?.join("minimum-rust")))
+}
+
+/// Publishes the package, and checks that the registry has each listed digest, for each architecture.
+fn check_push(folder: &Path, world: &World<'_>) -> Result<()> {
+    for image in publish::push_to_registry(folder, world.progress)? {
+        for architecture in ARCHITECTURES.map(Architecture::name) {
+            let format = ["--tls-verify=false", "--format={{.Digest}} {{.Architecture}}"];
+            let mut inspect = push::skopeo("inspect", &format);
+            inspect.arg(format!("--override-arch={architecture}"));
+            let found = run::output(inspect.arg(format!("docker://{}/{}:{VERSION}", image.registry, image.name)))?;
+            let expected = format!("{} {architecture}", image.digest);
+            ensure!(found.trim() == expected, "{} is {} instead of {expected}", image.name, found.trim());
+        }
+    }
+    Ok(())
 }

@@ -1,68 +1,50 @@
 //! Pushes the images to a real registry, and checks that the registry returns the same images.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::{build, push};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, run};
 
-/// How long the registry may take to start.
-const TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+use crate::test::server::{self, Server};
 
-/// A local registry, killed on drop.
-struct Registry {
-    child: Child,
-    address: SocketAddr,
+const PROGRAM: &str = "docker-registry";
+const CONFIGURATION: &str = "registry.yml";
+
+/// A registry on loopback, stopped on drop.
+pub(super) struct Registry {
+    _server: Server,
+    pub(super) address: SocketAddr,
 }
 
 impl Registry {
-    fn start(folder: &Path) -> Result<Self> {
-        let mut addresses = (5000..6000).map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
-        let free = addresses.find(|address| TcpListener::bind(address).is_ok());
-        let address = free.context("no port from 5000 to 5999 is free")?;
-        let configuration = folder.join("registry.yml");
+    /// Starts a registry that stores its images in `folder`.
+    pub(super) fn start(folder: &Path) -> Result<Self> {
+        let address = server::free_address()?;
         let storage = folder.join("storage");
         let text = format!(
             "version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {}\nhttp:\n  addr: {address}\n",
             storage.display()
         );
-        fs::write(&configuration, text)?;
-        let log = fs::File::create(folder.join("registry.log"))?;
-        let child = Command::new("docker-registry")
-            .arg("serve")
-            .arg(&configuration)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .context("starting docker-registry")?;
-        let mut registry = Registry { child, address };
-        let started = Instant::now();
-        while TcpStream::connect(address).is_err() {
-            if let Some(status) = registry.child.try_wait()? {
-                bail!("the registry exited: {status}; {}", run::last_lines(&folder.join("registry.log"), 5));
-            }
-            if started.elapsed() > TIMEOUT {
-                bail!("the registry is not listening; {}", run::last_lines(&folder.join("registry.log"), 5));
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
-        Ok(registry)
+        fs::write(folder.join(CONFIGURATION), text)?;
+        let mut server = Server::start(Command::new(PROGRAM).arg("serve").arg(folder.join(CONFIGURATION)))?;
+        server.wait_until("the registry to listen", || Ok(TcpStream::connect(address)?))?;
+        Ok(Self { _server: server, address })
     }
-}
 
-impl Drop for Registry {
-    fn drop(&mut self) {
-        // Killing fails if the process has already exited.
-        self.child.kill().ok();
-        self.child.wait().ok();
+    /// Serves the images of the registry in `folder` at the same address in a Kubernetes node, which has a loopback
+    /// interface of its own.
+    pub(super) fn mirror(&self, folder: &Path, cluster: &Cluster, node: &str) -> Result<Server> {
+        let mut server = Server::start(cluster.inside_node(node, PROGRAM)?.arg("serve").arg(folder.join(CONFIGURATION)))?;
+        let mut curl = cluster.inside_node(node, "curl")?;
+        curl.args(["--silent", "--fail", "--noproxy", "*"]).arg(format!("http://{}/v2/", self.address));
+        server.wait_until("the node's registry to listen", || run::output(&mut curl))?;
+        Ok(server)
     }
 }
 
@@ -77,7 +59,7 @@ pub(crate) fn run(progress: &Progress) -> Result<()> {
     let registry = progress.step("starting a registry", || Registry::start(folder.path()))?;
     let archives = build::archives(&build::IMAGES, progress)?;
     let images =
-        push::to_registry(&archives, &format!("{}/team", registry.address), Some("0.1.0"), progress)?;
+        push::to_registry(&archives, &format!("{}/team", registry.address), Some("tested"), progress)?;
     progress.step("comparing the images in the registry with the built ones", || {
         for image in [images.node, images.operator, images.unicode_loader, images.ctl] {
             let name = image.repository.rsplit('/').next().unwrap_or_default();

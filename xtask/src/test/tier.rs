@@ -44,6 +44,8 @@ pub(crate) enum Tier {
     Model,
     /// The Rust API and the .proto files, compared with the previous release (--all)
     Compatibility,
+    /// The files of a release on amd64, arm64 and Kubernetes, the crates, and the minimum Rust version (--all)
+    Package,
 }
 
 impl Tier {
@@ -64,7 +66,7 @@ impl Tier {
     pub(crate) fn level(self) -> Level {
         match self {
             Self::Unit | Self::Docs | Self::Simulation => Level::Quick,
-            Self::Model | Self::Compatibility => Level::All,
+            Self::Model | Self::Compatibility | Self::Package => Level::All,
             _ => Level::System,
         }
     }
@@ -78,7 +80,7 @@ impl Tier {
             Self::Transport => "10 seeds".to_owned(),
             Self::Process => scenario_list::added_by_all("process"),
             Self::Kubernetes => format!(
-                "the release package, operator upgrades, a registry, unused permissions, {}",
+                "operator upgrades, a registry, unused permissions, {}",
                 scenario_list::added_by_all("kubernetes")
             ),
             _ => String::new(),
@@ -109,7 +111,7 @@ mod tests {
             [Level::Quick, Level::System, Level::All].map(|level| Tier::selected(&[], level));
 
         assert_eq!(quick, [Tier::Unit, Tier::Docs, Tier::Simulation]);
-        assert_eq!([quick, system, vec![Tier::Model, Tier::Compatibility]].concat(), all);
+        assert_eq!([quick, system, vec![Tier::Model, Tier::Compatibility, Tier::Package]].concat(), all);
         assert_eq!(all, Tier::value_variants());
     }
 }

@@ -28,6 +28,8 @@ pub(crate) struct World<'a> {
     pub(crate) interrupt: Interrupt,
     /// Run only tests with this word in their name.
     pub(crate) only: Option<String>,
+    /// Existing binaries for the tier `package`.
+    pub(crate) binaries: Option<PathBuf>,
     /// Whether to repeat the tests of a tier, to find flaky tests.
     pub(crate) repeat: Repeat,
     /// The scenarios that failed and then passed, each with the file of the first run's output.
@@ -68,6 +70,7 @@ impl<'a> World<'a> {
             progress,
             interrupt,
             only: command.only.clone(),
+            binaries: command.binaries.clone(),
             all: command.all,
             lints,
             repeat: command.repeat.clone(),

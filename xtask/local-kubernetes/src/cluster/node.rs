@@ -259,9 +259,9 @@ mod tests {
             format!("REF TYPE DIGEST SIZE\n{name} application/x {digest} 1.0 MiB\n")
         };
 
-        assert!(contains_image(&row("groupcache.dev/python:3", &archive.digest), &archive));
-        assert!(!contains_image(&row("groupcache.dev/python:3", "sha256:00"), &archive));
-        assert!(!contains_image(&row("groupcache.dev/python:4", &archive.digest), &archive));
+        assert!(contains_image(&row("localhost/python:3", &archive.digest), &archive));
+        assert!(!contains_image(&row("localhost/python:3", "sha256:00"), &archive));
+        assert!(!contains_image(&row("localhost/python:4", &archive.digest), &archive));
     }
 
     #[test]

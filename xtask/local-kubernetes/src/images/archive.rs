@@ -11,8 +11,10 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
-/// The registry in the names of the images. No image is pulled from there, because all are imported into the nodes.
-const REGISTRY: &str = "groupcache.dev";
+/// The registry in the names of images that are imported into the nodes. If one is missing, no other host is asked.
+pub const REGISTRY: &str = "localhost";
+const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
+const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 /// The images' user. Numeric, so that Kubernetes can verify that it is not root.
 pub const USER: u32 = 65_532;
 /// The number of hex digits of the content's digest in a tag.
@@ -38,7 +40,7 @@ enum Entry {
 /// The full name of an image. The tag usually comes from the content, so that a pod gets exactly this build.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageRef {
-    /// For example `groupcache.dev/groupcache-node`.
+    /// For example `localhost/groupcache-node`.
     pub repository: String,
     /// For example `3f2a9c01b7de`.
     pub tag: String,
@@ -113,51 +115,86 @@ pub(crate) fn pack_with_tag(name: &str, tag: &str, content: &Content) -> Result<
     pack_as(format!("{REGISTRY}/{name}"), Some(tag), content)
 }
 
-/// Packs an image with one layer and the name that the chart uses. The chart's names have no registry, for which Docker
-/// and containerd insert `docker.io/library`.
+/// Packs one image per architecture, such as `arm64`, under one name, as an OCI index.
 ///
 /// # Errors
-/// When an entry does not fit into a tar, for example because its path is too long.
-pub fn pack_for_release(name: &str, version: &str, content: &Content) -> Result<Archive> {
-    pack_as(format!("docker.io/library/{name}"), Some(version), content)
+/// When there is no image, or an entry does not fit into a tar.
+pub fn pack_index(reference: ImageRef, contents: &[(&str, Content)]) -> Result<Archive> {
+    let (mut images, mut manifests) = (Vec::new(), Vec::new());
+    for (architecture, content) in contents {
+        let image = Blobs::new(content, architecture)?;
+        let mut manifest = descriptor(MANIFEST_TYPE, &image.manifest);
+        manifest["platform"] = json!({"os": "linux", "architecture": architecture});
+        manifests.push(manifest);
+        images.push(image);
+    }
+    let index = json!({"schemaVersion": 2, "mediaType": INDEX_TYPE, "manifests": manifests});
+    write_layout(reference, &images, Some(&serde_json::to_vec(&index)?))
 }
 
 fn pack_as(repository: String, tag: Option<&str>, content: &Content) -> Result<Archive> {
-    let layer = layer(content)?;
-    let layer_digest = sha256(&layer);
-    let config = serde_json::to_vec(&config(content, &layer_digest))?;
-    let config_digest = sha256(&config);
-    let manifest = serde_json::to_vec(&json!({
-        "schemaVersion": 2,
-        "mediaType": "application/vnd.oci.image.manifest.v1+json",
-        "config": descriptor("application/vnd.oci.image.config.v1+json", &config),
-        "layers": [descriptor("application/vnd.oci.image.layer.v1.tar", &layer)],
-    }))?;
-    let digest = sha256(&manifest);
-    let tag = tag.unwrap_or(&digest[..TAG_DIGITS]).to_owned();
-    let reference = ImageRef { repository, tag };
+    let image = Blobs::new(content, host_architecture())?;
+    let tag = tag.map_or_else(|| sha256(&image.manifest)[..TAG_DIGITS].to_owned(), str::to_owned);
+    write_layout(ImageRef { repository, tag }, &[image], None)
+}
 
-    let mut descriptor = descriptor("application/vnd.oci.image.manifest.v1+json", &manifest);
+/// The parts of an image for one architecture.
+struct Blobs {
+    manifest: Vec<u8>,
+    config: Vec<u8>,
+    layer: Vec<u8>,
+    layer_digest: String,
+}
+
+impl Blobs {
+    fn new(content: &Content, architecture: &str) -> Result<Self> {
+        let layer = layer(content)?;
+        let layer_digest = sha256(&layer);
+        let config = serde_json::to_vec(&config(content, architecture, &layer_digest))?;
+        let manifest = serde_json::to_vec(&json!({
+            "schemaVersion": 2,
+            "mediaType": MANIFEST_TYPE,
+            "config": descriptor("application/vnd.oci.image.config.v1+json", &config),
+            "layers": [{
+                "mediaType": "application/vnd.oci.image.layer.v1.tar",
+                "digest": format!("sha256:{layer_digest}"),
+                "size": layer.len(),
+            }],
+        }))?;
+        Ok(Self { manifest, config, layer, layer_digest })
+    }
+}
+
+/// Writes an OCI image layout in which the name refers to the index, or without one to the first image.
+fn write_layout(reference: ImageRef, images: &[Blobs], index: Option<&[u8]>) -> Result<Archive> {
+    let first = images.first().context("an image needs at least one architecture")?;
+    let (media_type, named) = index.map_or((MANIFEST_TYPE, first.manifest.as_slice()), |index| (INDEX_TYPE, index));
+    let mut descriptor = descriptor(media_type, named);
     descriptor["annotations"] = json!({
         "io.containerd.image.name": reference.to_string(),
         "org.opencontainers.image.ref.name": reference.tag,
     });
-    let index = json!({"schemaVersion": 2, "manifests": [descriptor]});
-    // For versions of Docker that do not read index.json.
+    let names = json!({"schemaVersion": 2, "manifests": [descriptor]});
+    // For versions of Docker that do not read index.json. They know only one architecture per name.
     let docker = json!([{
-        "Config": blob(&config_digest),
+        "Config": blob(&sha256(&first.config)),
         "RepoTags": [reference.to_string()],
-        "Layers": [blob(&layer_digest)],
+        "Layers": [blob(&first.layer_digest)],
     }]);
-    let mut tar = Builder::new(Vec::with_capacity(layer.len() + 64 * 1024));
+    let mut tar = Builder::new(Vec::new());
     append(&mut tar, "oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#, 0o644)?;
-    append(&mut tar, "index.json", &serde_json::to_vec(&index)?, 0o644)?;
+    append(&mut tar, "index.json", &serde_json::to_vec(&names)?, 0o644)?;
     append(&mut tar, "manifest.json", &serde_json::to_vec(&docker)?, 0o644)?;
-    append(&mut tar, &blob(&digest), &manifest, 0o644)?;
-    append(&mut tar, &blob(&config_digest), &config, 0o644)?;
-    append(&mut tar, &blob(&layer_digest), &layer, 0o644)?;
-    let digest = format!("sha256:{digest}");
-    Ok(Archive { reference, digest, layer_bytes: layer.len(), bytes: tar.into_inner()? })
+    if let Some(index) = index {
+        append(&mut tar, &blob(&sha256(index)), index, 0o644)?;
+    }
+    for Blobs { manifest, config, layer, layer_digest } in images {
+        append(&mut tar, &blob(&sha256(manifest)), manifest, 0o644)?;
+        append(&mut tar, &blob(&sha256(config)), config, 0o644)?;
+        append(&mut tar, &blob(layer_digest), layer, 0o644)?;
+    }
+    let digest = format!("sha256:{}", sha256(named));
+    Ok(Archive { reference, digest, layer_bytes: first.layer.len(), bytes: tar.into_inner()? })
 }
 
 fn layer(content: &Content) -> Result<Vec<u8>> {
@@ -197,12 +234,17 @@ fn header(kind: EntryType, size: u64, mode: u32) -> Header {
     header
 }
 
-fn config(content: &Content, layer_digest: &str) -> Value {
-    let architecture = match env::consts::ARCH {
+/// The architecture of this machine, as images name it.
+#[must_use]
+pub fn host_architecture() -> &'static str {
+    match env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,
-    };
+    }
+}
+
+fn config(content: &Content, architecture: &str, layer_digest: &str) -> Value {
     json!({
         "architecture": architecture,
         "os": "linux",
@@ -225,7 +267,9 @@ fn blob(digest: &str) -> String {
     format!("blobs/sha256/{digest}")
 }
 
-fn sha256(bytes: &[u8]) -> String {
+/// The SHA-256 digest in hexadecimal digits.
+#[must_use]
+pub fn sha256(bytes: &[u8]) -> String {
     Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -279,7 +323,7 @@ mod tests {
         let (one, two) =
             (pack_with_tag("python", "3", &one).unwrap(), pack_with_tag("python", "3", &two).unwrap());
 
-        assert_eq!(one.reference.to_string(), "groupcache.dev/python:3");
+        assert_eq!(one.reference.to_string(), "localhost/python:3");
         assert_eq!(one.reference, two.reference);
         assert_ne!(one.digest, two.digest);
     }
@@ -304,6 +348,27 @@ mod tests {
         let layer =
             manifest["layers"][0]["digest"].as_str().unwrap().trim_start_matches("sha256:").to_owned();
         assert_eq!(files[&blob(&layer)].0.len(), archive.layer_bytes);
+    }
+
+    #[test]
+    fn an_index_leads_to_the_binary_of_each_architecture() {
+        let reference = ImageRef { repository: "localhost/node".to_owned(), tag: "1".to_owned() };
+        let contents = ["amd64", "arm64"].map(|name| (name, content(name.as_bytes())));
+        let archive = pack_index(reference, &contents).unwrap();
+
+        let files = read(&archive.bytes);
+
+        let bytes = |descriptor: &Value| &files[&blob(&descriptor["digest"].as_str().unwrap()[7..])].0;
+        let follow = |descriptor: &Value| serde_json::from_slice::<Value>(bytes(descriptor)).unwrap();
+        let names: Value = serde_json::from_slice(&files["index.json"].0).unwrap();
+        assert_eq!(names["manifests"][0]["digest"], archive.digest);
+        let index = follow(&names["manifests"][0]);
+        for (at, architecture) in ["amd64", "arm64"].into_iter().enumerate() {
+            assert_eq!(index["manifests"][at]["platform"]["architecture"], architecture);
+            let manifest = follow(&index["manifests"][at]);
+            assert_eq!(follow(&manifest["config"])["architecture"], architecture);
+            assert_eq!(read(bytes(&manifest["layers"][0]))["bin/program"].0, architecture.as_bytes());
+        }
     }
 
     #[test]

@@ -218,7 +218,7 @@ mod tests {
         let text = check_size(&large, MAX_BYTES).unwrap_err().to_string();
 
         assert!(
-            text.contains("groupcache.dev/large") && text.contains("32.1 MB") && text.contains("32 MB"),
+            text.contains("localhost/large") && text.contains("32.1 MB") && text.contains("32 MB"),
             "{text}"
         );
         check_size(&Archive { layer_bytes: MAX_BYTES, ..large }, MAX_BYTES).unwrap();

@@ -115,7 +115,8 @@ pub fn skopeo(command: &str, arguments: &[&str]) -> Command {
 }
 
 /// Whether the registry of an image is on this machine.
-fn is_local(image: &str) -> bool {
+#[must_use]
+pub fn is_local(image: &str) -> bool {
     let authority = image.split('/').next().unwrap_or_default();
     let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();

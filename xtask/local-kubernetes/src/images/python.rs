@@ -21,7 +21,7 @@ const PYTHON: &str = "/usr/bin/python3";
 const PACKAGE: Package =
     Package { name: "python3", probe: PYTHON, why: "becomes the image that runs loaders written in Python" };
 
-/// Packs the image and imports it into every node of a cluster, always as `groupcache.dev/python:3`.
+/// Packs the image and imports it into every node of a cluster, always as `localhost/python:3`.
 ///
 /// # Errors
 /// When the image cannot be packed, or a node rejects it.

@@ -75,16 +75,21 @@ pub fn local_programs(programs: &[(&str, &str)], optimised: bool) -> Result<Vec<
 /// # Errors
 /// When rustc does not report the host target.
 pub fn optimised(subcommand: &str) -> Result<Command> {
-    let target = host_target()?;
+    Ok(for_images(subcommand, "release", &host_target()?))
+}
+
+/// Like [`optimised`], for any profile and target.
+#[must_use]
+pub fn for_images(subcommand: &str, profile: &str, target: &str) -> Command {
     let mut command = command();
     // With `--target`, the flags do not apply to build scripts and macros.
-    command.args([subcommand, "--release", "--locked", "--target", &target]);
+    command.args([subcommand, "--profile", profile, "--locked", "--target", target]);
     if target.contains("linux") {
         // This variable would take precedence over RUSTFLAGS.
         command.env_remove("CARGO_ENCODED_RUSTFLAGS");
         command.env("RUSTFLAGS", static_flags(&env::var("RUSTFLAGS").unwrap_or_default()));
     }
-    Ok(command)
+    command
 }
 
 /// The directory with the binaries that [`optimised`] has built.

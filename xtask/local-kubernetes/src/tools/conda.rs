@@ -17,14 +17,14 @@ const INSTALLED: &str = ".installed";
 const SYSTEM_CACHE: &str = "/var/cache/groupcache/conda";
 
 /// Returns the directory with the programs of a package such as `postgresql=18`, after installing it if it is not in
-/// the cache.
+/// the cache. Packages that are separated by spaces are installed together.
 ///
 /// # Errors
 /// When micromamba is missing, or the installation fails.
 pub fn ensure(package: &str, progress: &Progress) -> Result<PathBuf> {
     let is_root = rustix::process::geteuid().is_root();
     let cache = if is_root { PathBuf::from(SYSTEM_CACHE) } else { host::cache_folder()?.join("conda") };
-    let prefix = cache.join(package.replace('=', "-"));
+    let prefix = cache.join(package.replace(['=', ' '], "-"));
     let marker = prefix.join(INSTALLED);
     if !marker.exists() {
         let micromamba = host::find_program("micromamba").with_context(|| {
@@ -43,7 +43,7 @@ pub fn ensure(package: &str, progress: &Progress) -> Result<PathBuf> {
             }
             let mut create = Command::new(micromamba);
             create.args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"]);
-            run::output(create.arg("--prefix").arg(&prefix).arg(package))?;
+            run::output(create.arg("--prefix").arg(&prefix).args(package.split(' ')))?;
             fs::write(&marker, "").with_context(|| format!("writing {}", marker.display()))
         })?;
     }

@@ -1,0 +1,76 @@
+//! The software bill of materials (SBOM) of a release in CycloneDX: the crates that its binaries are built from.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context, Result};
+use groupcache_local_kubernetes::tools::{cargo, run};
+use serde_json::{Value, json};
+
+use crate::package::binaries::{self, Architecture};
+use crate::package::output::VERSION;
+
+/// The SBOM as JSON. `cargo tree` resolves features as the build does, whereas `cargo metadata` would add the optional
+/// dependencies that only tests enable.
+pub(super) fn write(architectures: &[Architecture]) -> Result<Vec<u8>> {
+    let mut tree = cargo::command();
+    tree.args(["tree", "--locked", "--color=never", "--edges=normal", "--prefix=depth", "--format=|{p}|{l}|"]);
+    tree.args(architectures.iter().map(|architecture| format!("--target={}", architecture.target())));
+    tree.args(binaries::definitions().map(|definition| format!("--package={}", definition.package)));
+    Ok(serde_json::to_vec_pretty(&from_tree(&run::output(&mut tree)?)?)?)
+}
+
+fn from_tree(tree: &str) -> Result<Value> {
+    const ROOT: &str = "groupcache";
+    let mut components = BTreeMap::new();
+    let mut dependencies = BTreeMap::<String, BTreeSet<String>>::new();
+    let mut parents = vec![ROOT.to_owned()];
+    for line in tree.lines().filter(|line| !line.is_empty()) {
+        let (depth, name, version, license) = parse(line).with_context(|| format!("cargo tree printed {line:?}"))?;
+        let purl = format!("pkg:cargo/{name}@{}", version.replace('+', "%2B"));
+        let mut component = json!({"type": "library", "bom-ref": purl, "purl": purl, "name": name, "version": version});
+        if !license.is_empty() {
+            // Old crates write a slash, which is no SPDX operator.
+            let choices: Vec<_> = license.split('/').map(str::trim).collect();
+            component["licenses"] = json!([{"expression": choices.join(" OR ")}]);
+        }
+        components.insert(purl.clone(), component);
+        parents.truncate(depth + 1);
+        dependencies.entry(parents[parents.len() - 1].clone()).or_default().insert(purl.clone());
+        dependencies.entry(purl.clone()).or_default();
+        parents.push(purl);
+    }
+    let dependencies: Vec<_> = dependencies.iter().map(|(from, to)| json!({"ref": from, "dependsOn": to})).collect();
+    Ok(json!({
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.5",
+        "version": 1,
+        "metadata": {"component": {"type": "application", "bom-ref": ROOT, "name": ROOT, "version": VERSION}},
+        "components": components.into_values().collect::<Vec<_>>(),
+        "dependencies": dependencies,
+    }))
+}
+
+/// The depth, name, version and license in a line such as `1|bytes v1.12.0|MIT|`.
+fn parse(line: &str) -> Option<(usize, &str, &str, &str)> {
+    let mut fields = line.split('|');
+    let (depth, mut package) = (fields.next()?.parse().ok()?, fields.next()?.split(' '));
+    Some((depth, package.next()?, package.next()?.strip_prefix('v')?, fields.next()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_crate_is_listed_once_with_its_dependencies_and_without_local_paths() {
+        let tree = "0|a v1.0.0 (/source/a)|MIT|\n1|b v2.0.0|MIT/Apache-2.0|\n2|c v3.0.0||\n1|c v3.0.0|| (*)\n";
+
+        let sbom = from_tree(tree).unwrap();
+
+        assert_eq!(sbom["components"].as_array().unwrap().len(), 3);
+        assert_eq!(sbom["components"][1]["licenses"][0]["expression"], "MIT OR Apache-2.0");
+        let of_a = json!({"ref": "pkg:cargo/a@1.0.0", "dependsOn": ["pkg:cargo/b@2.0.0", "pkg:cargo/c@3.0.0"]});
+        assert_eq!(sbom["dependencies"][1], of_a);
+        assert!(!sbom.to_string().contains("/source"));
+    }
+}

@@ -1,0 +1,59 @@
+//! Runs a server in the background for the length of a test.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use groupcache_local_kubernetes::tools::run;
+use tempfile::NamedTempFile;
+
+/// Long enough for an emulated process on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A running process, killed on drop.
+pub(super) struct Server {
+    child: Child,
+    log: NamedTempFile,
+}
+
+impl Server {
+    pub(super) fn start(command: &mut Command) -> Result<Self> {
+        let log = NamedTempFile::new()?;
+        command.stdin(Stdio::null()).stdout(log.as_file().try_clone()?).stderr(log.as_file().try_clone()?);
+        let child = command.spawn().with_context(|| format!("starting `{}`", run::command_line(command)))?;
+        Ok(Self { child, log })
+    }
+
+    /// Repeats `attempt` until it succeeds. Fails with the end of the server's log if it exits or time runs out.
+    pub(super) fn wait_until<T>(&mut self, what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+        let started = Instant::now();
+        loop {
+            let error = match attempt() {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            let exit = self.child.try_wait()?;
+            if exit.is_some() || started.elapsed() > TIMEOUT {
+                let state = exit.map_or("is running".to_owned(), |status| format!("ended ({status})"));
+                bail!("waiting for {what}: {error:#}\nThe server {state}:\n{}", run::last_lines(self.log.path(), 20));
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // Killing fails if the process has already exited.
+        self.child.kill().ok();
+        self.child.wait().ok();
+    }
+}
+
+/// A loopback address with a port that the operating system has just assigned.
+pub(super) fn free_address() -> Result<SocketAddr> {
+    Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?)
+}
