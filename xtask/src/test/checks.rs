@@ -1,10 +1,10 @@
-//! The tier `checks`: format, lints, tidy, dependencies and generated files.
+//! The tier `checks`: format, lints, tidy, dependencies, workflows and generated files.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-use groupcache_local_kubernetes::tools::{cargo, host, run};
+use groupcache_local_kubernetes::tools::{cargo, conda, host, run};
 
 use crate::test::compiled::{Build, MAIN_PACKAGES};
 use crate::test::world::World;
@@ -26,6 +26,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     check("format", world.run(cargo::command().args(["fmt", "--all", "--check"])));
     check("tidy", progress.step("tidy", || tidy::run(host::workspace())));
     check("dependencies", deny::run(progress));
+    check("workflows", check_workflows(world));
     check("features", check_features());
     for build in Build::ALL {
         check(build.name(), check_lints(world, build));
@@ -38,6 +39,16 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         [] => Ok(()),
         names => bail!("failed checks: {}; the details are above", names.join(", ")),
     }
+}
+
+fn check_workflows(world: &World<'_>) -> Result<()> {
+    let mut actionlint = Command::new(conda::ensure("actionlint=1.7.12", world.progress)?.join("actionlint"));
+    // Named explicitly, because actionlint finds them only in a Git checkout.
+    let files =
+        std::fs::read_dir(host::workspace().join(".github/workflows"))?.collect::<Result<Vec<_>, _>>()?;
+    // Other linters that happen to be installed would make the result depend on the machine.
+    actionlint.args(["-shellcheck=", "-pyflakes="]).args(files.iter().map(std::fs::DirEntry::path));
+    world.run(actionlint.current_dir(host::workspace()))
 }
 
 fn check_lints(world: &mut World<'_>, build: Build) -> Result<()> {

@@ -1,0 +1,19 @@
+name: Toolchains
+description: Installs Rust, Go and micromamba. xtask installs everything else that it needs.
+runs:
+  using: composite
+  steps:
+    - uses: dtolnay/rust-toolchain@master
+      with:
+        # The version in the Dockerfile, with which warnings and instruction counts are enforced.
+        toolchain: "1.95"
+        components: clippy, rustfmt
+        targets: aarch64-unknown-linux-gnu
+    - uses: actions/setup-go@v6
+      with:
+        go-version: stable
+        cache: false
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        micromamba-binary-path: /usr/local/bin/micromamba
+        init-shell: none

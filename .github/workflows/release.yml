@@ -1,0 +1,55 @@
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    uses: ./.github/workflows/ci.yml
+
+  package:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      image: buildpack-deps:bookworm
+      options: --privileged --cgroupns=host --init
+      volumes: [/var/lib/groupcache]
+    env:
+      GROUPCACHE_REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - uses: ./.github/actions/toolchains
+      - run: cargo xtask test package
+      - run: cargo xtask package
+      - uses: actions/upload-artifact@v4
+        with: { name: package, path: target/package, if-no-files-found: error }
+
+  publish:
+    needs: [test, package]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    permissions:
+      contents: write # the release
+      packages: write # the images and the chart
+      id-token: write # the identity that signs
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - uses: actions/setup-go@v6
+        with: { go-version: stable, cache: false }
+      - uses: sigstore/cosign-installer@v3
+      - uses: docker/login-action@v3
+        with:
+          registry: ghcr.io
+          username: ${{ github.actor }}
+          password: ${{ github.token }}
+      - uses: actions/download-artifact@v4
+        with: { name: package, path: target/package }
+      - run: cargo xtask publish --sign --github-release
+        env:
+          GH_TOKEN: ${{ github.token }}
