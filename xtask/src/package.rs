@@ -68,7 +68,12 @@ pub(crate) fn folder_or_default(folder: Option<&Path>) -> Result<PathBuf> {
 ///
 /// # Errors
 /// When a build fails or the directory cannot be written.
-pub(crate) fn write(folder: &Path, location: &Location, build: &BuildOptions, progress: &Progress) -> Result<()> {
+pub(crate) fn write(
+    folder: &Path,
+    location: &Location,
+    build: &BuildOptions,
+    progress: &Progress,
+) -> Result<()> {
     let helm = tools::ensure_clients(progress)?.helm;
     let built = build.binaries(progress)?;
     progress.step(&format!("writing {}", folder.display()), || {

@@ -46,7 +46,9 @@ pub(crate) fn run(command: &PublishCommand, progress: &Progress) -> Result<()> {
     let mut files = output::verified_files(&folder)?;
     files.push(CHECKSUMS.to_owned());
     let tag = format!("v{VERSION}");
-    if command.github_release && let Ok(pushed) = env::var("GITHUB_REF_NAME") {
+    if command.github_release
+        && let Ok(pushed) = env::var("GITHUB_REF_NAME")
+    {
         ensure!(pushed == tag, "the tag is {pushed}, but Cargo.toml has the version {VERSION}");
     }
     let changelog = fs::read_to_string(host::workspace().join("CHANGELOG.md"))?;
@@ -75,7 +77,10 @@ pub(crate) fn push_to_registry(folder: &Path, progress: &Progress) -> Result<Vec
     let images: Option<Vec<Image>> = list.lines().map(parse_image).collect();
     let images = images.with_context(|| format!("{IMAGE_LIST} does not list images of version {VERSION}"))?;
     let registry = &images.first().with_context(|| format!("{IMAGE_LIST} is empty"))?.registry;
-    ensure!(registry != "localhost", "this package is for preloading: write it with --repository or --registry");
+    ensure!(
+        registry != "localhost",
+        "this package is for preloading: write it with --repository or --registry"
+    );
     let is_local = push::is_local(registry);
     tools::ensure_skopeo(progress)?;
     let mut helm = Command::new(tools::ensure_clients(progress)?.helm);
@@ -119,5 +124,7 @@ mod tests {
         let changelog = "# Changelog\n\n## 2.0.0\n\n### Added\n\nNew.\n\n## 1.0.0\n\nOld.\n";
         assert_eq!(notes(changelog, "2.0.0"), Some("### Added\n\nNew."));
         assert_eq!(notes(changelog, "3.0.0"), None);
+        let real = fs::read_to_string(host::workspace().join("CHANGELOG.md")).unwrap();
+        assert!(notes(&real, VERSION).is_some(), "CHANGELOG.md has no section {VERSION}");
     }
 }

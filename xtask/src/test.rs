@@ -3,6 +3,7 @@
 mod batch;
 mod chart;
 mod checks;
+mod clients;
 mod compatibility;
 pub(crate) mod compiled;
 mod examples;
@@ -59,7 +60,7 @@ pub(crate) struct TestCommand {
     /// Run only the tests whose name contains this word, including those of --all
     #[arg(long, value_name = "WORD")]
     only: Option<String>,
-    /// In the tier package, take static binaries from FOLDER/amd64 and FOLDER/arm64 instead of building them
+    /// In the tiers clients and package, use the static binaries in FOLDER/amd64 and FOLDER/arm64
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
     #[command(flatten)]
@@ -77,6 +78,7 @@ fn run_tier(tier: Tier, world: &mut World<'_>) -> Result<()> {
         Tier::Transport => simulation::transport(world),
         Tier::Instructions => instructions::run(world),
         Tier::Process => process::run(world),
+        Tier::Clients => clients::run(world),
         Tier::Chart => chart::run(world),
         Tier::Kubernetes => kubernetes::run(world),
         Tier::Model => rust::model(world),

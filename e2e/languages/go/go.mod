@@ -1,4 +1,4 @@
-module groupcache.dev/e2e/languages
+module languages
 
 go 1.26.0
 

@@ -8,7 +8,7 @@
 //	languages trace-http ADDRESS   gets the key KEY within a trace of OpenTelemetry, and prints the id of the trace
 //	languages trace-grpc ADDRESS   the same over gRPC
 //
-// DESCRIPTORS is the path of the protocol's descriptors, SERVICE_CONFIG that of the documented service config.
+// SERVICE_CONFIG is the path of the documented service config. xtask adds the code generated for examples/grpc/go.
 package main
 
 import (
@@ -31,12 +31,9 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protodesc"
-	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/reflect/protoregistry"
-	"google.golang.org/protobuf/types/descriptorpb"
-	"google.golang.org/protobuf/types/dynamicpb"
+
+	loaderv1 "languages/generated/groupcache/loader/v1"
+	groupcachev1 "languages/generated/groupcache/v1"
 )
 
 const (
@@ -83,30 +80,22 @@ func loadHTTP(address string) error {
 	return server.ListenAndServe()
 }
 
+type loader struct {
+	loaderv1.UnimplementedLoaderServiceServer
+}
+
+func (loader) Load(_ context.Context, request *loaderv1.LoadRequest) (*loaderv1.LoadResponse, error) {
+	return &loaderv1.LoadResponse{Outcome: &loaderv1.LoadResponse_Value{Value: request.GetKey()}}, nil
+}
+
 func loadGRPC(address string) error {
-	messages, err := readMessages()
-	if err != nil {
-		return err
-	}
-	load := func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-		request := messages.make("groupcache.loader.v1.LoadRequest")
-		if err := decode(request); err != nil {
-			return nil, err
-		}
-		answer := messages.make("groupcache.loader.v1.LoadResponse")
-		answer.Set(field(answer, "value"), request.Get(field(request, "key")))
-		return answer, nil
-	}
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return err
 	}
 	age := keepalive.ServerParameters{MaxConnectionAge: maxAge, MaxConnectionAgeGrace: 5 * time.Second}
 	server := grpc.NewServer(grpc.KeepaliveParams(age))
-	server.RegisterService(&grpc.ServiceDesc{
-		ServiceName: "groupcache.loader.v1.LoaderService",
-		Methods:     []grpc.MethodDesc{{MethodName: "Load", Handler: load}},
-	}, nil)
+	loaderv1.RegisterLoaderServiceServer(server, loader{})
 	return server.Serve(listener)
 }
 
@@ -146,10 +135,6 @@ func callGRPC(addresses string) error {
 
 // connectGRPC returns a function that gets a value, with the documented service config.
 func connectGRPC(addresses string) (func(ctx context.Context, group, key string) ([]byte, error), error) {
-	messages, err := readMessages()
-	if err != nil {
-		return nil, err
-	}
 	config, err := os.ReadFile(os.Getenv("SERVICE_CONFIG"))
 	if err != nil {
 		return nil, err
@@ -166,22 +151,20 @@ func connectGRPC(addresses string) (func(ctx context.Context, group, key string)
 		return nil, err
 	}
 	return func(ctx context.Context, group, key string) ([]byte, error) {
-		return getGRPC(ctx, connection, messages, group, key)
+		return getGRPC(ctx, connection, group, key)
 	}, nil
 }
 
-func getGRPC(ctx context.Context, connection *grpc.ClientConn, messages messages, group, key string) ([]byte, error) {
-	request := messages.make("groupcache.v1.GetRequest")
-	request.Set(field(request, "group"), protoreflect.ValueOfString(group))
-	request.Set(field(request, "key"), protoreflect.ValueOfBytes([]byte(key)))
-	answer := messages.make("groupcache.v1.GetResponse")
-	if err := connection.Invoke(ctx, "/groupcache.v1.CacheService/Get", request, answer); err != nil {
+func getGRPC(ctx context.Context, connection *grpc.ClientConn, group, key string) ([]byte, error) {
+	request := &groupcachev1.GetRequest{Group: group, Key: []byte(key)}
+	answer, err := groupcachev1.NewCacheServiceClient(connection).Get(ctx, request)
+	if err != nil {
 		return nil, err
 	}
-	if !answer.Has(field(answer, "value")) {
+	if _, found := answer.GetOutcome().(*groupcachev1.GetResponse_Value); !found {
 		return nil, fmt.Errorf("no value for %s", key)
 	}
-	return answer.Get(field(answer, "value")).Bytes(), nil
+	return answer.GetValue(), nil
 }
 
 // call gets keys until standard input ends, and prints the numbers of calls and failures.
@@ -229,32 +212,4 @@ func call(get func(ctx context.Context, key string) error) error {
 	close(stop)
 	callers.Wait()
 	return json.NewEncoder(os.Stdout).Encode(result)
-}
-
-// messages makes messages by name from the protocol's descriptors: no code is generated.
-type messages struct{ files *protoregistry.Files }
-
-func readMessages() (messages, error) {
-	bytes, err := os.ReadFile(os.Getenv("DESCRIPTORS"))
-	if err != nil {
-		return messages{}, err
-	}
-	set := &descriptorpb.FileDescriptorSet{}
-	if err := proto.Unmarshal(bytes, set); err != nil {
-		return messages{}, err
-	}
-	files, err := protodesc.NewFiles(set)
-	return messages{files}, err
-}
-
-func (m messages) make(name protoreflect.FullName) *dynamicpb.Message {
-	found, err := m.files.FindDescriptorByName(name)
-	if err != nil {
-		log.Fatalf("%s: %v", name, err)
-	}
-	return dynamicpb.NewMessage(found.(protoreflect.MessageDescriptor))
-}
-
-func field(message *dynamicpb.Message, name protoreflect.Name) protoreflect.FieldDescriptor {
-	return message.Descriptor().Fields().ByName(name)
 }

@@ -24,10 +24,6 @@ func traceHTTP(address string) error {
 }
 
 func traceGRPC(address string) error {
-	messages, err := readMessages()
-	if err != nil {
-		return err
-	}
 	return traced(func(ctx context.Context) error {
 		connection, err := grpc.NewClient(address, grpc.WithStatsHandler(otelgrpc.NewClientHandler()),
 			grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -35,7 +31,7 @@ func traceGRPC(address string) error {
 			return err
 		}
 		defer connection.Close()
-		_, err = getGRPC(ctx, connection, messages, "counters", os.Getenv("KEY"))
+		_, err = getGRPC(ctx, connection, "counters", os.Getenv("KEY"))
 		return err
 	})
 }

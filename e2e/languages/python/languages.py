@@ -6,7 +6,7 @@
     languages.py call-grpc ADDRESSES  the same over gRPC, at all of the nodes: host:port,host:port
     languages.py measure-grpc ADDRESS is a client in `cargo xtask bench`, with the keys in the file ORDER
 
-DESCRIPTORS is the path of the protocol's descriptors, SERVICE_CONFIG that of the documented service config.
+SERVICE_CONFIG is the path of the documented service config. xtask adds the code generated for examples/grpc/python.
 """
 import array
 import json
@@ -19,11 +19,11 @@ from collections.abc import Callable
 from concurrent import futures
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any
 
 import grpc
 import urllib3
-from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from groupcache.loader.v1 import loader_pb2, loader_pb2_grpc
+from groupcache.v1 import cache_pb2, cache_pb2_grpc
 
 # The age at which a loader closes a connection.
 MAX_AGE = 1.0
@@ -33,13 +33,11 @@ KEYS = 900
 DEADLINE = 5.0
 
 
-def messages() -> Callable[[str], Any]:
-    """Finds messages by name in the protocol's descriptors: no code is generated."""
-    pool = descriptor_pool.DescriptorPool()
-    files = descriptor_pb2.FileDescriptorSet.FromString(Path(os.environ["DESCRIPTORS"]).read_bytes())
-    for file in files.file:
-        pool.AddSerializedFile(file.SerializeToString())
-    return lambda name: message_factory.GetMessageClass(pool.FindMessageTypeByName(name))
+class GrpcLoader(loader_pb2_grpc.LoaderServiceServicer):
+    """Returns each key as its value."""
+
+    def Load(self, request: loader_pb2.LoadRequest, context: grpc.ServicerContext) -> loader_pb2.LoadResponse:
+        return loader_pb2.LoadResponse(value=request.key)
 
 
 class Loader(BaseHTTPRequestHandler):
@@ -78,17 +76,9 @@ def load_http(address: str) -> None:
 
 def load_grpc(address: str) -> None:
     """Serves until the process ends."""
-    find = messages()
-    request, response = find("groupcache.loader.v1.LoadRequest"), find("groupcache.loader.v1.LoadResponse")
-    load = grpc.unary_unary_rpc_method_handler(
-        lambda message, _: response(value=message.key),
-        request_deserializer=request.FromString,
-        response_serializer=response.SerializeToString,
-    )
     age = [("grpc.max_connection_age_ms", int(MAX_AGE * 1000)), ("grpc.max_connection_age_grace_ms", 5000)]
     server = grpc.server(futures.ThreadPoolExecutor(16), options=age)
-    service = grpc.method_handlers_generic_handler("groupcache.loader.v1.LoaderService", {"Load": load})
-    server.add_generic_rpc_handlers((service,))
+    loader_pb2_grpc.add_LoaderServiceServicer_to_server(GrpcLoader(), server)
     server.add_insecure_port(address)
     server.start()
     server.wait_for_termination()
@@ -138,20 +128,14 @@ def measure_grpc(address: str) -> None:
 
 def connect_grpc(addresses: str) -> Callable[[str, str], bytes]:
     """Returns a function that gets the value of a group and a key, with the documented service config."""
-    find = messages()
-    request, response = find("groupcache.v1.GetRequest"), find("groupcache.v1.GetResponse")
     config = Path(os.environ["SERVICE_CONFIG"]).read_text(encoding="utf-8")
     # From several addresses this library would derive an invalid authority.
     options = [("grpc.service_config", config), ("grpc.default_authority", "nodes")]
     channel = grpc.insecure_channel(f"ipv4:{addresses}", options=options)
-    get = channel.unary_unary(
-        "/groupcache.v1.CacheService/Get",
-        request_serializer=request.SerializeToString,
-        response_deserializer=response.FromString,
-    )
+    get = cache_pb2_grpc.CacheServiceStub(channel).Get
 
     def get_value(group: str, key: str) -> bytes:
-        answer = get(request(group=group, key=key.encode()), timeout=DEADLINE)
+        answer = get(cache_pb2.GetRequest(group=group, key=key.encode()), timeout=DEADLINE)
         if not answer.HasField("value"):
             raise RuntimeError(f"no value for {key}")
         return bytes(answer.value)

@@ -7,6 +7,7 @@ pub mod conda;
 pub mod go;
 pub mod go_bench;
 pub mod go_fleet;
+pub mod grpc_examples;
 pub mod host;
 pub mod interrupt;
 pub mod languages;
@@ -212,7 +213,13 @@ pub fn ensure_network_tools(progress: &Progress) -> Result<()> {
 pub fn ensure_languages(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(LANGUAGE_PACKAGES, progress)?;
     ensure_nginx(progress)?;
-    languages::ensure_built("languages", "installing gRPC for Go, Python and Java", progress)
+    let examples = grpc_examples::ensure_built(progress)?.join(grpc_examples::EXAMPLES);
+    languages::ensure_built_with(
+        "languages",
+        "installing gRPC for Go, Python and Java",
+        Some(&examples),
+        progress,
+    )
 }
 
 /// Installs OpenTelemetry for Python. Returns the directory with its libraries.

@@ -54,7 +54,13 @@ impl Architecture {
 #[derive(Args)]
 pub(crate) struct BuildOptions {
     /// The architectures to package
-    #[arg(long = "arch", value_name = "LIST", value_enum, value_delimiter = ',', default_value = "amd64,arm64")]
+    #[arg(
+        long = "arch",
+        value_name = "LIST",
+        value_enum,
+        value_delimiter = ',',
+        default_value = "amd64,arm64"
+    )]
     pub(crate) architectures: Vec<Architecture>,
     /// The cargo profile to build with
     #[arg(long, default_value = "release", conflicts_with = "binaries")]
@@ -80,7 +86,8 @@ impl BuildOptions {
                 None => build(architecture, &self.profile, progress)?,
             };
             for path in definitions().map(|definition| folder.join(definition.program)) {
-                let checked = fs::read(&path).map_err(Into::into).and_then(|bytes| check(&bytes, architecture));
+                let checked =
+                    fs::read(&path).map_err(Into::into).and_then(|bytes| check(&bytes, architecture));
                 checked.with_context(|| format!("cannot package {}", path.display()))?;
             }
             all.push(Binaries { architecture, folder });

@@ -7,7 +7,8 @@ use crate::package::output::{self, VERSION};
 /// The manifest for the archives of binaries with these checksums.
 pub(super) fn manifest(location: &Location, archives: &[(Architecture, String)]) -> String {
     let homepage = location.repository.as_ref().map(|url| format!("  homepage: {url}\n")).unwrap_or_default();
-    let platforms: Vec<_> = archives.iter().map(|(one, checksum)| platform(location, *one, checksum)).collect();
+    let platforms: Vec<_> =
+        archives.iter().map(|(one, checksum)| platform(location, *one, checksum)).collect();
     format!(
         "apiVersion: krew.googlecontainertools.github.com/v1alpha2
 kind: Plugin

@@ -21,7 +21,10 @@ impl LocationOptions {
     /// # Errors
     /// When an option is invalid.
     pub(crate) fn resolve(&self) -> Result<Location> {
-        Location::new(self.repository.as_deref().unwrap_or(env!("CARGO_PKG_REPOSITORY")), self.registry.as_deref())
+        Location::new(
+            self.repository.as_deref().unwrap_or(env!("CARGO_PKG_REPOSITORY")),
+            self.registry.as_deref(),
+        )
     }
 }
 
@@ -53,7 +56,10 @@ impl Location {
         let host = registry.split('/').next().unwrap_or_default();
         let has_host = host == "localhost" || host.contains(['.', ':']);
         ensure!(
-            has_host && is_plain(&registry) && !registry.contains("//") && registry == registry.to_lowercase(),
+            has_host
+                && is_plain(&registry)
+                && !registry.contains("//")
+                && registry == registry.to_lowercase(),
             "invalid registry {registry:?}: use a host and a path in lower case, such as registry.example/team"
         );
         Ok(Self { repository: (!repository.is_empty()).then(|| repository.to_owned()), registry })
@@ -85,7 +91,10 @@ mod tests {
     fn the_registry_follows_a_repository_on_github() {
         let registry = |repository, registry| Location::new(repository, registry).unwrap().registry;
         assert_eq!(registry("https://github.com/Team/cache.git", None), "ghcr.io/team/cache");
-        assert_eq!(registry("https://github.com/Team/cache", Some("registry.example/a/")), "registry.example/a");
+        assert_eq!(
+            registry("https://github.com/Team/cache", Some("registry.example/a/")),
+            "registry.example/a"
+        );
         assert_eq!(registry("https://git.example/team/cache", None), "localhost");
         assert_eq!(registry("", None), "localhost");
     }

@@ -36,7 +36,11 @@ fn for_release(path: &str, text: String, location: &Location) -> Result<String> 
         ("values.yaml", _) => {
             let runbooks = location.source_url("docs/operations/alerts.md").unwrap_or_default();
             let text = replace(&text, "runbookUrl: \"\"", &format!("runbookUrl: \"{runbooks}\""))?;
-            replace(&text, &format!("repository: {REGISTRY}/"), &format!("repository: {}/", location.registry))
+            replace(
+                &text,
+                &format!("repository: {REGISTRY}/"),
+                &format!("repository: {}/", location.registry),
+            )
         }
         _ => Ok(text),
     }
@@ -78,7 +82,9 @@ mod tests {
         let bytes = chart(location).unwrap();
         let mut archive = tar::Archive::new(bytes.as_slice());
         let entries = archive.entries().unwrap().map(Result::unwrap);
-        entries.map(|entry| (entry.path().unwrap().display().to_string(), read_to_string(entry).unwrap())).collect()
+        entries
+            .map(|entry| (entry.path().unwrap().display().to_string(), read_to_string(entry).unwrap()))
+            .collect()
     }
 
     #[test]
@@ -87,7 +93,8 @@ mod tests {
 
         let files = files(&location);
 
-        let (chart, values) = (&files["groupcache-operator/Chart.yaml"], &files["groupcache-operator/values.yaml"]);
+        let (chart, values) =
+            (&files["groupcache-operator/Chart.yaml"], &files["groupcache-operator/values.yaml"]);
         assert!(chart.contains(&format!("\nversion: {VERSION}\nappVersion: \"{VERSION}\"\n")), "{chart}");
         assert!(chart.contains("\nhome: https://github.com/team/cache\n"));
         assert_eq!(values.matches("repository: ghcr.io/team/cache/groupcache-").count(), 2);

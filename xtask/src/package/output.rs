@@ -63,7 +63,8 @@ impl Output {
     }
 
     pub(super) fn finish(self) -> Result<()> {
-        let lines: Vec<_> = self.checksums.iter().map(|(name, checksum)| format!("{checksum}  {name}\n")).collect();
+        let lines: Vec<_> =
+            self.checksums.iter().map(|(name, checksum)| format!("{checksum}  {name}\n")).collect();
         Ok(fs::write(self.folder.join(CHECKSUMS), lines.concat())?)
     }
 }
@@ -73,10 +74,12 @@ impl Output {
 /// # Errors
 /// When the list or a file is missing, or a file has changed.
 pub(crate) fn verified_files(folder: &Path) -> Result<Vec<String>> {
-    let list = fs::read_to_string(folder.join(CHECKSUMS))
-        .with_context(|| format!("{} has no {CHECKSUMS}: run `cargo xtask package` first", folder.display()))?;
+    let list = fs::read_to_string(folder.join(CHECKSUMS)).with_context(|| {
+        format!("{} has no {CHECKSUMS}: run `cargo xtask package` first", folder.display())
+    })?;
     let verify = |line: &str| {
-        let (checksum, name) = line.split_once("  ").with_context(|| format!("{CHECKSUMS} has the line {line:?}"))?;
+        let (checksum, name) =
+            line.split_once("  ").with_context(|| format!("{CHECKSUMS} has the line {line:?}"))?;
         let bytes = fs::read(folder.join(name)).with_context(|| format!("reading {name}"))?;
         ensure!(sha256(&bytes) == checksum, "{name} does not match its checksum in {CHECKSUMS}");
         Ok(name.to_owned())
@@ -99,6 +102,8 @@ mod tests {
 
         fs::write(folder.path().join(INSTALL), "changed").unwrap();
 
-        assert!(verified_files(folder.path()).unwrap_err().to_string().contains("install.yaml does not match"));
+        assert!(
+            verified_files(folder.path()).unwrap_err().to_string().contains("install.yaml does not match")
+        );
     }
 }

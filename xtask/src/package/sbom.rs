@@ -13,7 +13,14 @@ use crate::package::output::VERSION;
 /// dependencies that only tests enable.
 pub(super) fn write(architectures: &[Architecture]) -> Result<Vec<u8>> {
     let mut tree = cargo::command();
-    tree.args(["tree", "--locked", "--color=never", "--edges=normal", "--prefix=depth", "--format=|{p}|{l}|"]);
+    tree.args([
+        "tree",
+        "--locked",
+        "--color=never",
+        "--edges=normal",
+        "--prefix=depth",
+        "--format=|{p}|{l}|",
+    ]);
     tree.args(architectures.iter().map(|architecture| format!("--target={}", architecture.target())));
     tree.args(binaries::definitions().map(|definition| format!("--package={}", definition.package)));
     Ok(serde_json::to_vec_pretty(&from_tree(&run::output(&mut tree)?)?)?)
@@ -25,9 +32,11 @@ fn from_tree(tree: &str) -> Result<Value> {
     let mut dependencies = BTreeMap::<String, BTreeSet<String>>::new();
     let mut parents = vec![ROOT.to_owned()];
     for line in tree.lines().filter(|line| !line.is_empty()) {
-        let (depth, name, version, license) = parse(line).with_context(|| format!("cargo tree printed {line:?}"))?;
+        let (depth, name, version, license) =
+            parse(line).with_context(|| format!("cargo tree printed {line:?}"))?;
         let purl = format!("pkg:cargo/{name}@{}", version.replace('+', "%2B"));
-        let mut component = json!({"type": "library", "bom-ref": purl, "purl": purl, "name": name, "version": version});
+        let mut component =
+            json!({"type": "library", "bom-ref": purl, "purl": purl, "name": name, "version": version});
         if !license.is_empty() {
             // Old crates write a slash, which is no SPDX operator.
             let choices: Vec<_> = license.split('/').map(str::trim).collect();
@@ -39,7 +48,8 @@ fn from_tree(tree: &str) -> Result<Value> {
         dependencies.entry(purl.clone()).or_default();
         parents.push(purl);
     }
-    let dependencies: Vec<_> = dependencies.iter().map(|(from, to)| json!({"ref": from, "dependsOn": to})).collect();
+    let dependencies: Vec<_> =
+        dependencies.iter().map(|(from, to)| json!({"ref": from, "dependsOn": to})).collect();
     Ok(json!({
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
@@ -63,13 +73,15 @@ mod tests {
 
     #[test]
     fn each_crate_is_listed_once_with_its_dependencies_and_without_local_paths() {
-        let tree = "0|a v1.0.0 (/source/a)|MIT|\n1|b v2.0.0|MIT/Apache-2.0|\n2|c v3.0.0||\n1|c v3.0.0|| (*)\n";
+        let tree =
+            "0|a v1.0.0 (/source/a)|MIT|\n1|b v2.0.0|MIT/Apache-2.0|\n2|c v3.0.0||\n1|c v3.0.0|| (*)\n";
 
         let sbom = from_tree(tree).unwrap();
 
         assert_eq!(sbom["components"].as_array().unwrap().len(), 3);
         assert_eq!(sbom["components"][1]["licenses"][0]["expression"], "MIT OR Apache-2.0");
-        let of_a = json!({"ref": "pkg:cargo/a@1.0.0", "dependsOn": ["pkg:cargo/b@2.0.0", "pkg:cargo/c@3.0.0"]});
+        let of_a =
+            json!({"ref": "pkg:cargo/a@1.0.0", "dependsOn": ["pkg:cargo/b@2.0.0", "pkg:cargo/c@3.0.0"]});
         assert_eq!(sbom["dependencies"][1], of_a);
         assert!(!sbom.to_string().contains("/source"));
     }

@@ -227,9 +227,7 @@ fn check_monitoring(server: &ApiServer) -> Result<()> {
         bail!("{part} is present, although the values replace or disable it");
     }
     let objects = template(server, &["prometheusRule.enabled=true"])?;
-    if !objects
-        .contains("runbook_url: docs/operations/alerts.md#groupcacheclusterpaused")
-    {
+    if !objects.contains("runbook_url: docs/operations/alerts.md#groupcacheclusterpaused") {
         bail!("without prometheusRule.runbookUrl, runbooks do not name the page in the repository");
     }
     let unknown = ["prometheusRule.enabled=true", "prometheusRule.disabled[0]=GroupcacheNoAlert"];

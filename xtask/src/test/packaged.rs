@@ -49,7 +49,9 @@ pub(crate) fn run(world: &World<'_>) -> Result<()> {
     };
     package::write(folder.path(), &location, &build, progress)?;
     if is_selected("binaries") {
-        progress.step("an arm64 node serves in a ring of amd64 nodes", || binaries::check(folder.path(), progress))?;
+        progress.step("an arm64 node serves in a ring of amd64 nodes", || {
+            binaries::check(folder.path(), progress)
+        })?;
     }
     if is_selected("install") {
         check_push(folder.path(), world)?;
@@ -60,7 +62,8 @@ pub(crate) fn run(world: &World<'_>) -> Result<()> {
 
 /// Builds each crate that may be published from its archive, as a user of crates.io would.
 fn check_crates(world: &World<'_>) -> Result<()> {
-    let metadata = cargo_metadata::MetadataCommand::new().no_deps().current_dir(tools::host::workspace()).exec()?;
+    let metadata =
+        cargo_metadata::MetadataCommand::new().no_deps().current_dir(tools::host::workspace()).exec()?;
     let public = metadata.packages.iter().filter(|package| package.publish.is_none());
     let selection: Vec<_> = public.map(|package| format!("--package={}", package.name)).collect();
     ensure!(!selection.is_empty(), "no crate may be published");
@@ -71,7 +74,9 @@ fn check_minimum_rust(world: &World<'_>) -> Result<()> {
     let mut build = cargo::command();
     build.env("RUSTC", rust::ensure_minimum(world.progress)?).env("CARGO_PROFILE_DEV_DEBUG", "false");
     // In the usual directory, the two compilers would replace each other's binaries.
-    world.run(build.args(["build", "--locked", "--target-dir"]).arg(cargo::target_folder()?.join("minimum-rust")))
+    world.run(
+        build.args(["build", "--locked", "--target-dir"]).arg(cargo::target_folder()?.join("minimum-rust")),
+    )
 }
 
 /// Publishes the package, and checks that the registry has each listed digest, for each architecture.
@@ -81,7 +86,8 @@ fn check_push(folder: &Path, world: &World<'_>) -> Result<()> {
             let format = ["--tls-verify=false", "--format={{.Digest}} {{.Architecture}}"];
             let mut inspect = push::skopeo("inspect", &format);
             inspect.arg(format!("--override-arch={architecture}"));
-            let found = run::output(inspect.arg(format!("docker://{}/{}:{VERSION}", image.registry, image.name)))?;
+            let found =
+                run::output(inspect.arg(format!("docker://{}/{}:{VERSION}", image.registry, image.name)))?;
             let expected = format!("{} {architecture}", image.digest);
             ensure!(found.trim() == expected, "{} is {} instead of {expected}", image.name, found.trim());
         }

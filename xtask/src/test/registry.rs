@@ -40,7 +40,8 @@ impl Registry {
     /// Serves the images of the registry in `folder` at the same address in a Kubernetes node, which has a loopback
     /// interface of its own.
     pub(super) fn mirror(&self, folder: &Path, cluster: &Cluster, node: &str) -> Result<Server> {
-        let mut server = Server::start(cluster.inside_node(node, PROGRAM)?.arg("serve").arg(folder.join(CONFIGURATION)))?;
+        let mut server =
+            Server::start(cluster.inside_node(node, PROGRAM)?.arg("serve").arg(folder.join(CONFIGURATION)))?;
         let mut curl = cluster.inside_node(node, "curl")?;
         curl.args(["--silent", "--fail", "--noproxy", "*"]).arg(format!("http://{}/v2/", self.address));
         server.wait_until("the node's registry to listen", || run::output(&mut curl))?;

@@ -38,7 +38,10 @@ impl Server {
             let exit = self.child.try_wait()?;
             if exit.is_some() || started.elapsed() > TIMEOUT {
                 let state = exit.map_or("is running".to_owned(), |status| format!("ended ({status})"));
-                bail!("waiting for {what}: {error:#}\nThe server {state}:\n{}", run::last_lines(self.log.path(), 20));
+                bail!(
+                    "waiting for {what}: {error:#}\nThe server {state}:\n{}",
+                    run::last_lines(self.log.path(), 20)
+                );
             }
             thread::sleep(POLL_INTERVAL);
         }
@@ -56,4 +59,9 @@ impl Drop for Server {
 /// A loopback address with a port that the operating system has just assigned.
 pub(super) fn free_address() -> Result<SocketAddr> {
     Ok(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?)
+}
+
+/// Makes an HTTP request. The error for a status of 400 or above contains the body.
+pub(super) fn curl(arguments: &[&str]) -> Result<String> {
+    run::output(Command::new("curl").args(["--silent", "--fail-with-body", "--noproxy", "*"]).args(arguments))
 }

@@ -36,6 +36,8 @@ pub(crate) enum Tier {
     Instructions,
     /// Scenarios with real processes on loopback (--system)
     Process,
+    /// The examples in Go, Python and Node.js, the OpenAPI description and the Compose file (--system)
+    Clients,
     /// The Helm chart and the examples, validated by the oldest and the newest supported API server (--system)
     Chart,
     /// Scenarios on a real Kubernetes cluster (--system)

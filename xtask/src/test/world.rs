@@ -28,7 +28,7 @@ pub(crate) struct World<'a> {
     pub(crate) interrupt: Interrupt,
     /// Run only tests with this word in their name.
     pub(crate) only: Option<String>,
-    /// Existing binaries for the tier `package`.
+    /// Existing binaries for the tiers `clients` and `package`.
     pub(crate) binaries: Option<PathBuf>,
     /// Whether to repeat the tests of a tier, to find flaky tests.
     pub(crate) repeat: Repeat,

@@ -10,9 +10,9 @@ use walkdir::WalkDir;
 use crate::tidy::violation::Violation;
 
 /// Directories to which the rules do not apply.
-const SKIPPED_FOLDERS: [&str; 3] = [".git", "target", "generated"];
+const SKIPPED_FOLDERS: [&str; 5] = [".git", "target", "generated", "node_modules", "dist"];
 /// Generated files, to which the rules do not apply.
-const SKIPPED_FILES: [&str; 2] = ["Cargo.lock", "go.sum"];
+const SKIPPED_FILES: [&str; 3] = ["Cargo.lock", "go.sum", "package-lock.json"];
 
 /// The files of the workspace.
 pub(crate) struct Tree {

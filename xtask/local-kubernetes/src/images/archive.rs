@@ -168,7 +168,8 @@ impl Blobs {
 /// Writes an OCI image layout in which the name refers to the index, or without one to the first image.
 fn write_layout(reference: ImageRef, images: &[Blobs], index: Option<&[u8]>) -> Result<Archive> {
     let first = images.first().context("an image needs at least one architecture")?;
-    let (media_type, named) = index.map_or((MANIFEST_TYPE, first.manifest.as_slice()), |index| (INDEX_TYPE, index));
+    let (media_type, named) =
+        index.map_or((MANIFEST_TYPE, first.manifest.as_slice()), |index| (INDEX_TYPE, index));
     let mut descriptor = descriptor(media_type, named);
     descriptor["annotations"] = json!({
         "io.containerd.image.name": reference.to_string(),

@@ -101,7 +101,7 @@ fn build(programs: &Programs, source: &Path, into: &Path) -> Result<()> {
 ///
 /// # Errors
 /// When Go is missing or too old.
-pub(crate) fn command(folder: &Path) -> Result<Command> {
+pub fn command(folder: &Path) -> Result<Command> {
     let go = || {
         let mut go = Command::new("go");
         // Go must not download another toolchain, or use flags of the user's other projects.
@@ -145,6 +145,7 @@ mod tests {
         for module in [
             "tests/bench/go",
             "e2e/go-fleet",
+            "examples/grpc/go",
             "e2e/languages/go",
             "e2e/redis-clients/go",
             "xtask/local-kubernetes/kubernetes",

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use crate::progress::Progress;
 use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::{go, host, run};
+use crate::tools::{go, grpc_examples, host, run};
 
 /// The lists of libraries, and the sources of the program in Go. The other programs need no build.
 const SOURCES: [&str; 9] = [
@@ -33,9 +33,23 @@ const INTERPRETERS: [(&str, &str); 2] =
 /// # Errors
 /// When a registry does not respond, or the build fails.
 pub fn ensure_built(name: &str, title: &str, progress: &Progress) -> Result<PathBuf> {
+    ensure_built_with(name, title, None, progress)
+}
+
+/// Like [`ensure_built`]. With the directory of the built examples, the programs in Go and Python can import the code
+/// that was generated for those.
+pub(super) fn ensure_built_with(
+    name: &str,
+    title: &str,
+    examples: Option<&Path>,
+    progress: &Progress,
+) -> Result<PathBuf> {
     let source = host::workspace().join("e2e").join(name);
-    let files: Vec<PathBuf> =
+    let mut files: Vec<PathBuf> =
         SOURCES.iter().map(|file| source.join(file)).filter(|file| file.exists()).collect();
+    if let Some(examples) = examples {
+        files.extend(grpc_examples::files_in(&examples.join("go/generated"))?);
+    }
     let mut versions = Vec::new();
     for (libraries, interpreter) in INTERPRETERS {
         if source.join(libraries).exists() {
@@ -44,7 +58,15 @@ pub fn ensure_built(name: &str, title: &str, progress: &Progress) -> Result<Path
     }
     let versions: Vec<&str> = versions.iter().map(String::as_str).collect();
     let version = cached_build::fingerprint(&files, &versions)?;
-    CachedBuild { name, version: &version, title }.ensure(progress, |folder| build(&source, folder))
+    CachedBuild { name, version: &version, title }.ensure(progress, |folder| {
+        let Some(examples) = examples else { return build(&source, folder) };
+        let copy = |from: &Path, to: &Path| grpc_examples::copy(&grpc_examples::files_in(from)?, from, to);
+        let complete = tempfile::tempdir()?;
+        copy(&source, complete.path())?;
+        copy(&examples.join("go/generated"), &complete.path().join("go/generated"))?;
+        build(complete.path(), folder)?;
+        copy(&examples.join("python/generated"), &folder.join("python"))
+    })
 }
 
 fn build(source: &Path, into: &Path) -> Result<()> {

@@ -14,12 +14,28 @@ use crate::tools::{cargo, conda, run};
 pub const MINIMUM: &str = env!("CARGO_PKG_RUST_VERSION");
 
 const TO_ARM64: [Package; 2] = [
-    Package { name: "gcc-aarch64-linux-gnu", probe: "aarch64-linux-gnu-gcc", why: "compiles and links for arm64" },
-    Package { name: "libc6-dev-arm64-cross", probe: "/usr/aarch64-linux-gnu/lib/libc.a", why: "is arm64's C library" },
+    Package {
+        name: "gcc-aarch64-linux-gnu",
+        probe: "aarch64-linux-gnu-gcc",
+        why: "compiles and links for arm64",
+    },
+    Package {
+        name: "libc6-dev-arm64-cross",
+        probe: "/usr/aarch64-linux-gnu/lib/libc.a",
+        why: "is arm64's C library",
+    },
 ];
 const TO_AMD64: [Package; 2] = [
-    Package { name: "gcc-x86-64-linux-gnu", probe: "x86_64-linux-gnu-gcc", why: "compiles and links for amd64" },
-    Package { name: "libc6-dev-amd64-cross", probe: "/usr/x86_64-linux-gnu/lib/libc.a", why: "is amd64's C library" },
+    Package {
+        name: "gcc-x86-64-linux-gnu",
+        probe: "x86_64-linux-gnu-gcc",
+        why: "compiles and links for amd64",
+    },
+    Package {
+        name: "libc6-dev-amd64-cross",
+        probe: "/usr/x86_64-linux-gnu/lib/libc.a",
+        why: "is amd64's C library",
+    },
 ];
 const QEMU: Package =
     Package { name: "qemu-user", probe: "qemu-aarch64", why: "runs binaries of another architecture" };
@@ -44,7 +60,9 @@ pub fn prepare_for_target(command: &mut Command, target: &str, progress: &Progre
     }
     let library = run::output(Command::new("rustc").args(["--print", "target-libdir", "--target", target]))?;
     if !Path::new(library.trim()).is_dir() {
-        progress.say(&format!("rustc lacks {target} (`rustup target add`): using Rust {MINIMUM} from conda-forge"));
+        progress.say(&format!(
+            "rustc lacks {target} (`rustup target add`): using Rust {MINIMUM} from conda-forge"
+        ));
         let folder = conda::ensure(&format!("rust={MINIMUM} rust-std-{target}={MINIMUM}"), progress)?;
         command.env("RUSTC", folder.join("rustc"));
     }

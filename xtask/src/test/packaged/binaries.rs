@@ -11,13 +11,14 @@ use groupcache_local_kubernetes::tools::{run, rust};
 
 use crate::package::binaries::Architecture::{self, Amd64, Arm64};
 use crate::package::output::{self, VERSION};
-use crate::test::server::{self, Server};
+use crate::test::server::{self, Server, curl};
 
 /// The last node is the one under test.
 const NODES: [(&str, Architecture); 3] = [("a", Amd64), ("b", Amd64), ("arm", Arm64)];
 const KEYS: usize = 30;
 /// A key-value group, in which a node finds a value only if it computes the same owner as the writer.
-const CONFIG: &str = "resources: { limits: { memory: 256Mi } }\ngroups: [{ name: notes, maxBytes: 16Mi }]\n";
+const CONFIG: &str =
+    "resources: { limits: { memory: 256Mi } }\ngroups: [{ name: notes, loader: None, maxBytes: 16Mi }]\n";
 
 struct Node {
     server: Server,
@@ -45,8 +46,12 @@ pub(super) fn check(package: &Path, progress: &Progress) -> Result<()> {
     for ((name, architecture), peer) in NODES.into_iter().zip(peers) {
         let (data, admin) = (server::free_address()?, server::free_address()?);
         let mut node = command(architecture, "groupcache-node")?;
-        node.args(["--name", name, "--config=cache.yaml", "--members", &members.join(",")]).current_dir(&folder);
-        node.args([("data", data), ("admin", admin), ("cluster", peer)].map(|(port, at)| format!("--{port}-address={at}")));
+        node.args(["--name", name, "--config=cache.yaml", "--members", &members.join(",")])
+            .current_dir(&folder);
+        node.args(
+            [("data", data), ("admin", admin), ("cluster", peer)]
+                .map(|(port, at)| format!("--{port}-address={at}")),
+        );
         nodes.push(Node { server: Server::start(&mut node)?, data, admin });
     }
     for Node { server, admin, .. } in &mut nodes {
@@ -82,8 +87,4 @@ fn unpack(package: &Path, architecture: Architecture, into: &Path) -> Result<Pat
     let archive = package.join(output::binaries_file(architecture.target()));
     run::output(Command::new("tar").arg("xzf").arg(archive).current_dir(&folder))?;
     Ok(folder.join(format!("groupcache-{VERSION}")))
-}
-
-fn curl(arguments: &[&str]) -> Result<String> {
-    run::output(Command::new("curl").args(["--silent", "--fail-with-body", "--noproxy", "*"]).args(arguments))
 }

@@ -15,7 +15,8 @@ use crate::test::registry::Registry;
 const CLUSTER: &str = "groupcache-pkg";
 /// Pods start within seconds, and later on a busy machine.
 const TIMEOUT: &str = "--timeout=300s";
-const KEY: &str = "/api/v1/namespaces/default/services/quickstart-lb:8080/proxy/v1/groups/unicode/keys/U+1F980";
+const KEY: &str =
+    "/api/v1/namespaces/default/services/quickstart-lb:8080/proxy/v1/groups/unicode/keys/U+1F980";
 
 /// `storage` is the directory of the registry, to which the package has been pushed.
 pub(super) fn check(package: &Path, registry: &Registry, storage: &Path, progress: &Progress) -> Result<()> {
@@ -32,7 +33,15 @@ pub(super) fn check(package: &Path, registry: &Registry, storage: &Path, progres
 fn with_kubectl(cluster: &Cluster, package: &Path) -> Result<()> {
     let install = package.join(INSTALL);
     run::output(cluster.kubectl().args(["apply", "-f"]).arg(&install))?;
-    run::output(cluster.kubectl().args(["rollout", "status", "deployment", RELEASE, "-n", NAMESPACE, TIMEOUT]))?;
+    run::output(cluster.kubectl().args([
+        "rollout",
+        "status",
+        "deployment",
+        RELEASE,
+        "-n",
+        NAMESPACE,
+        TIMEOUT,
+    ]))?;
     serve_key(cluster, package)?;
     run::output(cluster.kubectl().args(["delete", TIMEOUT, "-f"]).arg(&install)).map(drop)
 }

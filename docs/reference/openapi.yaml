@@ -1,0 +1,263 @@
+openapi: 3.1.0
+info:
+  title: groupcache HTTP API
+  version: v1
+  description: >-
+    Reads, writes and invalidates keys on the data port of any cache node. docs/protocol.md has the details.
+  license: { name: Apache-2.0, identifier: Apache-2.0 }
+servers:
+  - url: "{scheme}://{address}"
+    variables:
+      scheme: { default: http, enum: [http, https] }
+      address: { default: "localhost:8080" }
+# A token is required only if the cluster has `access`.
+security: [{}, { token: [] }]
+
+paths:
+  /v1/groups/{group}/keys/{key}:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+      - name: key
+        in: path
+        required: true
+        description: Any bytes, percent-encoded. Must not be empty.
+        schema: { type: string, minLength: 1 }
+      - $ref: "#/components/parameters/Timeout"
+    get:
+      operationId: get
+      summary: Read a value, and load it on a miss
+      parameters:
+        - $ref: "#/components/parameters/IfNoneMatch"
+        - $ref: "#/components/parameters/CacheControl"
+      responses:
+        "200":
+          description: The value, with the content type that its loader or writer gave it
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Age: { $ref: "#/components/headers/Age" }
+            Cache-Status: { $ref: "#/components/headers/Cache-Status" }
+            groupcache-owner: { $ref: "#/components/headers/groupcache-owner" }
+          content: { "*/*": {} }
+        "304":
+          description: The value matches If-None-Match
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Age: { $ref: "#/components/headers/Age" }
+            Cache-Status: { $ref: "#/components/headers/Cache-Status" }
+            groupcache-owner: { $ref: "#/components/headers/groupcache-owner" }
+        "400":
+          $ref: "#/components/responses/Problem"
+          description: Unknown group, invalid key or invalid header
+        "404":
+          $ref: "#/components/responses/Problem"
+          description: The key does not exist
+        "502":
+          $ref: "#/components/responses/Problem"
+          description: The loader failed
+        "504":
+          $ref: "#/components/responses/Problem"
+          description: The deadline expired, or the key is not cached and the request forbids a load
+        default:
+          description: >-
+            A problem, or an answer of the source that the node passes on, such as 203 with a value, 204, 403 or 410
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+            "*/*": {}
+    head:
+      operationId: head
+      summary: Like GET, without the body
+      parameters:
+        - $ref: "#/components/parameters/IfNoneMatch"
+        - $ref: "#/components/parameters/CacheControl"
+      responses:
+        "200":
+          description: The key has a value
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Age: { $ref: "#/components/headers/Age" }
+            Cache-Status: { $ref: "#/components/headers/Cache-Status" }
+            groupcache-owner: { $ref: "#/components/headers/groupcache-owner" }
+        "304": { description: The value matches If-None-Match }
+        "400": { description: "Unknown group, invalid key or invalid header" }
+        "404": { description: The key does not exist }
+        "502": { description: The loader failed }
+        "504": { description: "The deadline expired, or the key is not cached and the request forbids a load" }
+        default: { description: Any other status of GET }
+    put:
+      operationId: set
+      summary: Store a value, with the request's content type
+      parameters:
+        - $ref: "#/components/parameters/Ttl"
+        - $ref: "#/components/parameters/SourceVersion"
+        - $ref: "#/components/parameters/IfMatch"
+        - $ref: "#/components/parameters/IfNoneMatch"
+      requestBody:
+        description: The value; may be empty
+        content: { application/octet-stream: {}, "*/*": {} }
+      responses:
+        "204": { description: No node serves the previous value any more }
+        "400":
+          $ref: "#/components/responses/Problem"
+          description: Unknown group, invalid key or invalid header
+        "412":
+          $ref: "#/components/responses/Problem"
+          description: A condition is not met, and nothing has changed
+        "413":
+          $ref: "#/components/responses/Problem"
+          description: The value exceeds the group's limit
+        default: { $ref: "#/components/responses/Problem" }
+    post:
+      operationId: update
+      summary: Perform an atomic operation in a key-value group
+      description: Not idempotent. After a timeout or a problem of type `partial`, it may have been applied.
+      parameters:
+        - $ref: "#/components/parameters/Ttl"
+        - $ref: "#/components/parameters/IfMatch"
+        - $ref: "#/components/parameters/IfNoneMatch"
+        - name: groupcache-operation
+          in: header
+          required: true
+          description: >-
+            `swap` stores the body and returns the previous value, `add` increments by the body, `take` removes and
+            returns the value, and `expire` sets the TTL.
+          schema: { type: string, enum: [swap, add, take, expire] }
+      requestBody:
+        description: The value for `swap`, or a decimal integer for `add`
+        content: { application/octet-stream: {}, "*/*": {} }
+      responses:
+        "200":
+          description: The previous value, or for `add` the sum
+          content: { application/octet-stream: {}, text/plain: {} }
+        "204": { description: "`expire` succeeded, or `swap` found no previous value" }
+        "400":
+          $ref: "#/components/responses/Problem"
+          description: Not a key-value group, or an invalid key, header or body
+        "404":
+          $ref: "#/components/responses/Problem"
+          description: The key of `take` or `expire` does not exist
+        "409":
+          $ref: "#/components/responses/Problem"
+          description: The value is not an integer, or the sum overflows
+        "412":
+          $ref: "#/components/responses/Problem"
+          description: A condition is not met, and nothing has changed
+        "413":
+          $ref: "#/components/responses/Problem"
+          description: The value exceeds the group's limit
+        default: { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: remove
+      summary: Invalidate a key
+      parameters:
+        - $ref: "#/components/parameters/SourceVersion"
+        - $ref: "#/components/parameters/IfMatch"
+        - $ref: "#/components/parameters/IfNoneMatch"
+      responses:
+        "204": { description: No node serves the value any more }
+        "400":
+          $ref: "#/components/responses/Problem"
+          description: Unknown group, invalid key or invalid header
+        "412":
+          $ref: "#/components/responses/Problem"
+          description: A condition is not met, and nothing has changed
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/groups/{group}/keys:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+      - $ref: "#/components/parameters/Timeout"
+    delete:
+      operationId: flush
+      summary: Invalidate all keys of a group
+      responses:
+        "204": { description: No node serves an earlier value any more }
+        "400":
+          $ref: "#/components/responses/Problem"
+          description: Unknown group or invalid header
+        "403":
+          $ref: "#/components/responses/Problem"
+          description: The group or the token forbids a flush
+        default: { $ref: "#/components/responses/Problem" }
+
+components:
+  securitySchemes:
+    token: { type: http, scheme: bearer }
+
+  parameters:
+    Group:
+      name: group
+      in: path
+      required: true
+      description: The name or an alias of a group
+      schema: { type: string }
+    Timeout:
+      name: groupcache-timeout-ms
+      in: header
+      description: The deadline in milliseconds. The default and the maximum are 30,000.
+      schema: { type: integer, format: int64, minimum: 0 }
+    Ttl:
+      name: groupcache-ttl-ms
+      in: header
+      description: The TTL in milliseconds, capped at the group's
+      schema: { type: integer, format: int64, minimum: 0 }
+    SourceVersion:
+      name: groupcache-source-version
+      in: header
+      description: The value's version in the data source. Only for read-through groups, and not with conditions.
+      schema: { type: integer, format: int64, minimum: 0 }
+    IfMatch:
+      name: If-Match
+      in: header
+      description: ETags, or `*` for any value. Only for key-value groups.
+      schema: { type: string }
+    IfNoneMatch:
+      name: If-None-Match
+      in: header
+      description: ETags, or `*` for any value. With a write, only for key-value groups.
+      schema: { type: string }
+    CacheControl:
+      name: Cache-Control
+      in: header
+      description: With `only-if-cached`, a miss starts no load
+      schema: { type: string }
+
+  headers:
+    ETag:
+      description: The XXH64 hash of the value
+      required: true
+      schema: { type: string, pattern: '^"[0-9a-f]{16}"$' }
+    Age:
+      description: Seconds since the load started
+      required: true
+      schema: { type: integer, minimum: 0 }
+    Cache-Status:
+      description: Hit or miss, and the remaining TTL in seconds, which is negative for a stale value (RFC 9211)
+      required: true
+      schema: { type: string, pattern: "^groupcache; (hit|fwd=miss)(; ttl=-?[0-9]+)?$" }
+    groupcache-owner:
+      description: The owner of the key, if the node had to ask it
+      schema: { type: string }
+
+  responses:
+    Problem:
+      description: An error, such as 401 without a valid token or 503 under overload
+      headers:
+        Retry-After:
+          description: Seconds after which the request may be retried
+          schema: { type: integer, minimum: 0 }
+      content:
+        application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+
+  schemas:
+    Problem:
+      description: RFC 9457
+      type: object
+      required: [type, title, status, detail]
+      properties:
+        type:
+          description: Identifies the problem by its last segment, such as `no-such-key`. Not a link to follow.
+          type: string
+        title: { type: string }
+        status: { type: integer }
+        detail: { type: string }
+        location: { description: The target of a redirect by the source, type: string }

@@ -1,0 +1,7 @@
+# The groups that check.py calls. Nothing listens at the loader's port, so that loads fail.
+resources: { limits: { memory: 256Mi } }
+groups:
+  - { name: notes, loader: None, maxBytes: 16Mi, maxValueBytes: 1Ki }
+  - { name: users, maxBytes: 16Mi, loaderName: down, flush: Forbidden }
+loaders:
+  - { name: down, http: { url: "http://LOADER/{key}" } }

@@ -1,0 +1,29 @@
+// Reads a user through the cache, and then invalidates it: client.js ADDRESS KEY.
+import { readFileSync } from "node:fs";
+import { promisify } from "node:util";
+
+import { credentials } from "@grpc/grpc-js";
+
+import { CacheServiceClient, GetRequest, type GetResponse, RemoveRequest } from "./generated/groupcache/v1/cache.js";
+
+const [address, name] = process.argv.slice(2);
+if (address === undefined || name === undefined) {
+  throw new Error("usage: client.js ADDRESS KEY");
+}
+
+// The service config sets deadlines, load balancing and retries.
+const config = readFileSync("generated/service-config.json", "utf8");
+const cache = new CacheServiceClient(address, credentials.createInsecure(), { "grpc.service_config": config });
+const get = promisify<GetRequest, GetResponse>(cache.get.bind(cache));
+const remove = promisify<RemoveRequest, unknown>(cache.remove.bind(cache));
+
+// Keys are bytes. Never pass a string: @grpc/proto-loader would read it as base64, which gives another key.
+const key = Buffer.from(name, "utf8");
+
+const response = await get(GetRequest.create({ group: "users", key }));
+// A missing key is a result, not an error.
+console.log(response.notFound ? "not found" : response.value?.toString("utf8"));
+
+// Call Remove after you change the user in your database.
+await remove(RemoveRequest.create({ group: "users", key }));
+cache.close();

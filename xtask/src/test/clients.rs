@@ -1,0 +1,169 @@
+//! The tier `clients`: lints and runs what applications in other languages start from.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use groupcache_local_kubernetes::images::archive::host_architecture;
+use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::grpc_examples::{self, EXAMPLES, PYTHON_LIBRARIES};
+use groupcache_local_kubernetes::tools::{self, conda, go, host, run};
+use serde_json::Value;
+
+use crate::test::server::{self, Server, curl};
+use crate::test::world::World;
+
+const COMPOSE: &str = "docker-compose=5.5.1";
+const SHELLCHECK: &str = "shellcheck=0.11";
+const LANGUAGES: [&str; 3] = ["go", "python", "node"];
+const OPENAPI_CHECK: &str = "e2e/openapi/check.py";
+
+/// Runs all checks.
+///
+/// # Errors
+/// When an example has a lint or a type error or does not work, or a description does not match the node.
+pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
+    let progress = world.progress;
+    let node = match &world.binaries {
+        Some(folder) => fs::canonicalize(folder.join(host_architecture()).join("groupcache-node"))?,
+        None => world.programs()?.remove("groupcache-node").context("the node was not built")?,
+    };
+    tools::ensure_test_tools(progress)?;
+    let examples = Examples { root: grpc_examples::ensure_built(progress)? };
+    for language in LANGUAGES {
+        let title = format!("the client and the loader in {EXAMPLES}/{language}");
+        progress.step(&title, || check_example(&examples, language, &node))?;
+    }
+    progress.step("the OpenAPI description", || check_openapi(&examples, &node))?;
+    progress.step("the Compose file", || check_compose(&node, progress))?;
+    progress.step("linting the examples and checking their types", || examples.lint(progress))
+}
+
+/// The built copy of the examples.
+struct Examples {
+    root: PathBuf,
+}
+
+impl Examples {
+    fn folder(&self, language: &str) -> PathBuf {
+        self.root.join(EXAMPLES).join(language)
+    }
+
+    fn python(&self) -> Command {
+        let mut python = Command::new("python3");
+        python.env("PYTHONPATH", self.root.join(PYTHON_LIBRARIES)).current_dir(self.folder("python"));
+        python
+    }
+
+    /// The command of the `client` or the `loader` in a language.
+    fn program(&self, language: &str, name: &str) -> Command {
+        let folder = self.folder(language);
+        let mut command = match language {
+            "go" => Command::new(folder.join("dist").join(name)),
+            "python" => Command::new("python3"),
+            _ => Command::new("node"),
+        };
+        if language == "python" {
+            let path = format!("generated:{}", self.root.join(PYTHON_LIBRARIES).display());
+            command.env("PYTHONPATH", path).env("PYTHONUTF8", "1").arg(format!("{name}.py"));
+        }
+        command.args((language == "node").then(|| format!("dist/{name}.js")));
+        command.current_dir(folder).env("no_grpc_proxy", "127.0.0.1");
+        command
+    }
+
+    fn lint(&self, progress: &Progress) -> Result<()> {
+        let go = || go::command(&self.folder("go"));
+        let gofmt = Path::new(run::output(go()?.args(["env", "GOROOT"]))?.trim()).join("bin/gofmt");
+        let differences =
+            run::output(Command::new(gofmt).args(["-d", "client", "loader"]).current_dir(self.folder("go")))?;
+        ensure!(differences.is_empty(), "gofmt would change:\n{differences}");
+        run::output(go()?.args(["vet", "./client", "./loader"]))?;
+
+        let files = ["client.py".into(), "loader.py".into(), host::workspace().join(OPENAPI_CHECK)];
+        for tool in [["ruff", "check"].as_slice(), &["ruff", "format", "--diff"]] {
+            run::output(self.python().arg("-m").args(tool).arg("--config=pyproject.toml").args(&files))?;
+        }
+        run::output(self.python().args(["-m", "mypy"]).args(&files))?;
+
+        let node = self.folder("node");
+        run::output(
+            Command::new(node.join("node_modules/.bin/eslint")).arg("--max-warnings=0").current_dir(&node),
+        )?;
+
+        let scripts = LANGUAGES.map(|language| self.folder(language).join("generate.sh"));
+        run::output(Command::new(conda::ensure(SHELLCHECK, progress)?.join("shellcheck")).args(scripts))
+            .map(drop)
+    }
+}
+
+/// Starts a ring of one node with this configuration, and returns its data port when it is ready.
+fn start_node(program: &Path, config: &str) -> Result<(Server, SocketAddr)> {
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, config)?;
+    let (data, admin, peer) = (server::free_address()?, server::free_address()?, server::free_address()?);
+    let mut node = Command::new(program);
+    node.args(["--name=a", &format!("--members=a={peer}"), "--config"]).arg(file.path());
+    node.args(
+        [("data", data), ("admin", admin), ("cluster", peer)]
+            .map(|(port, at)| format!("--{port}-address={at}")),
+    );
+    let mut node = Server::start(&mut node)?;
+    node.wait_until("the node to be ready", || curl(&[&format!("http://{admin}/readyz")]))?;
+    Ok((node, data))
+}
+
+/// Checks that the client gets the loader's values, and that its Remove removes the key that it has read.
+fn check_example(examples: &Examples, language: &str, node: &Path) -> Result<()> {
+    let address = server::free_address()?;
+    let mut loader = Server::start(examples.program(language, "loader").arg(address.to_string()))?;
+    loader.wait_until("the loader to listen", || Ok(std::net::TcpStream::connect(address)?))?;
+    let config = format!(
+        "resources: {{ limits: {{ memory: 256Mi }} }}\ngroups: [{{ name: users, maxBytes: 16Mi }}]\n\
+         loaders: [{{ name: users, timeoutMilliseconds: 5000, grpc: {{ target: '{address}' }} }}]\n"
+    );
+    let (_node, data) = start_node(node, &config)?;
+    let client = |key: &str| run::output(examples.program(language, "client").args([&data.to_string(), key]));
+    for (key, path, value) in [("ada", "ada", "Ada Lovelace"), ("jürgen/1", "j%C3%BCrgen%2F1", "Jürgen")] {
+        let url = format!("http://{data}/v1/groups/users/keys/{path}");
+        let cached = || curl(&["--header", "Cache-Control: only-if-cached", &url]);
+        loader.wait_until("the key to be cached", || curl(&[&url]).and_then(|_| cached()))?;
+        let printed = client(key)?;
+        ensure!(printed.trim() == value, "the client printed {printed:?} for {key}");
+        let after = cached().unwrap_or_else(|error| error.to_string());
+        ensure!(after.contains("not-cached"), "the client did not remove {key}: {after}");
+    }
+    let printed = client("nobody")?;
+    ensure!(printed.trim() == "not found", "the client printed {printed:?} for a missing key");
+    Ok(())
+}
+
+fn check_openapi(examples: &Examples, node: &Path) -> Result<()> {
+    let config = fs::read_to_string(host::workspace().join("e2e/openapi/cache.yaml"))?;
+    let (mut node, data) = start_node(node, &config.replace("LOADER", &server::free_address()?.to_string()))?;
+    let url = format!("http://{data}/v1/groups/notes/keys/first");
+    node.wait_until("the node to accept writes", || curl(&["--request", "PUT", "--data", "1", &url]))?;
+    let files = [OPENAPI_CHECK, "docs/reference/openapi.yaml"].map(|file| host::workspace().join(file));
+    run::inherit_output(examples.python().args(files).arg(data.to_string()))
+}
+
+/// Validates the file without a Docker engine, and has the node check the command and the file that it would get.
+fn check_compose(node: &Path, progress: &Progress) -> Result<()> {
+    let mut compose = Command::new(conda::ensure(COMPOSE, progress)?.join("docker-compose"));
+    let text = run::output(compose.args(["config", "--format=json"]).current_dir(host::workspace()))?;
+    let services = &serde_json::from_str::<Value>(&text)?["services"];
+    let source = |service: &str| services[service]["volumes"][0]["source"].as_str().unwrap_or_default();
+    ensure!(
+        Path::new(source("loader")).is_file(),
+        "the loader mounts {:?}, which is no file",
+        source("loader")
+    );
+    let words = services["cache"]["command"].as_array().context("the cache has no command")?;
+    let mounted = &services["cache"]["volumes"][0]["target"];
+    let words = words
+        .iter()
+        .map(|word| if word == mounted { source("cache") } else { word.as_str().unwrap_or_default() });
+    run::output(Command::new(node).args(words).arg("--check")).map(drop)
+}
