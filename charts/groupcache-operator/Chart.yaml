@@ -34,4 +34,6 @@ annotations:
               url: http://users/users/{key}
   artifacthub.io/changes: |
     - kind: added
-      description: Initial release
+      description: Images for amd64 and arm64, IPv6, and defaults for all clusters
+    - kind: fixed
+      description: Kubernetes 1.30 to 1.33 accept the CRD
