@@ -20,6 +20,7 @@ fn serve() -> Result<String> {
     lan.enter()?;
     let source = CountingSource::start_at(lan.clients.address, Duration::ZERO)?;
     let configuration = json!({
+        "resources": {"limits": {"memory": "512Mi"}},
         "groups": [
             {"name": "unicode", "loaderName": "source", "maxBytes": "16Mi"},
             {"name": "sessions", "loader": "None", "copies": 2, "maxBytes": "16Mi"},

@@ -31,6 +31,7 @@ fn restart_all(name: &str, discovery: Discovery) -> Result<String> {
     lan.enter()?;
     let source = CountingSource::start_at(lan.clients.address, Duration::from_millis(5))?;
     let configuration = json!({
+        "resources": {"limits": {"memory": "512Mi"}},
         "groups": [
             {"name": "counters", "loaderName": "source", "maxBytes": "16Mi"},
             {"name": "unicode", "loaderName": "source", "maxBytes": "16Mi"},
