@@ -1,6 +1,7 @@
 //! Complete runs: they are reproducible, the guarantees hold, and the checker detects violations.
 
 mod exemption;
+mod healing;
 mod wire;
 
 use groupcache_group::simulation::Rule;
