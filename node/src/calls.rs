@@ -1,41 +1,49 @@
 //! Request handling shared by all protocols: group lookup, access control, key validation and deadlines.
 
+use std::borrow::Borrow;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{GetError, Group, Origin, Served};
+use groupcache_group::group::{FillError, GetError, GetOrLock, Group, Origin, Served, Update};
 use groupcache_group::groups::Groups;
-use groupcache_group::value::Key;
+use groupcache_group::metadata::Metadata;
+use groupcache_group::operation::{Action, Effect, Operation};
+use groupcache_group::replica::Filling;
+use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_member::configuration::{MAX_KEY_BYTES, is_group_name};
+use groupcache_member::ports::outgoing::buffered::BufferReservation;
 use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
+use groupcache_member::wire::millis;
+use groupcache_proto::cache::{self as wire, fill_request, get_response};
+use http::HeaderMap;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 
 use crate::access::rules::Verb;
 use crate::access::{Access, Caller};
-use crate::calls::incoming::Incoming;
+use crate::calls::incoming::{BudgetExhausted, Incoming};
+use crate::calls::responses::get_response as to_get_response;
 use crate::names::shortened;
 use crate::traces;
 
 mod error;
-mod fill;
-mod go_peers;
-mod hit;
 pub mod incoming;
-mod keys;
-mod many;
 pub(crate) mod messages;
 mod new_value;
 pub mod responses;
-mod update;
 
 pub use error::CallError;
-pub(crate) use hit::LargeHit;
-pub(crate) use many::ManyResults;
 pub use new_value::NewValue;
 pub(crate) use new_value::metadata_with;
+
+/// Timeout for counting keys before a Remove, so that an unresponsive node does not delay it.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The names of keys, with their hashes.
+pub(crate) type ListedKeys = Vec<(u64, Bytes)>;
 
 /// Maximum total size of the values in one GetMany. By default, gRPC clients reject messages over 4 MiB.
 const MAX_MANY_BYTES: usize = (4 << 20) - (256 << 10);
@@ -85,11 +93,40 @@ impl Calls {
         self.groups.leases().clock().now()
     }
 
+    /// The cached answer for a key, if a caller with these headers may Get it. A rejection is not counted here: the
+    /// router will reject the request again.
+    pub(crate) fn hit(&self, headers: &HeaderMap, group: &str, key: &[u8]) -> Option<Served> {
+        if !self.access.admits(headers, Verb::Get, group, || self.canonical_name(group)) {
+            return None;
+        }
+        self.groups.serve_cached(group, key, Origin::Client)
+    }
+
+    /// The canonical name of a group, given its name or an alias.
+    pub(crate) fn canonical_name(&self, group: &str) -> Option<Arc<str>> {
+        self.groups.get(group).map(|group| Arc::clone(&group.settings().name))
+    }
+
     /// Binds the calls to a caller (`None` for a caller without a token).
     #[must_use]
     pub fn of(&self, caller: Option<Caller>) -> CallerCalls<'_> {
         CallerCalls { calls: self, caller, origin: Origin::Client, loads: true }
     }
+}
+
+/// A hit that is too large for the fast path. It travels to the router with its request, so that the key is looked up
+/// and counted only once.
+#[derive(Clone, Debug)]
+pub(crate) struct LargeHit(pub(crate) Served);
+
+/// The results of a multi-key Get in request order, before a send permit is acquired.
+#[derive(Debug)]
+pub(crate) struct ManyResults {
+    pub(crate) results: Vec<Result<Served, CallError>>,
+    /// The size of all values.
+    pub(crate) bytes: usize,
+    /// Reserves memory for the values until the permit is acquired.
+    pub(crate) buffer: BufferReservation,
 }
 
 impl CallerCalls<'_> {
@@ -273,6 +310,277 @@ impl CallerCalls<'_> {
         let name = shortened(name);
         Err(CallError::Invalid(format!("invalid group name {name:?}: use 1 to 63 of [A-Za-z0-9._-]")))
     }
+
+    /// Gets several keys and acquires one send permit for all of them. Returns one result per key, in request order.
+    ///
+    /// # Errors
+    /// If the request as a whole is invalid, or the memory budget is exhausted.
+    pub(crate) async fn get_many(
+        &self,
+        group: &str,
+        keys: Vec<Bytes>,
+        deadline: Instant,
+        unsent: &UnsentResponses,
+    ) -> Result<(Vec<Result<Served, CallError>>, Option<SendPermit>), CallError> {
+        let ManyResults { results, bytes, buffer: _buffer } =
+            self.collect_many(group, &keys, deadline, unsent).await?;
+        Ok((results, unsent.reserve(group, bytes, deadline).await?))
+    }
+
+    /// Like [`Self::get_many`], but without acquiring a send permit.
+    ///
+    /// # Errors
+    /// If the request as a whole is invalid, or the memory budget for its values is exhausted.
+    pub(crate) async fn collect_many<K: Borrow<[u8]> + AsRef<[u8]> + Sync>(
+        &self,
+        group: &str,
+        keys: &[K],
+        deadline: Instant,
+        unsent: &UnsentResponses,
+    ) -> Result<ManyResults, CallError> {
+        let mut buffer = unsent.buffer_reservation(group, MAX_MANY_BYTES);
+        let group = self.readable(group)?;
+        check_key_count(keys.len())?;
+        let limit = group.settings().max_key_bytes;
+        // The group always answers its first key, even if the budget is exhausted, so skip leading invalid keys.
+        let invalid = keys.iter().take_while(|&key| Key::check(key.borrow(), limit).is_err()).count();
+        let answers = group.serve_many(&keys[invalid..], Origin::Client, deadline, &mut buffer).await;
+        let bytes = answers.iter().flatten().map(Served::bytes).sum();
+        if !buffer.grow(bytes) {
+            return Err(BudgetExhausted.into());
+        }
+        let mut answers = answers.into_iter();
+        let result_of = |(at, key): (usize, &K)| {
+            let error = match if at < invalid { None } else { answers.next() } {
+                Some(Ok(answer)) => return Ok(answer),
+                Some(Err(error)) => error.into(),
+                // Only the first keys are answered if the values of all of them are too large.
+                None if buffer.is_full() => BudgetExhausted.into(),
+                None => CallError::TooLarge,
+            };
+            Key::check(key.borrow(), limit)?;
+            Err(error)
+        };
+        Ok(ManyResults { results: keys.iter().enumerate().map(result_of).collect(), bytes, buffer })
+    }
+
+    /// Applies an atomic operation. A value that it is given to store gets `metadata`.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub(crate) async fn apply(
+        &self,
+        group: &str,
+        key: Bytes,
+        operation: &Operation,
+        metadata: Metadata,
+        deadline: Instant,
+    ) -> Result<Effect, CallError> {
+        let decide = |present: Option<&Entry>| operation.decide(present);
+        if !matches!(operation.action, Action::Store(..)) {
+            return Ok(self.update(group, key, decide, deadline).await??);
+        }
+        let (group, key) = self.updatable(group, key)?;
+        let update = group.update_with_metadata(key, metadata, decide, deadline);
+        Ok(call_result(timeout_at(with_grace(deadline), update).await)??)
+    }
+
+    /// Atomically reads and replaces a key. See [`Group::update`].
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub(crate) async fn update<T>(
+        &self,
+        group: &str,
+        key: Bytes,
+        decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        deadline: Instant,
+    ) -> Result<T, CallError> {
+        let (group, key) = self.updatable(group, key)?;
+        call_result(timeout_at(with_grace(deadline), group.update(key, decide, deadline)).await)
+    }
+
+    fn updatable(&self, group: &str, key: Bytes) -> Result<(Arc<Group>, Key), CallError> {
+        for verb in [Verb::Set, Verb::Get] {
+            self.allow(verb, group)?;
+        }
+        let group = self.group(group)?;
+        let key = Key::new(key, group.settings().max_key_bytes)?;
+        Ok((group, key))
+    }
+
+    /// Lists up to `limit` keys of each key-value group in hash order, starting at the hash `from`. `name` maps a group
+    /// name and a key to the name to list, or to `None` to skip the key. Each name is the key or `GROUP:KEY`, and
+    /// starts with `prefix`.
+    ///
+    /// # Errors
+    /// If the caller may not Get from any key-value group, or this node cannot list all keys right now.
+    pub(crate) async fn keys(
+        &self,
+        from: u64,
+        limit: usize,
+        prefix: &Bytes,
+        name: impl Fn(&str, &[u8]) -> Option<Bytes> + Clone + Send + 'static,
+    ) -> Result<ListedKeys, CallError> {
+        let none = "only key-value groups can list their keys, and there is none";
+        let (mut listed, mut allowed) = (ListedKeys::new(), Err(CallError::Invalid(none.to_owned())));
+        for group in self.calls.groups.all().into_iter().filter(|group| group.is_key_value()) {
+            let group_name = Arc::clone(&group.settings().name);
+            if let Err(denied) = self.allow(Verb::Get, &group_name) {
+                allowed = allowed.or(Err(denied));
+                continue;
+            }
+            allowed = Ok(());
+            let (wanted_name, is_wanted) = (Arc::clone(&group_name), name.clone());
+            let is_wanted = move |key: &[u8]| is_wanted(&wanted_name, key).is_some();
+            let keys = group.keys(from, limit, key_prefixes(&group_name, prefix), is_wanted).await;
+            let names = keys.ok_or(GetError::NotReady)?.into_iter();
+            listed.extend(names.filter_map(|(hash, key)| Some((hash, name(&group_name, key.as_bytes())?))));
+        }
+        allowed.map(|()| listed)
+    }
+
+    /// Removes keys and returns how many of them existed. In a read-through group every key counts, because nodes do
+    /// not know which keys the source has.
+    ///
+    /// # Errors
+    /// As [`CallerCalls::remove`].
+    pub(crate) async fn remove_and_count(
+        &self,
+        group: &str,
+        keys: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<usize, CallError> {
+        // Counting asks other nodes, so it comes after the checks.
+        self.allow(Verb::Remove, group)?;
+        check_key_count(keys.len())?;
+        let mut count = keys.len();
+        if let Some(group) = self.calls.groups.get(group).filter(|group| group.is_key_value()) {
+            let distinct: HashSet<&Bytes> = keys.iter().collect();
+            let valid = distinct.into_iter().filter_map(|key| Key::new(key.clone(), usize::MAX).ok());
+            count =
+                group.count_present(valid.collect(), Instant::now() + COUNT_TIMEOUT).await.unwrap_or(count);
+        }
+        self.remove(group, keys, None, deadline).await?;
+        Ok(count)
+    }
+
+    /// Gets one key or, on a miss, gives the caller the key's fill lock. Other callers of the key wait for the fill.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub(crate) async fn get_or_lock(
+        &self,
+        group: &str,
+        key: Bytes,
+        deadline: Instant,
+        unsent: &UnsentResponses,
+    ) -> Result<(wire::GetResponse, Option<SendPermit>), CallError> {
+        let (name, group) = (group, self.readable(group)?);
+        if !group.is_key_value() {
+            let (answer, permit) = self.get(name, key, deadline, unsent).await?;
+            return Ok((to_get_response(&answer, self.calls.now()), permit));
+        }
+        // A caller that may not fill the key would only block the others.
+        self.allow(Verb::Set, &group.settings().name)?;
+        let key = Key::new(key, group.settings().max_key_bytes)?;
+        match group.get_or_lock(key, deadline).await? {
+            GetOrLock::Answer(answer) => {
+                let permit =
+                    unsent.reserve(&group.settings().name, answer.entry.value_bytes(), deadline).await?;
+                Ok((to_get_response(&answer.into(), self.calls.now()), permit))
+            }
+            GetOrLock::Turn(lock) => {
+                let token = wire::FillToken {
+                    token: lock.token,
+                    lapses_in_ms: millis(lock.lapses),
+                    can_extend: true,
+                };
+                let outcome = Some(get_response::Outcome::FillToken(token));
+                Ok((wire::GetResponse { outcome, ..wire::GetResponse::default() }, None))
+            }
+        }
+    }
+
+    /// Stores the outcome that a caller sends with its fill token. A request without an outcome releases or extends the
+    /// fill lock.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    pub(crate) async fn fill(&self, request: wire::FillRequest, deadline: Instant) -> Result<(), CallError> {
+        let wire::FillRequest { group, key, token, outcome, ttl_ms, extend } = request;
+        self.allow(Verb::Set, &group)?;
+        let group = self.group(&group)?;
+        let key = Key::new(key, group.settings().max_key_bytes)?;
+        let outcome = outcome.map(|outcome| match outcome {
+            fill_request::Outcome::Value(value) => Outcome::Value(value),
+            fill_request::Outcome::NotFound(_) => Outcome::NotFound,
+        });
+        let filled = async {
+            if extend {
+                return group.extend_fill_lock(key, token, deadline).await;
+            }
+            let filling = Filling { key, token, outcome, ttl: ttl_ms.map(Duration::from_millis) };
+            group.fill(filling, deadline).await
+        };
+        match timeout_at(with_grace(deadline), filled).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(FillError::Set(error))) => Err(error.into()),
+            Ok(Err(error)) => Err(CallError::Fill(error)),
+            Err(_) => Err(GetError::DeadlineExceeded.into()),
+        }
+    }
+
+    /// Removes keys from this node.
+    ///
+    /// # Errors
+    /// If there is no such group, a key is invalid, or the caller may not Remove it.
+    pub(crate) fn remove_here(&self, group: &str, keys: Vec<Bytes>) -> Result<(), CallError> {
+        self.allow(Verb::Remove, group)?;
+        check_key_count(keys.len())?;
+        let keys = keys.into_iter().map(|key| Key::new(key, MAX_KEY_BYTES as usize));
+        self.read_through_group(group)?.remove_here(keys.collect::<Result<_, _>>()?);
+        Ok(())
+    }
+
+    /// Stores a value on this node if it owns the key. The group's TTL caps `ttl`.
+    ///
+    /// # Errors
+    /// If the group does not exist, the key or value is invalid, or the caller may not Set it.
+    pub(crate) fn set_here(
+        &self,
+        group: &str,
+        key: Bytes,
+        value: Bytes,
+        ttl: Option<Duration>,
+    ) -> Result<(), CallError> {
+        let limit = self.max_value_bytes(group, &key)?;
+        if value.len() > limit {
+            return Err(CallError::ValueTooLarge { bytes: Some(value.len() as u64), limit });
+        }
+        let group = self.read_through_group(group)?;
+        group.set_here(&Key::new(key, group.settings().max_key_bytes)?, value, ttl);
+        Ok(())
+    }
+
+    /// The entry of a key in this node's main cache.
+    ///
+    /// # Errors
+    /// If there is no such group, or the caller may not Get from it.
+    pub(crate) fn peek(&self, group: &str, key: &[u8]) -> Result<Option<Entry>, CallError> {
+        self.allow(Verb::Get, group)?;
+        Ok(self.group(group)?.held(key))
+    }
+
+    /// Rejects key-value groups: a write to only one node would make the replicas diverge permanently.
+    fn read_through_group(&self, name: &str) -> Result<Arc<Group>, CallError> {
+        let group = self.group(name)?;
+        if group.is_key_value() {
+            let text = "is a key-value group, which Go processes cannot write to: Set and Remove its keys through the API of the nodes";
+            return Err(CallError::Invalid(format!("group {name:?} {text}")));
+        }
+        Ok(group)
+    }
 }
 
 fn check_key_count(keys: usize) -> Result<(), CallError> {
@@ -301,4 +609,12 @@ fn with_grace(deadline: Instant) -> Instant {
 /// Flattens the result of a call that may have timed out.
 fn call_result<T, E: Into<CallError>>(result: Result<Result<T, E>, Elapsed>) -> Result<T, CallError> {
     result.map_or(Err(GetError::DeadlineExceeded.into()), |result| result.map_err(Into::into))
+}
+
+/// The possible prefixes of a key if either the key or `GROUP:KEY` starts with `prefix`.
+fn key_prefixes(group: &str, prefix: &Bytes) -> Vec<Bytes> {
+    let head = [group.as_bytes(), b":"].concat();
+    let shared = head.len().min(prefix.len());
+    let after_group = (head[..shared] == prefix[..shared]).then(|| prefix.slice(shared..));
+    [prefix.clone()].into_iter().chain(after_group).collect()
 }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use groupcache_group::group::{FillError, GetError, NodeFailure, RemoveError, ServeError, SetError};
+use groupcache_group::group::{
+    FillError, GetError, NodeFailure, RemoveError, ServeError, SetError, UpdateError,
+};
 use groupcache_group::loader::SourceStatus;
 use groupcache_group::operation::AddError;
 use groupcache_group::value::KeyError;
@@ -181,6 +183,19 @@ impl From<SetError> for CallError {
             outdated @ SetError::Outdated { .. } => CallError::Outdated(outdated),
             never @ SetError::NeverStored { .. } => CallError::NeverStored(never),
             SetError::Remove(error) => error.into(),
+        }
+    }
+}
+
+impl From<UpdateError> for CallError {
+    fn from(error: UpdateError) -> Self {
+        match error {
+            UpdateError::HasLoader(_) => CallError::Invalid(error.to_string()),
+            UpdateError::Set(SetError::Remove(RemoveError::Partial(failures))) => {
+                CallError::OutcomeUnknown(failures)
+            }
+            UpdateError::Set(SetError::Remove(RemoveError::NotReady)) => GetError::NotReady.into(),
+            UpdateError::Set(error) => error.into(),
         }
     }
 }
