@@ -291,7 +291,7 @@ impl CallerCalls<'_> {
     }
 
     /// Runs before any other check, so that an unauthorized caller cannot find out which groups exist.
-    fn allow(&self, verb: Verb, group: &str) -> Result<(), CallError> {
+    pub(crate) fn allow(&self, verb: Verb, group: &str) -> Result<(), CallError> {
         let canonical_name = || self.calls.canonical_name(group);
         Ok(self.calls.access.allow(self.caller.as_ref(), verb, group, canonical_name)?)
     }
@@ -397,7 +397,32 @@ impl CallerCalls<'_> {
         deadline: Instant,
     ) -> Result<T, CallError> {
         let (group, key) = self.updatable(group, key)?;
-        call_result(timeout_at(with_grace(deadline), group.update(key, decide, deadline)).await)
+        update(&group, key, decide, deadline).await
+    }
+
+    /// The group of a key on which a transaction or a script runs. The caller needs any permission for the group; each
+    /// command must check those that it needs.
+    pub(crate) fn transactable(&self, group: &str, key: Bytes) -> Result<(Arc<Group>, Key), CallError> {
+        let allow = |verb| self.allow(verb, group);
+        allow(Verb::Get).or_else(|_| allow(Verb::Set)).or_else(|_| allow(Verb::Remove))?;
+        let group = self.group(group)?;
+        let key = Key::new(key, group.settings().max_key_bytes)?;
+        Ok((group, key))
+    }
+
+    /// Removes a key whose new value was rejected, with the permission that would have replaced it.
+    ///
+    /// # Errors
+    /// As [`CallerCalls::remove`].
+    pub(crate) async fn remove_outdated(
+        &self,
+        group: &str,
+        key: Bytes,
+        deadline: Instant,
+    ) -> Result<(), CallError> {
+        self.allow(Verb::Set, group)?;
+        let (group, keys) = (self.group(group)?, vec![Key::new(key, MAX_KEY_BYTES as usize)?]);
+        call_result(timeout_at(with_grace(deadline), group.remove(keys, None, deadline)).await)
     }
 
     fn updatable(&self, group: &str, key: Bytes) -> Result<(Arc<Group>, Key), CallError> {
@@ -581,6 +606,16 @@ impl CallerCalls<'_> {
         }
         Ok(group)
     }
+}
+
+/// Like [`Group::update`], but ends by the deadline even if the group does not.
+pub(crate) async fn update<T>(
+    group: &Arc<Group>,
+    key: Key,
+    decide: impl FnMut(Option<&Entry>) -> (Update, T),
+    deadline: Instant,
+) -> Result<T, CallError> {
+    call_result(timeout_at(with_grace(deadline), group.update(key, decide, deadline)).await)
 }
 
 fn check_key_count(keys: usize) -> Result<(), CallError> {

@@ -12,13 +12,17 @@
 //! * `database`: maps Redis databases to groups.
 //! * `suspensions`: detects clients that gave up while this process was suspended.
 //! * `transaction`: the commands between MULTI and EXEC. `watch`: the key on which they depend.
+//! * `atomic`: runs a transaction or a script as one write. `draft`: the working copy of its key.
+//! * `script_cache`: the scripts that clients name by their hash. `statistics`: the counters of INFO.
 //! * `pattern`: glob patterns for keys. `quoted`: quoted arguments of inline commands.
 //! * `tracking`: invalidation messages for client-side caching.
 
+mod atomic;
 mod call;
 mod client;
 mod commands;
 pub mod database;
+mod draft;
 mod input;
 mod keys;
 mod output;
@@ -27,7 +31,9 @@ mod queue;
 mod quoted;
 mod reply;
 mod request;
+mod script_cache;
 mod session;
+mod statistics;
 mod suspensions;
 mod tracking;
 mod transaction;
@@ -46,9 +52,12 @@ use groupcache_member::ports::poll_on_wake::poll_on_wake;
 use tokio::time::timeout;
 
 use crate::calls::Calls;
+use crate::redis::atomic::SlowRuns;
 use crate::redis::database::{Database, DatabaseGroups};
 use crate::redis::request::MAX_COMMAND_BYTES;
+use crate::redis::script_cache::ScriptCache;
 use crate::redis::session::Session;
+use crate::redis::statistics::Statistics;
 use crate::redis::suspensions::Suspensions;
 use crate::redis::tracking::Tracker;
 
@@ -61,6 +70,9 @@ const RUNNING_DIVISOR: u64 = 32;
 /// One transaction may use 1/16 of the memory limit: about 100,000 GETs with 256 MiB. The largest value always fits.
 const TRANSACTION_DIVISOR: u64 = 16;
 
+/// Cached scripts may use 1/128 of the memory limit: about 3,000 usual ones with 256 MiB.
+const SCRIPTS_DIVISOR: u64 = 128;
+
 /// Serves Redis clients. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RedisServer {
@@ -72,11 +84,14 @@ pub struct RedisServer {
     /// The memory of the commands in progress of all clients.
     running: ByteBudget,
     max_transaction_bytes: usize,
+    scripts: Arc<ScriptCache>,
+    slow_runs: SlowRuns,
+    statistics: Arc<Statistics>,
 }
 
 impl RedisServer {
-    /// Serves clients with `calls`. `chosen` maps databases to groups. The budgets for tracked keys, running commands
-    /// and transactions are fractions of `memory_limit`.
+    /// Serves clients with `calls`. `chosen` maps databases to groups. The budgets for tracked keys, running commands,
+    /// transactions and scripts are fractions of `memory_limit`.
     #[must_use]
     pub fn new(calls: Calls, chosen: DatabaseGroups, outgoing: Outgoing, memory_limit: u64) -> Self {
         let part = |divisor: u64| usize::try_from(memory_limit / divisor).unwrap_or(usize::MAX);
@@ -92,6 +107,9 @@ impl RedisServer {
             suspensions: Suspensions::new(),
             running,
             max_transaction_bytes,
+            scripts: Arc::new(ScriptCache::new(part(SCRIPTS_DIVISOR))),
+            slow_runs: SlowRuns::new(memory_limit),
+            statistics: Arc::new(Statistics::new()),
         }
     }
 
@@ -115,6 +133,7 @@ impl RedisServer {
                     return;
                 };
                 let unsent = UnsentResponses::new(&server.outgoing);
+                let _connected = server.statistics.connect();
                 let mut session = Session::new(server, unsent.clone(), accepted.io);
                 let served = async {
                     if let Err(error) = session.serve(closing).await {

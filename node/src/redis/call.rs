@@ -5,27 +5,34 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::{BoxFuture, Either};
 use groupcache_group::group::{GetError, Served, Update};
 use groupcache_group::operation::{Effect, Operation};
 use groupcache_group::value::Entry;
+use groupcache_member::cluster::MAX_KEYS;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::buffered::BufferReservation;
 use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
 use tokio::time::Instant;
 
 use crate::access::Caller;
+use crate::access::rules::Verb;
 use crate::calls::{CallError, CallerCalls, ManyResults};
 use crate::redis::RedisServer;
+use crate::redis::draft::Draft;
 use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::reply::{Reply, excerpt};
 use crate::redis::request::Words;
-use crate::redis::watch::{Draft, GroupKey, Watch};
+use crate::redis::tracking::OwnWrites;
+use crate::redis::watch::{GroupKey, Watch};
 
 /// State shared by all commands of a connection.
 pub(super) struct Connection {
     pub(super) server: RedisServer,
     pub(super) unsent: UnsentResponses,
+    /// The client's id at the tracker, if it wants no invalidations for its own writes (NOLOOP).
+    pub(super) noloop_id: Option<u64>,
 }
 
 /// A running command with keys.
@@ -40,8 +47,10 @@ pub(super) struct Call {
     pub(super) is_concurrent: bool,
     /// What the client watches, if anything.
     pub(super) watch: Option<Watch>,
-    /// In a transaction after WATCH: the working copy of the command's only key, used instead of the cache.
+    /// In an atomic transaction or a script: the working copy of the command's only key, used instead of the cache.
     pub(super) draft: Option<Arc<Draft>>,
+    /// True if the command runs on a thread for blocking work, where it may take long.
+    pub(super) may_block: bool,
     /// The name of the command and its arguments.
     pub(super) words: Words,
 }
@@ -70,6 +79,8 @@ pub(super) enum Failure {
     /// The arguments are invalid.
     Refused(Reply),
     Call(CallError),
+    /// A transaction or a script takes too long for a worker thread of the runtime.
+    TooSlow,
 }
 
 impl From<Reply> for Failure {
@@ -89,6 +100,7 @@ impl From<Failure> for Reply {
         match failure {
             Failure::Refused(reply) => reply,
             Failure::Call(error) => Reply::failure(&error),
+            Failure::TooSlow => Reply::error("EXECABORT Transaction discarded: it runs too long; split it"),
         }
     }
 }
@@ -111,20 +123,59 @@ impl Call {
         self.connection.server.calls.of(self.caller)
     }
 
+    /// The working copy on which the command runs, if any.
+    ///
+    /// # Errors
+    /// If there is one, and the caller lacks one of these permissions.
+    pub(super) fn draft_for(&self, verbs: &[Verb]) -> Result<Option<&Draft>, CallError> {
+        let Some(draft) = &self.draft else { return Ok(None) };
+        verbs.iter().try_for_each(|verb| self.calls().allow(*verb, &draft.settings.name))?;
+        Ok(Some(draft))
+    }
+
+    /// Runs a command of a transaction or a script. It does not wait, because a draft needs no other node.
+    pub(super) fn run_on_draft(&self, run: RunWithKeys, words: Words) -> CallResult {
+        let result = match run(&Call { words, ..self.clone() }) {
+            Either::Left(result) => Some(result),
+            Either::Right(result) => result.now_or_never(),
+        };
+        result.ok_or_else(|| Reply::error("ERR this command cannot run atomically with others"))?
+    }
+
+    /// The time to which TTLs refer.
+    pub(super) fn now(&self) -> Instant {
+        self.draft.as_ref().map_or_else(|| self.connection.server.calls.now(), |draft| draft.now)
+    }
+
+    /// Tells the tracker that the client is about to write these keys, if it has asked for NOLOOP.
+    pub(super) fn announce_writes(&self, group: &str, keys: &[Bytes]) -> OwnWrites<'_> {
+        let Connection { server, noloop_id, .. } = &*self.connection;
+        let client = noloop_id.and_then(|id| Some((id, server.calls.canonical_name(group)?)));
+        OwnWrites::announce(&server.tracker, client, keys)
+    }
+
     /// Atomically reads and replaces the command's key.
     pub(super) async fn update<T>(
         &self,
         mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
     ) -> Result<T, CallError> {
-        if let Some(draft) = &self.draft {
+        if let Some(draft) = self.draft_for(&[Verb::Set, Verb::Get])? {
             return draft.update(decide);
         }
         let (group, key) = self.split_key(&self.words[1])?;
         let decide = |present: Option<&Entry>| {
             self.note_read(&self.words[1], present);
-            decide(present)
+            let (update, result) = decide(present);
+            let writes = update != Update::Keep;
+            (update, (writes, result))
         };
-        self.calls().update(&group, key, decide, deadlines::deadline(None)).await
+        let own = self.announce_writes(&group, std::slice::from_ref(&key));
+        let (has_written, result) =
+            self.calls().update(&group, key, decide, deadlines::deadline(None)).await?;
+        if has_written {
+            own.confirm();
+        }
+        Ok(result)
     }
 
     /// Applies an atomic operation to the command's key.
@@ -139,11 +190,6 @@ impl Call {
         Ok((self.connection.server.calls.canonical_name(&group).unwrap_or_else(|| group.into()), key))
     }
 
-    /// The size of its words.
-    pub(super) fn bytes(&self) -> usize {
-        self.words.iter().map(Bytes::len).sum()
-    }
-
     /// Hashes of its keys, the same for all names of a key.
     pub(super) fn key_hashes(&self, keys: Keys) -> Vec<u64> {
         let hash = |key| {
@@ -153,6 +199,8 @@ impl Call {
         };
         match keys {
             Keys::Everything => vec![EVERYTHING],
+            // Cheaper than tracking each key.
+            _ if self.words.len() > 2 * MAX_KEYS => vec![EVERYTHING],
             keys => keys.of(&self.words).map(hash).collect(),
         }
     }
@@ -183,7 +231,7 @@ impl Call {
         see: impl Fn(Served) -> T,
         mut keep: impl FnMut(BufferReservation),
     ) -> Result<Vec<T>, CallError> {
-        if let Some(draft) = &self.draft {
+        if let Some(draft) = self.draft_for(&[Verb::Get])? {
             return Ok(names.iter().map(|_| see(draft.answer())).collect());
         }
         let (calls, deadline) = (self.calls(), deadlines::deadline(None));
@@ -193,7 +241,12 @@ impl Call {
             places.extend(at);
             // Each part has at least its first key.
             while seen.len() < places.len() {
-                let rest = &keys[seen.len() - first..];
+                let done = seen.len() - first;
+                if done > 0 {
+                    // Hits never wait, and a long command must not delay other clients.
+                    tokio::task::yield_now().await;
+                }
+                let rest = &keys[done..keys.len().min(done + MAX_KEYS)];
                 let ManyResults { results, buffer, .. } =
                     calls.collect_many(&group, rest, deadline, &self.connection.unsent).await?;
                 for result in
@@ -251,6 +304,10 @@ impl Call {
                     let known = groups.iter().position(|(known, ..)| *known == group);
                     let index = known.unwrap_or(groups.len());
                     if known.is_none() {
+                        // Fail early, so that made-up group names cannot make the search above slow.
+                        if index > 0 && !self.connection.server.calls.groups().contains(&group) {
+                            self.calls().readable(&group)?;
+                        }
                         // Usually all keys are of one group.
                         let expected = if index == 0 { keys.len() } else { 0 };
                         groups.push((group, Vec::with_capacity(expected), Vec::with_capacity(expected)));

@@ -52,9 +52,13 @@ impl Client {
         server.calls.access().identify(&HeaderMap::new()).map(drop)
     }
 
-    /// True if tokens are not used. In that case Redis also accepts any password for its default user.
-    pub(super) fn needs_no_token(&self, server: &RedisServer) -> bool {
-        matches!(server.calls.access().identify(&HeaderMap::new()), Ok(None))
+    /// Like [`Self::authenticate`], with a user name. If tokens are not used, the default user may have any password,
+    /// as in Redis.
+    pub(super) fn log_in(&mut self, server: &RedisServer, user: &[u8], token: &Bytes) -> Result<(), Reply> {
+        if user == b"default" && matches!(server.calls.access().identify(&HeaderMap::new()), Ok(None)) {
+            return Ok(());
+        }
+        self.authenticate(server, token)
     }
 
     /// Identifies the client by its token, which is sent as the password. The user name may be any.

@@ -2,10 +2,12 @@
 //! and one function there.
 
 mod connection;
+mod decimal;
 mod expiry;
 mod keys;
 mod keyspace;
 mod scripts;
+mod server;
 mod transactions;
 mod updates;
 mod values;
@@ -15,13 +17,15 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 use crate::redis::RedisServer;
-use crate::redis::call::{Call, RunWithKeys, Running};
+use crate::redis::call::{Call, CallResult, RunWithKeys, Running};
 use crate::redis::client::Client;
 use crate::redis::keys::Keys;
 use crate::redis::reply::{Reply, SHOWN_BYTES, excerpt};
+use crate::redis::request::Words;
+use crate::redis::watch::GroupKey;
 
 /// All commands, the most frequent ones first.
-const TABLE: [&[Command]; 8] = [
+const TABLE: [&[Command]; 9] = [
     values::COMMANDS,
     keys::COMMANDS,
     updates::COMMANDS,
@@ -30,6 +34,7 @@ const TABLE: [&[Command]; 8] = [
     transactions::COMMANDS,
     connection::COMMANDS,
     scripts::COMMANDS,
+    server::COMMANDS,
 ];
 
 /// No limit for the number of words, beyond that of `request`.
@@ -50,10 +55,12 @@ pub(super) struct Command {
 pub(super) enum Action {
     /// Reads keys, at the same time as other reads of the client.
     Read(RunWithKeys),
-    /// Writes keys. Ordered with respect to the client's other commands on the same keys.
+    /// Writes keys. Waits for the client's earlier writes, and for its reads of the same keys.
     Write(RunWithKeys),
     /// Uses the client's transaction and its key. Runs alone, and counts as a write.
     Transaction(RunTransaction),
+    /// Uses only its arguments, so it may be part of a script or an atomic transaction.
+    Plain(fn(&[Bytes]) -> Reply),
     /// Uses no keys.
     Connection(RunForClient),
     /// Uses no keys, and is allowed before authentication.
@@ -86,6 +93,10 @@ impl Command {
         Command { name, words, keys, action: Action::Transaction(run) }
     }
 
+    const fn plain(name: &'static str, words: RangeInclusive<usize>, run: fn(&[Bytes]) -> Reply) -> Command {
+        Command { name, words, keys: Keys::None, action: Action::Plain(run) }
+    }
+
     const fn connection(name: &'static str, words: RangeInclusive<usize>, run: RunForClient) -> Command {
         Command { name, words, keys: Keys::None, action: Action::Connection(run) }
     }
@@ -97,7 +108,7 @@ impl Command {
     /// Looks up the command that `words` starts with.
     ///
     /// # Errors
-    /// If the command is unknown, has the wrong number of arguments, or is an unknown script.
+    /// If the command is unknown, has the wrong number of arguments, or is a script with several keys.
     pub(super) fn find(words: &[Bytes]) -> Result<&'static Command, Reply> {
         let command = Command::named(&words[0]).ok_or_else(|| unknown(words))?;
         if !command.words.contains(&words.len()) {
@@ -107,10 +118,31 @@ impl Command {
             )));
         }
         // Rejected as early as an unknown command, so that no part of its transaction runs.
-        if command.keys == Keys::Fourth {
-            scripts::Script::of(words)?;
+        if command.keys == Keys::Script {
+            scripts::check_key_count(words)?;
         }
         Ok(command)
+    }
+
+    /// True if the command needs nothing but its words and this key.
+    fn stays_within(&self, call: &Call, key: Option<&GroupKey>, words: &[Bytes]) -> bool {
+        match (self.action, self.keys) {
+            (Action::Plain(_), _) => true,
+            (_, Keys::None | Keys::Everything) => false,
+            (Action::Read(_) | Action::Write(_), keys) => {
+                keys.of(words).all(|name| call.group_key(name).is_ok_and(|used| Some(&used) == key))
+            }
+            _ => false,
+        }
+    }
+
+    /// Runs a command that stays within the key of the call's draft.
+    fn run_on_draft(&self, call: &Call, words: Words) -> CallResult {
+        match self.action {
+            Action::Plain(run) => Ok(run(&words).into()),
+            Action::Read(run) | Action::Write(run) => call.run_on_draft(run, words),
+            _ => Err(unknown(&words).into()),
+        }
     }
 
     fn named(name: &[u8]) -> Option<&'static Command> {

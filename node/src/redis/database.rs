@@ -1,5 +1,6 @@
 //! Maps Redis databases to groups, for keys without a group prefix.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -34,6 +35,11 @@ impl Database {
     /// The database with this number. It has no group if the settings name none.
     pub(super) fn select(&self, number: i32) -> Self {
         Database { number, ..self.clone() }
+    }
+
+    /// The numbers of all databases.
+    pub(super) fn numbers(&self) -> BTreeSet<i32> {
+        self.chosen.0.load().databases.iter().map(|database| database.number).chain([0]).collect()
     }
 
     /// The chosen group; in database 0 without one, all groups. If it is one, its keys need no prefix.

@@ -130,7 +130,7 @@ impl<I: AsyncRead> Input<I> {
 
     /// Reserves memory for what was received, and for the commands in use.
     fn reserve(&mut self, in_use: usize) -> Result<(), BudgetExhausted> {
-        let bytes = self.received.len() + in_use;
+        let bytes = self.received.memory() + in_use;
         if bytes < self.reserved / 2 {
             self.reservation.release();
         }

@@ -11,8 +11,8 @@ pub(super) enum Keys {
     None,
     /// The word after the name.
     First,
-    /// The word after a script and the number of its keys.
-    Fourth,
+    /// The word after a script and the number of its keys, unless that is 0.
+    Script,
     /// All words after the name.
     All,
     /// The same, without the value after each.
@@ -26,7 +26,8 @@ impl Keys {
         let (words, step) = match self {
             Keys::None | Keys::Everything => (&[][..], 1),
             Keys::First => (&words[1..2], 1),
-            Keys::Fourth => (&words[3..4], 1),
+            Keys::Script if *words[2] == *b"0" => (&[][..], 1),
+            Keys::Script => (&words[3..4], 1),
             Keys::All => (&words[1..], 1),
             Keys::EverySecond => (&words[1..], 2),
         };
@@ -36,9 +37,8 @@ impl Keys {
     /// The positions of the first and the last key, and the step between keys, as in a reply to COMMAND.
     pub(super) fn positions(self) -> [i64; 3] {
         match self {
-            Keys::None | Keys::Everything => [0, 0, 0],
+            Keys::None | Keys::Everything | Keys::Script => [0, 0, 0],
             Keys::First => [1, 1, 1],
-            Keys::Fourth => [3, 3, 1],
             Keys::All => [1, -1, 1],
             Keys::EverySecond => [1, -1, 2],
         }

@@ -1,6 +1,7 @@
 //! The unanswered commands of one connection. They run concurrently, and their results are returned in order.
 //!
-//! Two commands with the same key never run at the same time, unless both only read it.
+//! Two commands with the same key never run at the same time, unless both only read it. Writes run one after the other,
+//! so that they become visible in their order.
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
@@ -73,6 +74,8 @@ pub(super) struct Started {
     pub(super) call: Call,
     /// Hashes of its keys.
     pub(super) keys: Vec<u64>,
+    /// The memory of its words.
+    pub(super) bytes: usize,
 }
 
 /// A running command with its number.
@@ -155,7 +158,7 @@ impl Queue {
             *(if command.read.is_none() { &mut uses.writes } else { &mut uses.reads }) += 1;
         }
         self.writes += usize::from(command.read.is_none());
-        self.running_bytes += command.call.bytes();
+        self.running_bytes += command.bytes;
         self.running.push(Numbered { number: self.next_number(), result });
         self.commands.push_back(InProgress { result: None, run: Some(command), began: Some(Instant::now()) });
     }
@@ -170,7 +173,7 @@ impl Queue {
         let Some(command) = self.commands.get_mut((number - self.first) as usize) else { return };
         command.result = Some(result);
         let Some(started) = &command.run else { return };
-        self.running_bytes -= started.call.bytes();
+        self.running_bytes -= started.bytes;
         self.writes -= usize::from(started.read.is_none());
         // A read may be repeated, so its keys must not change until its result is taken.
         if started.read.is_none()

@@ -16,6 +16,8 @@ pub(super) const SHOWN_BYTES: usize = 128;
 pub(super) enum Reply {
     /// A short text, such as `OK`.
     Simple(&'static str),
+    /// A short text that a script has chosen.
+    Status(String),
     /// A failure; its first word is its kind.
     Error(String),
     /// A number.
@@ -94,8 +96,8 @@ impl Reply {
                 to.put_slice(text.as_bytes());
                 to.put_slice(b"\r\n");
             }
-            Reply::Error(text) => {
-                to.put_u8(b'-');
+            Reply::Status(text) | Reply::Error(text) => {
+                to.put_u8(if matches!(self, Reply::Error(_)) { b'-' } else { b'+' });
                 // A line break would begin another reply.
                 to.extend(text.bytes().map(|byte| if byte.is_ascii_control() { b' ' } else { byte }));
                 to.put_slice(b"\r\n");

@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use groupcache_member::cluster::MAX_KEYS;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::redis::quoted;
@@ -19,9 +18,11 @@ pub(super) const MAX_COMMAND_BYTES: usize = (8 << 20) + (2 << 20);
 /// The range of read sizes. Reads grow only for busy clients, because idle connections keep their buffer.
 const READ_BYTES: Range<usize> = 4 << 10..64 << 10;
 
-/// Maximum number of words of a command, each of which takes more memory than its bytes. The limit is far above the one
-/// for keys: a client that names a few keys too many gets an error, and keeps its connection.
-const MAX_WORDS: usize = 16 * MAX_KEYS;
+/// Maximum number of words of a command, each of which takes more memory than its bytes.
+const MAX_WORDS: usize = 250_000;
+
+/// The memory of a word in addition to its bytes: its place in the lists of words, and its framing in the input.
+const WORD_OVERHEAD: usize = 64;
 
 /// Longest line with a number.
 const MAX_NUMBER_BYTES: usize = 32;
@@ -35,6 +36,11 @@ const TRUSTED_BYTES: usize = 16 << 10;
 
 /// The words of one command, its name first. Cheap to clone.
 pub(super) type Words = Arc<[Bytes]>;
+
+/// The memory of a command.
+pub(super) fn bytes_of(words: &[Bytes]) -> usize {
+    words.iter().map(|word| word.len() + WORD_OVERHEAD).sum()
+}
 
 /// Why the input is not a command. The connection ends, because the start of the next command cannot be found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +92,11 @@ impl ReceiveBuffer {
         self.bytes.len()
     }
 
+    /// Like [`Self::len`], with the memory for the words that were found so far.
+    pub(super) fn memory(&self) -> usize {
+        self.bytes.len() + self.words.len() * WORD_OVERHEAD
+    }
+
     /// The next command. `None` if it is incomplete.
     pub(super) fn next(&mut self) -> Result<Option<Words>, ProtocolError> {
         loop {
@@ -111,9 +122,7 @@ impl ReceiveBuffer {
         // A negative count means a null list, which is ignored, too.
         let count = usize::try_from(count).unwrap_or_default();
         if count > MAX_WORDS {
-            return Err(protocol_error(&format!(
-                "invalid multibulk length: at most {MAX_KEYS} keys a command"
-            )));
+            return Err(protocol_error(&format!("invalid multibulk length: at most {MAX_WORDS} arguments")));
         }
         let mut at = self.words.last().map_or(first, |last| last.end + LINE_END.len());
         while self.words.len() < count {
@@ -268,7 +277,7 @@ mod tests {
             ("*2\r\n$3\r\nGET\r\n$-5\r\n", "invalid bulk length"),
             ("*1\r\n$x\r\n", "invalid bulk length"),
             ("*99999999999\r\n", "invalid multibulk length"),
-            ("*16385\r\n", "at most 1024 keys"),
+            ("*250001\r\n", "at most 250000 arguments"),
             ("*00000000000000000000000000000001", "invalid multibulk length"),
             ("*1\r\n$1\r\nab\r\n", "invalid bulk length"),
             ("*1\r\n:1\r\n", "expected '$'"),

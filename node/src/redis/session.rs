@@ -22,8 +22,9 @@ use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::output::Output;
 use crate::redis::queue::{Started, lacked_memory};
 use crate::redis::reply::Reply;
-use crate::redis::request::Words;
+use crate::redis::request::{Words, bytes_of};
 use crate::redis::suspensions::DisconnectCheck;
+use crate::redis::tracking::Tracking;
 use crate::redis::work::Work;
 
 /// A client's connection.
@@ -37,6 +38,8 @@ pub(super) struct Session<I> {
     end: Option<String>,
     /// The number in the queue of the last message about tracked keys.
     last_message: Option<u64>,
+    /// The number of replies that the statistics do not include yet.
+    uncounted: u64,
     /// Replies that are not written yet.
     replies: Output,
     output: WriteHalf<I>,
@@ -48,12 +51,13 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         let input = Input::new(input, server.calls.incoming().reservation());
         let disconnect_check = DisconnectCheck::new(server.suspensions.clone());
         Session {
-            connection: Arc::new(Connection { server, unsent }),
+            connection: Arc::new(Connection { server, unsent, noloop_id: None }),
             client: Client::new(),
             work: Work::new(input, disconnect_check),
             postponed: None,
             end: None,
             last_message: None,
+            uncounted: 0,
             replies: Output::default(),
             output,
         }
@@ -146,15 +150,14 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         let (fits, queue) = (self.work.queue.try_reserve(&self.connection.server.running), &self.work.queue);
         let (run, is_write) = match command.action {
             Action::Read(run) => (run, false),
-            Action::Write(run) => (run, true),
+            Action::Write(run) if queue.writes == 0 => (run, true),
+            Action::Write(_) => return self.postpone(words),
             // What it changes must not affect earlier commands and their replies.
-            _ if !queue.is_empty() => {
-                self.postponed = Some(words);
-                return Ok(());
-            }
+            _ if !queue.is_empty() => return self.postpone(words),
+            Action::Plain(run) => return self.finish(Ok(run(&words).into())).await,
             Action::Connection(run) | Action::WithoutToken(run) => {
                 let reply = run(&mut self.client, &self.connection.server, &words);
-                self.follow_database();
+                self.follow_client();
                 return self.finish(Ok(reply.into())).await;
             }
             Action::Transaction(run) => return self.start_transaction(run, words).await,
@@ -164,8 +167,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         let keys =
             (queue.uses_keys() || command.keys == Keys::Everything).then(|| call.key_hashes(command.keys));
         if !fits || keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_write)) {
-            self.postponed = Some(call.words);
-            return Ok(());
+            return self.postpone(call.words);
         }
         if let Some(tracking) = self.client.tracking.as_ref().filter(|_| !is_write) {
             tracking.note_reads(command.keys.of(&call.words));
@@ -183,21 +185,29 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Either::Left(result) => self.finish(result).await,
             Either::Right(result) => {
                 let keys = keys.unwrap_or_else(|| call.key_hashes(command.keys));
-                self.work
-                    .queue
-                    .push_running(Started { read: (!is_write).then_some(run), call, keys }, result);
+                let (read, bytes) = ((!is_write).then_some(run), bytes_of(&call.words));
+                self.work.queue.push_running(Started { read, call, keys, bytes }, result);
                 Ok(())
             }
         }
     }
 
+    /// Keeps a command until earlier ones have ended.
+    fn postpone(&mut self, words: Words) -> io::Result<()> {
+        self.postponed = Some(words);
+        Ok(())
+    }
+
     /// Starts a WATCH or EXEC. Later commands with keys wait for it.
     async fn start_transaction(&mut self, run: RunTransaction, words: Words) -> io::Result<()> {
+        let bytes = bytes_of(&words) + self.client.transactions.bytes;
         let call = self.call(words);
         match run(&mut self.client, &call) {
             Either::Left(result) => self.finish(result).await,
             Either::Right(result) => {
-                self.work.queue.push_running(Started { read: None, call, keys: vec![EVERYTHING] }, result);
+                self.work
+                    .queue
+                    .push_running(Started { read: None, call, keys: vec![EVERYTHING], bytes }, result);
                 Ok(())
             }
         }
@@ -211,17 +221,19 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             is_concurrent: !self.work.queue.is_empty(),
             watch: self.client.transactions.watch.clone(),
             draft: None,
+            may_block: false,
             words,
         }
     }
 
-    /// Applies the client's SELECT to later commands.
-    fn follow_database(&mut self) {
-        let Connection { server, unsent } = &*self.connection;
-        if server.database.number != self.client.database {
+    /// Applies the client's SELECT and CLIENT TRACKING to later commands.
+    fn follow_client(&mut self) {
+        let Connection { server, unsent, .. } = &*self.connection;
+        let noloop_id = self.client.tracking.as_ref().and_then(Tracking::noloop_id);
+        if server.database.number != self.client.database || self.connection.noloop_id != noloop_id {
             let server =
                 RedisServer { database: server.database.select(self.client.database), ..server.clone() };
-            self.connection = Arc::new(Connection { server, unsent: unsent.clone() });
+            self.connection = Arc::new(Connection { server, unsent: unsent.clone(), noloop_id });
         }
     }
 
@@ -279,6 +291,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             copies.iter().for_each(|(key, until)| tracking.note_expiry(key, *until));
         }
         reply.write(self.client.version, &mut self.replies);
+        self.uncounted += 1;
         drop((reply, buffers));
         if self.replies.is_full() || permit.is_some() {
             self.write(permit).await?;
@@ -290,6 +303,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         if self.replies.is_empty() {
             return Ok(());
         }
+        self.connection.server.statistics.count_commands(std::mem::take(&mut self.uncounted));
         let permits = permit.into_iter().collect();
         let (unsent, replies, output) = (&self.connection.unsent, &self.replies, &mut self.output);
         let written = async {

@@ -1,11 +1,10 @@
-//! Commands between MULTI and EXEC. EXEC runs them in their order. Without WATCH, other clients may change keys in
-//! between.
+//! Collects the commands between MULTI and EXEC.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::redis::reply::Reply;
-use crate::redis::request::Words;
+use crate::redis::request::{Words, bytes_of};
 use crate::redis::watch::{Watch, Watched};
 
 /// The transactions of a client.
@@ -21,12 +20,11 @@ pub(super) struct Transactions {
     pub(super) watch: Option<Watch>,
 }
 
-/// What EXEC has to do.
-pub(super) enum Execution {
-    /// Send this reply. If it announces an array, the commands follow one by one.
-    Reply(Reply),
-    /// Run these commands as one, if the key was not changed.
-    Watched(Watched, VecDeque<Words>),
+/// What EXEC has to run.
+pub(super) struct Execution {
+    /// The key that must not have changed.
+    pub(super) watched: Option<Watched>,
+    pub(super) commands: VecDeque<Words>,
 }
 
 /// The commands that a client has sent since MULTI.
@@ -105,25 +103,20 @@ impl Transactions {
     }
 
     /// Ends a transaction, and the watch before it.
-    pub(super) fn execute(&mut self) -> Execution {
-        let Some(Transaction { commands, is_invalid }) = self.open.take() else {
-            return Execution::Reply(Reply::error("ERR EXEC without MULTI"));
-        };
-        let Transactions { watch, bytes, .. } = std::mem::take(self);
-        Execution::Reply(match watch.and_then(|watch| watch.take()) {
-            _ if is_invalid => Reply::error("EXECABORT Transaction discarded because of previous errors."),
-            Some(Ok(watched)) => return Execution::Watched(watched, commands),
-            Some(Err(refused)) => refused,
-            None => {
-                (self.executing, self.bytes) = (commands, bytes);
-                Reply::ArrayOf(self.executing.len())
-            }
-        })
+    pub(super) fn end(&mut self) -> Result<Execution, Reply> {
+        let Transaction { commands, is_invalid } =
+            self.open.take().ok_or_else(|| Reply::error("ERR EXEC without MULTI"))?;
+        let watch = std::mem::take(self).watch;
+        if is_invalid {
+            return Err(Reply::error("EXECABORT Transaction discarded because of previous errors."));
+        }
+        Ok(Execution { watched: watch.and_then(|watch| watch.take()).transpose()?, commands })
     }
-}
 
-/// The memory of a command. For short words that is mostly the list of them, and their framing in the input.
-fn bytes_of(words: &Words) -> usize {
-    const WORD_OVERHEAD: usize = 64;
-    words.iter().map(|word| word.len() + WORD_OVERHEAD).sum()
+    /// Makes these the client's next commands. Returns the beginning of the array of their replies.
+    pub(super) fn run_one_by_one(&mut self, commands: VecDeque<Words>) -> Reply {
+        self.bytes = commands.iter().map(|words| bytes_of(words)).sum();
+        self.executing = commands;
+        Reply::ArrayOf(self.executing.len())
+    }
 }

@@ -1,15 +1,12 @@
-//! The key that a client watches, and the working copy that its transaction modifies.
+//! The key that a client watches.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::group::{Answer, Expiry, Served, Settings, Source, Update};
 use groupcache_group::operation::{ETag, value_of};
-use groupcache_group::value::{Entry, Outcome};
+use groupcache_group::value::Entry;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
-use crate::calls::CallError;
 use crate::redis::reply::Reply;
 
 /// A key with the canonical name of its group.
@@ -74,71 +71,5 @@ impl Watch {
     /// The watched key, or the error with which EXEC must reply.
     pub(super) fn take(&self) -> Option<Result<Watched, Reply>> {
         self.0.lock().take()
-    }
-}
-
-/// The working copy of the watched key during a transaction. Only its final state is stored.
-#[derive(Debug)]
-pub(super) struct Draft {
-    settings: Arc<Settings>,
-    now: Instant,
-    /// The entry, and the one update that leads to it.
-    state: Mutex<(Option<Entry>, Update)>,
-}
-
-impl Draft {
-    pub(super) fn new(present: Option<&Entry>, settings: Arc<Settings>, now: Instant) -> Self {
-        Draft { settings, now, state: Mutex::new((present.cloned(), Update::Keep)) }
-    }
-
-    /// What a Get would answer.
-    pub(super) fn answer(&self) -> Served {
-        let entry = self.state.lock().0.clone().unwrap_or_else(|| self.entry(Outcome::NotFound, None));
-        Answer { entry, source: Source::Main, keep: false }.into()
-    }
-
-    /// As [`Group::update`](groupcache_group::group::Group::update).
-    ///
-    /// # Errors
-    /// If the new value is too large.
-    pub(super) fn update<T>(
-        &self,
-        decide: impl FnOnce(Option<&Entry>) -> (Update, T),
-    ) -> Result<T, CallError> {
-        let mut state = self.state.lock();
-        let (update, result) = decide(state.0.as_ref());
-        *state = match (update, &*state) {
-            (Update::Keep, _) => return Ok(result),
-            (Update::Remove, _) => (None, Update::Remove),
-            (Update::Store(value, _), _) if value.len() > self.settings.max_value_bytes => {
-                let (bytes, limit) = (Some(value.len() as u64), self.settings.max_value_bytes);
-                return Err(CallError::ValueTooLarge { bytes, limit });
-            }
-            (Update::Store(value, Expiry::Keep), (Some(present), so_far)) => {
-                let expiry = if let Update::Store(_, expiry) = so_far { *expiry } else { Expiry::Keep };
-                let entry = self.entry(Outcome::Value(value.clone()), present.expires);
-                (Some(entry), Update::Store(value, expiry))
-            }
-            (Update::Store(value, expiry), _) => {
-                let ttl = if let Expiry::After(ttl) = expiry { ttl } else { None };
-                let shortest = ttl.into_iter().chain(self.settings.ttl).min();
-                let expires = shortest.and_then(|ttl| self.now.checked_add(ttl));
-                let entry = self.entry(Outcome::Value(value.clone()), expires);
-                (
-                    Some(entry).filter(|entry| !entry.is_expired(self.now)),
-                    Update::Store(value, Expiry::After(ttl)),
-                )
-            }
-        };
-        Ok(result)
-    }
-
-    /// The single update that has the net effect of all commands.
-    pub(super) fn total(&self) -> Update {
-        self.state.lock().1.clone()
-    }
-
-    fn entry(&self, outcome: Outcome, expires: Option<Instant>) -> Entry {
-        Entry { outcome, loaded: self.now, expires, source_version: None }
     }
 }

@@ -42,6 +42,7 @@ mod proxy;
 mod redis;
 mod redis_commands;
 mod redis_load;
+mod redis_scripts;
 mod redis_shared;
 mod redis_watch;
 mod same_name;

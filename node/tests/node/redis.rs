@@ -137,8 +137,6 @@ async fn errors_are_worded_as_in_redis_and_do_not_affect_other_clients() {
         client.expect("-ERR ").await;
         assert!(client.read_line().await.contains("the disk is gone"));
     }
-    client.0.write_all(format!("MGET{}\r\n", " k".repeat(10_000)).as_bytes()).await.unwrap();
-    client.expect("-ERR 10000 keys; at most 1024").await;
     for (command, expected) in [
         ("*1\r\n$536870912\r\n", "-ERR Protocol error: invalid bulk length\r\n"),
         ("*2\r\n$3\r\nGET\r\n$-7\r\n", "-ERR Protocol error: invalid bulk length\r\n"),

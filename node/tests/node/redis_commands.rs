@@ -14,7 +14,7 @@ pub(crate) async fn start_key_value(count: usize) -> Cluster {
 }
 
 /// The same group with `copies` nodes for each entry.
-async fn start_owned(count: usize, copies: usize) -> Cluster {
+pub(crate) async fn start_owned(count: usize, copies: usize) -> Cluster {
     let group = format!(r#"{{"name":"sessions","loader":"None","copies":{copies},"maxBytes":"16Mi"}}"#);
     start_with(count, &format!(r#"{{"groups":[{group}]}}"#)).await
 }
@@ -32,7 +32,7 @@ pub(crate) async fn start_with(count: usize, settings: &str) -> Cluster {
 }
 
 /// Commands in this order, with the beginning of each reply.
-const REPLIES: [(&str, &str); 54] = [
+const REPLIES: [(&str, &str); 57] = [
     ("SET lock a NX PX 50000", "+OK"),
     ("SET lock b PX 50000 NX", "$-1"),
     ("SET lock b XX GET", "$1\r\na"),
@@ -51,6 +51,9 @@ const REPLIES: [(&str, &str); 54] = [
     ("INCR n", "-ERR value is not an integer or out of range"),
     ("SET n 9223372036854775807", "+OK"),
     ("INCR n", "-ERR increment or decrement would overflow"),
+    ("SET n 1234567890123456\r\nINCRBYFLOAT n 1", "+OK\r\n$16\r\n1234567890123457"),
+    ("EXPIRE n 9223372036854775", "-ERR invalid expire time in 'expire' command"),
+    ("SET n 1 PX 9223372036854775807", "-ERR invalid expire time in 'set' command"),
     ("APPEND text ab", ":2"),
     ("APPEND text cd", ":4"),
     ("STRLEN text", ":4"),
@@ -80,7 +83,7 @@ const REPLIES: [(&str, &str); 54] = [
     ("EXPIREAT text 1", ":1"),
     ("EXISTS text", ":0"),
     ("EXPIRE none 5", ":0"),
-    ("MSET a 1 b 2", "+OK"),
+    ("MSET a 0 b 2 sessions:a 1", "+OK"),
     ("MSET a 1 b", "-ERR wrong number of arguments for 'mset' command"),
     ("MGET a b c", "*3\r\n$1\r\n1\r\n$1\r\n2\r\n$-1"),
     ("SET \"a b\" 'c d'", "+OK"),
@@ -314,26 +317,78 @@ async fn a_selected_database_has_only_the_keys_of_its_group() {
     tracking.expect(">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nb\r\n").await;
 }
 
-#[tokio::test]
-async fn a_lock_is_released_by_its_owner_and_other_scripts_are_rejected() {
-    let cluster = start_key_value(1).await;
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_may_have_more_keys_than_one_call_between_nodes() {
+    let cluster = start_owned(2, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
-    let unlock =
-        "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end";
-    client.call("SET lock mine NX", "+OK\r\n").await;
-    let refused = "-ERR this cache runs no scripts; use SET with NX, INCR, or WATCH\r\n";
-    for (words, reply) in [
-        (&["EVAL", &unlock.replace("==", "~="), "1", "lock", "yours"][..], refused),
-        (&["EVAL", unlock, "1"], refused),
-        (&["EVAL", unlock, "1", "lock", "yours"], ":0\r\n"),
-        (&["EVAL", unlock, "1", "lock", "mine"], ":1\r\n"),
-    ] {
-        client.send(words).await;
+    client.call("MSET 0 a 1024 b 19999 c", "+OK\r\n").await;
+    let keys: Vec<_> = (0..20_000).map(|key| key.to_string()).collect();
+    let values = format!(
+        "*20000\r\n$1\r\na\r\n{0}$1\r\nb\r\n{1}$1\r\nc\r\n",
+        "$-1\r\n".repeat(1023),
+        "$-1\r\n".repeat(18_974)
+    );
+    for (command, reply) in [("MGET", &*values), ("EXISTS", ":3\r\n"), ("UNLINK", ":3\r\n")] {
+        client.send(&[command].into_iter().chain(keys.iter().map(String::as_str)).collect::<Vec<_>>()).await;
         client.expect(reply).await;
     }
+    client.call("DBSIZE", ":0\r\n").await;
+}
+
+/// Catches: an old value that stays because a framework ignores the error of its SET.
+#[tokio::test]
+async fn a_value_that_is_too_large_removes_the_one_that_it_would_replace() {
+    let settings = r#"{"groups":[{"name":"app","loader":"None","maxBytes":"16Mi","maxValueBytes":"1Ki"}]}"#;
+    let cluster = start_with(1, settings).await;
+    let (mut client, value) = (Client::connect(&cluster, 0).await, "x".repeat(2000));
+    for (command, options, exists) in [("SET", "", 0), ("SET", "XX", 0), ("MSET", "", 0), ("APPEND", "", 1)] {
+        client
+            .call(&format!("SET a 1\r\n{command} a {value} {options}"), "+OK\r\n-ERR the value is 200")
+            .await;
+        assert_eq!(client.read_line().await.contains("The key was removed"), exists == 0);
+        client.call("EXISTS a", &format!(":{exists}\r\n")).await;
+    }
+}
+
+#[tokio::test]
+async fn info_has_the_figures_that_monitoring_tools_read() {
+    let cluster = start_key_value(1).await;
+    let mut client = Client::connect(&cluster, 0).await;
     client
-        .call("MULTI\r\nSET lock 1\r\nEVAL x 0\r\nEXEC", &format!("+OK\r\n+QUEUED\r\n{refused}-EXECABORT"))
+        .call(
+            "SET a 1\r\nGET a\r\nGET b\r\nROLE",
+            "+OK\r\n$1\r\n1\r\n$-1\r\n*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n",
+        )
         .await;
-    client.read_line().await;
-    client.call("EXISTS lock", ":0\r\n").await;
+    client.call("INFO KEYSPACE", "$44\r\n# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\n\r\n").await;
+    client.send_lines("INFO\r\nTIME\r\nHELLO 2 AUTH default any\r\nQUIT").await;
+    let replies = client.read_to_end().await;
+    for line in [
+        "connected_clients:1",
+        "total_commands_processed:5",
+        "keyspace_hits:1",
+        "keyspace_misses:1",
+        "maxmemory:16777216",
+        "*2\r\n$10",
+        "proto\r\n:2",
+    ] {
+        assert!(replies.contains(&format!("\n{line}\r\n")), "{line}: {replies}");
+    }
+}
+
+#[tokio::test]
+async fn with_noloop_a_client_learns_only_of_the_writes_of_others() {
+    let cluster = start_key_value(2).await;
+    let (mut client, mut other) =
+        (Client::connect_tracking(&cluster, 0).await, Client::connect(&cluster, 1).await);
+    let invalidation = |key: &str| format!(">2\r\n$10\r\ninvalidate\r\n*1\r\n$10\r\nsessions:{key}\r\n");
+    for (options, own, foreign) in [("", "a", "b"), ("BCAST PREFIX sessions:", "c", "d")] {
+        client.call(&format!("CLIENT TRACKING ON NOLOOP {options}"), "+OK\r\n").await;
+        client.call(&format!("MGET sessions:{own} sessions:{foreign}"), "*2\r\n_\r\n_\r\n").await;
+        client.call(&format!("SET {own} 1\r\nINCR {own}\r\nDEL {own}"), "+OK\r\n:2\r\n:1\r\n").await;
+        // A write without effect must not cancel the next invalidation.
+        client.call(&format!("SET {foreign} 1 XX"), "_\r\n").await;
+        other.call(&format!("SET {foreign} 1"), "+OK\r\n").await;
+        client.expect(&invalidation(foreign)).await;
+    }
 }

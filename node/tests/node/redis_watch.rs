@@ -1,9 +1,9 @@
-//! Transactions of Redis clients that depend on a watched key.
+//! Transactions of Redis clients, with and without a watched key.
 
 use futures::future::join_all;
 
 use crate::redis::Client;
-use crate::redis_commands::start_key_value;
+use crate::redis_commands::{start_key_value, start_owned};
 use crate::support::{Cluster, Source, users};
 
 /// Sends MULTI, the commands and EXEC, and reads everything but the reply of EXEC.
@@ -89,7 +89,6 @@ async fn a_transaction_that_cannot_be_atomic_is_rejected_and_changes_nothing() {
         ("WATCH a", &["SET a 1", "SET b 1"], "unlike 'set'"),
         ("WATCH a", &["MSET a 1 b 1"], "unlike 'mset'"),
         ("WATCH a", &["SET a 1", "FLUSHDB"], "unlike 'flushdb'"),
-        ("WATCH a", &["INCR a"; 65], "at most 64 commands"),
     ] {
         client.call(watch, "+OK\r\n").await;
         execute(&mut client, commands).await;
@@ -105,4 +104,47 @@ async fn a_transaction_that_cannot_be_atomic_is_rejected_and_changes_nothing() {
     client.call("WATCH a", "+OK\r\n").await;
     execute(&mut client, &["SET a 1"]).await;
     client.expect("-EXECABORT Transaction discarded: WATCH failed: the group users has a loader").await;
+}
+
+/// Catches: a write of another client between two commands, which loses or repeats a token.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_on_one_key_is_atomic_without_watch() {
+    let cluster = start_owned(3, 2).await;
+    let add_and_take = async |node| {
+        let mut client = Client::connect(&cluster, node).await;
+        for _ in 0..20 {
+            execute(&mut client, &["INCR k", "PEXPIRE sessions:k 9000", "PING", "PTTL k", "DEL k"]).await;
+            client.expect("*5\r\n:1\r\n:1\r\n+PONG\r\n:9000\r\n:1\r\n").await;
+        }
+    };
+    join_all((0..3).map(add_and_take)).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    let queued = format!("+OK\r\n{}*5000\r\n", "+QUEUED\r\n".repeat(5000));
+    client.call(&format!("MULTI\r\n{}EXEC", "INCR k\r\n".repeat(5000)), &queued).await;
+    client.expect(&(1..=5000).map(|sum| format!(":{sum}\r\n")).collect::<String>()).await;
+    client.call("GET k", "$4\r\n5000\r\n").await;
+}
+
+/// Catches: a write that overtakes an earlier one of another key.
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_of_a_pipeline_or_a_transaction_become_visible_in_their_order() {
+    let cluster = start_owned(3, 2).await;
+    let (mut writer, mut reader) = (Client::connect(&cluster, 0).await, Client::connect(&cluster, 0).await);
+    for round in 0..20 {
+        // The update takes more calls between nodes than the SET.
+        let writes = format!("SETNX value{round} 1\r\nSET ready{round} 1");
+        let (commands, replies) = match round % 2 {
+            0 => (writes, ""),
+            _ => (format!("MULTI\r\n{writes}\r\nEXEC"), "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n"),
+        };
+        writer.send_lines(&commands).await;
+        loop {
+            reader.send_lines(&format!("EXISTS ready{round}")).await;
+            if reader.read_line().await == ":1\r\n" {
+                break;
+            }
+        }
+        reader.call(&format!("EXISTS value{round}"), ":1\r\n").await;
+        writer.expect(&format!("{replies}:1\r\n+OK\r\n")).await;
+    }
 }

@@ -28,13 +28,13 @@ use crate::support::{
 };
 
 pub(crate) const READER: &str = "reader-0123456789abcdef";
-const WRITER: &str = "writer-0123456789abcdef";
+pub(crate) const WRITER: &str = "writer-0123456789abcdef";
 pub(crate) const OTHER: &str = "other-0123456789abcdef";
 
 /// The time between two checks of a condition that a test waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-fn rule(name: &str, groups: &[&str], verbs: &[Verb]) -> TokenRule {
+pub(crate) fn rule(name: &str, groups: &[&str], verbs: &[Verb]) -> TokenRule {
     let groups = groups.iter().map(|group| (*group).to_owned()).collect();
     TokenRule { name: name.into(), groups, verbs: verbs.iter().map(|verb| (*verb).into()).collect() }
 }
@@ -49,7 +49,7 @@ fn with_rules(source: &Source, tokens: Vec<TokenRule>) -> Configuration {
 }
 
 /// Starts a node that has three tokens but no snapshot yet.
-async fn start_without_snapshot() -> (Node, TempDir) {
+pub(crate) async fn start_without_snapshot() -> (Node, TempDir) {
     let folder = tempfile::tempdir().unwrap();
     for (name, token) in [("reader", READER), ("writer", WRITER), ("other", OTHER)] {
         fs::write(folder.path().join(name), format!("{token}\n")).unwrap();

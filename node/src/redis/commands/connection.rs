@@ -6,24 +6,21 @@ use groupcache_group::group::GetError;
 use crate::redis::RedisServer;
 use crate::redis::client::Client;
 use crate::redis::commands::expiry::parse_integer;
+use crate::redis::commands::server::REDIS_VERSION;
 use crate::redis::commands::{Action, Command, MANY};
 use crate::redis::reply::{Reply, excerpt};
 use crate::redis::tracking::Tracking;
 
-/// The Redis version reported to clients. Some use it to choose their commands.
-const REDIS_VERSION: &str = "7.4.0";
-
 pub(super) const COMMANDS: &[Command] = &[
-    Command::connection("ping", 1..=2, |_, _, words| {
+    Command::plain("ping", 1..=2, |words| {
         words.get(1).map_or(Reply::Simple("PONG"), |message| Reply::Bulk(message.clone()))
     }),
-    Command::connection("echo", 2..=2, |_, _, words| Reply::Bulk(words[1].clone())),
+    Command::plain("echo", 2..=2, |words| Reply::Bulk(words[1].clone())),
     Command::connection("select", 2..=2, |client, server, words| {
         select(client, server, &words[1]).unwrap_or_else(|refused| refused)
     }),
     Command::connection("client", 2..=MANY, client),
     Command::connection("command", 1..=MANY, |_, _, words| describe_commands(&words[1..])),
-    Command::connection("info", 1..=MANY, |_, server, _| info(server)),
     Command::without_token("hello", 1..=MANY, |client, server, words| {
         hello(client, server, &words[1..]).unwrap_or_else(|refused| refused)
     }),
@@ -50,23 +47,13 @@ fn select(client: &mut Client, server: &RedisServer, number: &Bytes) -> Result<R
     Ok(Reply::OK)
 }
 
-fn info(server: &RedisServer) -> Reply {
-    Reply::text(format!(
-        "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\ngroupcache_version:{}\r\n\r\n\
-         # Persistence\r\nloading:{}\r\n\r\n# Replication\r\nrole:master\r\n",
-        env!("CARGO_PKG_VERSION"),
-        u8::from(server.calls.groups().view().is_none())
-    ))
-}
-
 fn auth(client: &mut Client, server: &RedisServer, words: &[Bytes]) -> Reply {
-    match &words[1..] {
-        [user, _] if **user == *b"default" && client.needs_no_token(server) => Reply::OK,
-        [token] | [_, token] => {
-            client.authenticate(server, token).map_or_else(|refused| refused, |()| Reply::OK)
-        }
-        _ => Reply::error("ERR syntax error"),
-    }
+    let result = match &words[1..] {
+        [token] => client.authenticate(server, token),
+        [user, token] => client.log_in(server, user, token),
+        _ => Err(Reply::error("ERR syntax error")),
+    };
+    result.map_or_else(|refused| refused, |()| Reply::OK)
 }
 
 fn hello(client: &mut Client, server: &RedisServer, words: &[Bytes]) -> Result<Reply, Reply> {
@@ -81,8 +68,8 @@ fn hello(client: &mut Client, server: &RedisServer, words: &[Bytes]) -> Result<R
     let mut name = None;
     while let Some((option, rest)) = options.split_first() {
         options = match rest {
-            [_, token, rest @ ..] if option.eq_ignore_ascii_case(b"AUTH") => {
-                client.authenticate(server, token)?;
+            [user, token, rest @ ..] if option.eq_ignore_ascii_case(b"AUTH") => {
+                client.log_in(server, user, token)?;
                 rest
             }
             [new_name, rest @ ..] if option.eq_ignore_ascii_case(b"SETNAME") => {
@@ -174,7 +161,7 @@ fn describe(command: &Command) -> Reply {
     let flag = match command.action {
         Action::Read(_) => "readonly",
         Action::Write(_) => "write",
-        Action::Transaction(_) | Action::Connection(_) | Action::WithoutToken(_) => "fast",
+        Action::Transaction(_) | Action::Plain(_) | Action::Connection(_) | Action::WithoutToken(_) => "fast",
     };
     let least = *command.words.start() as i64;
     let arity = if least == *command.words.end() as i64 { least } else { -least };

@@ -60,13 +60,12 @@ impl ExpiryFormat {
             ExpiryFormat::Milliseconds | ExpiryFormat::AtMillisecond => number,
         };
         let time = Duration::from_millis(u64::try_from(milliseconds).unwrap_or(0));
-        Ok(match self {
-            ExpiryFormat::Seconds | ExpiryFormat::Milliseconds => time,
-            ExpiryFormat::AtSecond | ExpiryFormat::AtMillisecond => {
-                let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-                time.saturating_sub(now)
-            }
-        })
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        match self {
+            ExpiryFormat::AtSecond | ExpiryFormat::AtMillisecond => Ok(time.saturating_sub(now)),
+            // Redis stores the end as 64-bit milliseconds.
+            _ => i64::try_from((now + time).as_millis()).map(|_| time).map_err(|_| invalid()),
+        }
     }
 
     /// Like [`Self::parse`], for commands that store a value: the number must be positive.
@@ -121,7 +120,7 @@ async fn change_ttl(
     ttl: Option<Duration>,
     is_allowed: impl Fn(Option<Duration>) -> bool,
 ) -> CallResult {
-    let (operation, now) = (Operation::from(Action::Expire(ttl)), call.connection.server.calls.now());
+    let (operation, now) = (Operation::from(Action::Expire(ttl)), call.now());
     let decide = |present: Option<&Entry>| match present {
         Some(entry) if is_allowed(entry.remaining(now)) => (operation.decide(present).0, 1),
         _ => (Update::Keep, 0),

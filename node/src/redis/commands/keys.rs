@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::operation::Action;
+use groupcache_group::group::Update;
+use groupcache_group::operation::value_of;
 use groupcache_group::value::Outcome;
+use groupcache_member::cluster::MAX_KEYS;
 use groupcache_member::ports::deadlines;
 
+use crate::access::rules::Verb;
 use crate::redis::call::{Call, CallResult, later};
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
@@ -40,27 +43,35 @@ async fn kind(call: Call) -> CallResult {
 /// TTL and PTTL.
 async fn remaining(call: Call, number: fn(Duration) -> i64) -> CallResult {
     let (group, key) = call.split_key(&call.words[1])?;
-    let answer = match &call.draft {
+    let answer = match call.draft_for(&[Verb::Get])? {
         Some(draft) => draft.answer(),
         None => call.calls().answer(&group, key, deadlines::deadline(None)).await?,
     };
     call.note_read(&call.words[1], Some(&answer.entry));
     let reply = Reply::Integer(match answer.entry.outcome {
         Outcome::NotFound => -2,
-        Outcome::Value(_) => answer.entry.remaining(call.connection.server.calls.now()).map_or(-1, number),
+        Outcome::Value(_) => answer.entry.remaining(call.now()).map_or(-1, number),
     });
     Ok(reply.into())
 }
 
 /// Replies with the number of keys that existed.
 async fn remove(call: Call) -> CallResult {
-    if call.draft.is_some() {
-        return Ok(Reply::Integer(call.apply(Action::Remove).await?.former.is_some().into()).into());
+    // The permissions of GETDEL are enough on a draft, so that whoever can take a lock can release it.
+    if let Some(draft) =
+        call.draft_for(&[Verb::Remove]).or_else(|_| call.draft_for(&[Verb::Set, Verb::Get]))?
+    {
+        let existed = draft.update(|present| (Update::Remove, value_of(present).is_some()))?;
+        return Ok(Reply::Integer(existed.into()).into());
     }
     let (mut removed, deadline) = (0, deadlines::deadline(None));
     for (group, _, keys) in call.by_group(&call.words[1..])? {
-        let keys = keys.into_iter().map(Bytes::copy_from_slice).collect();
-        removed += call.calls().remove_and_count(&group, keys, deadline).await?;
+        for chunk in keys.chunks(MAX_KEYS) {
+            let keys: Vec<_> = chunk.iter().map(|key| Bytes::copy_from_slice(key)).collect();
+            let own = call.announce_writes(&group, &keys);
+            removed += call.calls().remove_and_count(&group, keys, deadline).await?;
+            own.confirm();
+        }
     }
     Ok(Reply::Integer(removed as i64).into())
 }

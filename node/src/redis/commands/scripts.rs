@@ -1,65 +1,177 @@
-//! Well-known scripts that map to one atomic operation. Nodes do not run Lua: they recognize these scripts by their
-//! text and reject all others.
+//! Lua scripts on at most one key: EVAL, EVALSHA and SCRIPT.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::Expiry;
-use groupcache_group::operation::{Action, Condition, ETag};
-use groupcache_ring::hash::xxh64;
+use futures::future::Either;
+use groupcache_lua::{Abort, Limits, Value};
+use groupcache_member::ports::deadlines;
 
-use crate::redis::call::{Call, CallResult, later};
-use crate::redis::commands::expiry::ExpiryFormat;
+use crate::calls::incoming::BudgetExhausted;
+use crate::redis::atomic;
+use crate::redis::call::{Call, CallResult, CommandResult, Failure, Running, later};
+use crate::redis::commands::expiry::parse_integer;
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
-use crate::redis::reply::Reply;
+use crate::redis::reply::{Reply, excerpt};
+use crate::redis::watch::GroupKey;
 
-pub(super) const COMMANDS: &[Command] =
-    &[Command::write("eval", 3..=MANY, Keys::Fourth, |call| later(evaluate(call.clone())))];
+pub(super) const COMMANDS: &[Command] = &[
+    Command::write("evalsha", 3..=MANY, Keys::Script, |call| {
+        let script = call.connection.server.scripts.get(&call.words[1]);
+        evaluate(call, script.ok_or_else(|| Reply::error("NOSCRIPT No matching script. Please use EVAL.")))
+    }),
+    Command::write("eval", 3..=MANY, Keys::Script, |call| {
+        let script = check_length(&call.words[1]);
+        evaluate(call, script.inspect(|script| drop(call.connection.server.scripts.insert(script))))
+    }),
+    // A write, so that a later EVALSHA waits for it.
+    Command::write("script", 2..=MANY, Keys::None, |call| later(manage(call.clone()))),
+];
 
-/// Longer scripts are rejected without hashing them.
-const MAX_SCRIPT_BYTES: usize = 1 << 10;
+/// Compiling cannot be interrupted, and takes quadratic time at worst.
+const MAX_SCRIPT_BYTES: usize = 32 << 10;
+const MAX_QUICK_SCRIPT_BYTES: usize = 8 << 10;
 
-/// A script with one key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Script {
-    /// Laravel's `Cache::add`, on which its rate limiter depends: stores a value with a TTL if the key is missing.
-    Add,
-    /// The usual release of a lock, also Laravel's: removes the key if it has the caller's value.
-    Unlock,
+/// The limits on a worker thread of the runtime. A script that exceeds them starts over with those below.
+const QUICK: Limits = Limits { instructions: 10_000, cpu_time: Duration::from_millis(5), memory: 1 << 20 };
+const MAX_INSTRUCTIONS: u64 = 1_000_000;
+const MAX_CPU_TIME: Duration = Duration::from_millis(50);
+
+/// Checks the number of keys of an EVAL or EVALSHA.
+pub(super) fn check_key_count(words: &[Bytes]) -> Result<(), Reply> {
+    Err(Reply::error(match parse_integer(&words[2])? {
+        ..0 => "ERR Number of keys can't be negative",
+        keys if keys > words.len() as i64 - 3 => "ERR Number of keys can't be greater than number of args",
+        0 | 1 => return Ok(()),
+        _ => "ERR a script may have only one key here, because keys have different owners",
+    }))
 }
 
-impl Script {
-    /// The script of an EVAL.
-    ///
-    /// # Errors
-    /// If it is another one, or has other arguments.
-    pub(super) fn of(words: &[Bytes]) -> Result<Self, Reply> {
-        let counts = |byte: &&u8| !byte.is_ascii_whitespace() && !b"'\"".contains(byte);
-        let text = Some(&words[1]).filter(|text| text.len() <= MAX_SCRIPT_BYTES);
-        // The hash of the text without blanks and quotes, which differ between its users.
-        let hash = text.map(|text| xxh64(&text.iter().filter(counts).copied().collect::<Vec<_>>()));
-        match (hash, &*words[2], &words[3..]) {
-            (Some(0x492dff374aeb38c4), b"1", [_key, _value, _seconds]) => Ok(Script::Add),
-            (Some(0xb4fbd188b781ff8e), b"1", [_key, _value]) => Ok(Script::Unlock),
-            _ => Err(Reply::error("ERR this cache runs no scripts; use SET with NX, INCR, or WATCH")),
+fn check_length(script: &Bytes) -> Result<Bytes, Reply> {
+    if script.len() > MAX_SCRIPT_BYTES {
+        return Err(Reply::error(format!("ERR a script may be at most {} KiB long", MAX_SCRIPT_BYTES >> 10)));
+    }
+    Ok(script.clone())
+}
+
+/// SCRIPT.
+async fn manage(call: Call) -> CallResult {
+    let (server, is) =
+        (&call.connection.server, |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes()));
+    let reply = match &call.words[1..] {
+        [load, script] if is(load, "load") => {
+            let (script, scripts) = (check_length(script)?, Arc::clone(&server.scripts));
+            let is_quick = script.len() <= MAX_QUICK_SCRIPT_BYTES;
+            let load = move || {
+                groupcache_lua::check_syntax(&script)
+                    .map_err(|abort| Reply::error(format!("ERR {abort}")))?;
+                Ok(Reply::Bulk(scripts.insert(&script)).into())
+            };
+            return if is_quick {
+                load()
+            } else {
+                server.slow_runs.run(load, deadlines::deadline(None)).await
+            };
+        }
+        [exists, hashes @ ..] if is(exists, "exists") && !hashes.is_empty() => Reply::Array(
+            hashes.iter().map(|hash| Reply::Integer(server.scripts.get(hash).is_some().into())).collect(),
+        ),
+        [flush, mode @ ..]
+            if is(flush, "flush") && mode.iter().all(|mode| is(mode, "sync") || is(mode, "async")) =>
+        {
+            server.scripts.clear();
+            Reply::OK
+        }
+        [kill] if is(kill, "kill") => Reply::error("NOTBUSY No scripts in execution right now."),
+        _ => Reply::error(format!(
+            "ERR unknown subcommand or wrong number of arguments for '{}'. Try SCRIPT HELP.",
+            excerpt(&call.words[1])
+        )),
+    };
+    Ok(reply.into())
+}
+
+fn evaluate(call: &Call, script: Result<Bytes, Reply>) -> Running {
+    let key = Keys::Script.of(&call.words).next().map(|name| call.group_key(name)).transpose();
+    match (script, key, &call.draft) {
+        (Err(refused), ..) => Either::Left(Err(refused.into())),
+        (_, Err(error), _) => Either::Left(Err(error.into())),
+        // The rest of the transaction goes on if the script is stopped.
+        (Ok(script), Ok(key), Some(draft)) => Either::Left(draft.undo_on_error(|| run(call, &script, key))),
+        (Ok(script), Ok(key), None) => {
+            later(atomic::run(call.clone(), key.clone(), move |call| run(call, &script, key.clone())))
         }
     }
 }
 
-async fn evaluate(mut call: Call) -> CallResult {
-    let script = Script::of(&call.words)?;
-    // From here on the key is the second word, as in other commands.
-    call.words = call.words[2..].into();
-    let value = &call.words[2];
-    Ok(match script {
-        Script::Add => {
-            let ttl = ExpiryFormat::Seconds.parse_ttl(&call.words[3], "setex")?;
-            let add = Action::Store(value.clone(), Expiry::After(Some(ttl))).only_if([Condition::Missing]);
-            if call.apply(add).await?.conditions_hold { Reply::OK } else { Reply::Nil }
-        }
-        Script::Unlock => {
-            let remove = Action::Remove.only_if([Condition::OneOf(vec![ETag::of(value)])]);
-            Reply::Integer(call.apply(remove).await?.conditions_hold.into())
-        }
+/// Runs a script on the draft of its key.
+fn run(call: &Call, script: &[u8], key: Option<GroupKey>) -> CallResult {
+    let memory = call.connection.server.slow_runs.script_memory;
+    let limits = match call.may_block {
+        true => Limits { instructions: MAX_INSTRUCTIONS, cpu_time: MAX_CPU_TIME, memory },
+        false if script.len() <= MAX_QUICK_SCRIPT_BYTES => QUICK,
+        false => return Err(Failure::TooSlow),
+    };
+    let (keys, arguments) = call.words[3..].split_at(key.is_some().into());
+    let group = key.as_ref().map_or("", |(group, _)| group);
+    let mut reservation = call.connection.unsent.buffer_reservation(group, usize::MAX);
+    let script_call = call.clone();
+    let command = move |words| run_command(&script_call, key.as_ref(), words);
+    let value =
+        groupcache_lua::run(script, keys, arguments, limits, command).map_err(|abort| match abort {
+            abort if abort.is_over_limits() && !call.may_block => Failure::TooSlow,
+            Abort::Syntax(_) => Reply::error(format!("ERR {abort}")).into(),
+            abort => Reply::error(format!("ERR {abort}; the script has changed nothing")).into(),
+        })?;
+    let mut bytes = 0;
+    let reply = to_reply(value, &mut bytes);
+    if !reservation.grow(bytes) {
+        return Err(BudgetExhausted.into());
     }
-    .into())
+    Ok(CommandResult { bytes, buffers: vec![reservation], ..reply.into() })
+}
+
+/// Serves `redis.call`. An `Err` stops the script: it was written for more than this port can do.
+fn run_command(call: &Call, key: Option<&GroupKey>, words: Vec<Bytes>) -> Result<Value, String> {
+    let name = || excerpt(&words[0]).to_ascii_lowercase();
+    let command = match Command::find(&words) {
+        Ok(command) => command,
+        Err(refused) if Command::named(&words[0]).is_some() => return Ok(to_value(refused)),
+        Err(_) => return Err(format!("unknown command '{}' called from script", name())),
+    };
+    if matches!(command.keys, Keys::Script) || !command.stays_within(call, key, &words) {
+        return Err(format!("a script may use only its declared key, unlike this '{}'", name()));
+    }
+    Ok(to_value(command.run_on_draft(call, words.into()).map_or_else(Reply::from, |result| result.reply)))
+}
+
+fn to_value(reply: Reply) -> Value {
+    match reply {
+        Reply::Simple(text) => Value::Status(text.to_owned()),
+        Reply::Status(text) => Value::Status(text),
+        Reply::Error(text) => Value::Error(text),
+        Reply::Integer(number) => Value::Integer(number),
+        Reply::Bulk(bytes) => Value::Bytes(bytes),
+        Reply::Array(items) => Value::Array(items.into_iter().map(to_value).collect()),
+        // The last three come only from commands that scripts cannot use.
+        Reply::Nil | Reply::NilArray | Reply::ArrayOf(_) | Reply::Map(_) | Reply::Push(_) => Value::Nil,
+    }
+}
+
+/// Adds the memory of the reply to `bytes`.
+fn to_reply(value: Value, bytes: &mut usize) -> Reply {
+    let (reply, length) = match value {
+        Value::Nil => (Reply::Nil, 0),
+        Value::Integer(number) => (Reply::Integer(number), 0),
+        Value::Bytes(value) => (Reply::Bulk(value.clone()), value.len()),
+        Value::Status(text) => (Reply::Status(text.clone()), text.len()),
+        Value::Error(text) => (Reply::Error(text.clone()), text.len()),
+        Value::Array(items) => {
+            (Reply::Array(items.into_iter().map(|item| to_reply(item, bytes)).collect()), 0)
+        }
+    };
+    *bytes += size_of::<Reply>() + length;
+    reply
 }

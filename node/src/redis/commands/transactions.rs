@@ -1,13 +1,15 @@
 //! Transaction commands: MULTI, EXEC, DISCARD, WATCH and UNWATCH.
 //!
-//! After WATCH, a transaction may use only the watched key, and runs as one atomic update of that key. Anything else is
-//! rejected by EXEC rather than by WATCH: a client that pipelines both would otherwise write without the check.
+//! A transaction on one key of a key-value group runs as one atomic update. Others run one command after the other.
+//!
+//! After WATCH, a transaction may use only the watched key. Anything else is rejected by EXEC rather than by WATCH: a
+//! client that pipelines both would otherwise write without the check.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::Either;
 use groupcache_group::group::Update;
 use groupcache_group::value::Entry;
@@ -15,17 +17,19 @@ use groupcache_member::ports::deadlines;
 
 use crate::calls::CallError;
 use crate::calls::incoming::BudgetExhausted;
-use crate::redis::call::{Call, CallResult, CommandResult, RunWithKeys, Running, later};
+use crate::redis::atomic;
+use crate::redis::call::{Call, CallResult, CommandResult, Failure, Running, later};
 use crate::redis::client::Client;
-use crate::redis::commands::{Action, Command, MANY};
+use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
 use crate::redis::reply::Reply;
 use crate::redis::request::Words;
 use crate::redis::transaction::Execution;
-use crate::redis::watch::{Draft, Watch, Watched};
+use crate::redis::watch::{GroupKey, Watch, Watched};
 
-/// Maximum number of commands of a transaction after WATCH. Other callers of the key wait while they run.
-const MAX_COMMANDS: usize = 64;
+/// How long the commands of an atomic transaction may run on a worker thread, and on a thread for blocking work.
+const QUICK_TIME: Duration = Duration::from_millis(5);
+const SLOW_TIME: Duration = Duration::from_secs(5);
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::connection("multi", 1..=1, |client, _, _| client.transactions.begin()),
@@ -61,81 +65,66 @@ async fn read(call: &Call, name: &Bytes) -> Result<Watched, CallError> {
 }
 
 fn execute(client: &mut Client, call: &Call) -> Running {
-    let (watched, commands) = match client.transactions.execute() {
-        Execution::Reply(reply) => return Either::Left(Ok(reply.into())),
-        Execution::Watched(watched, commands) => (watched, commands),
-    };
-    let steps = match steps(call, &watched, commands) {
-        Ok(steps) => steps,
+    let Execution { watched, commands } = match client.transactions.end() {
+        Ok(execution) => execution,
         Err(refused) => return Either::Left(Err(refused.into())),
     };
-    if let Some(tracking) = &client.tracking {
-        steps.iter().for_each(|step| tracking.note_reads(step.keys.of(&step.words)));
-    }
-    later(execute_watched(call.clone(), watched, steps))
-}
-
-/// A command of a transaction after WATCH.
-struct QueuedCommand {
-    run: RunWithKeys,
-    keys: Keys,
-    words: Words,
-}
-
-/// Checks that all commands use the watched key, and no other.
-fn steps(call: &Call, watched: &Watched, commands: VecDeque<Words>) -> Result<Vec<QueuedCommand>, Reply> {
-    let refused = |rule: &str| Reply::error(format!("EXECABORT Transaction discarded: after WATCH {rule}"));
-    if commands.len() > MAX_COMMANDS {
-        return Err(refused(&format!("it may have at most {MAX_COMMANDS} commands")));
-    }
-    let is_watched = |name: &Bytes| call.group_key(name).is_ok_and(|key| key == watched.key);
-    let mut steps = Vec::new();
-    for words in commands {
-        let Command { action, keys, name, .. } = *Command::find(&words)?;
-        match action {
-            Action::Read(run) | Action::Write(run)
-                if keys != Keys::Everything && keys.of(&words).all(is_watched) =>
-            {
-                steps.push(QueuedCommand { run, keys, words });
-            }
-            _ => {
-                return Err(refused(&format!(
-                    "each command must use the watched key and no other, unlike '{name}'"
-                )));
-            }
-        }
-    }
-    Ok(steps)
-}
-
-async fn execute_watched(call: Call, watched: Watched, steps: Vec<QueuedCommand>) -> CallResult {
-    let (calls, (group, key)) = (&call.connection.server.calls, &watched.key);
-    let unknown = || CallError::UnknownGroup(group.to_string());
-    let settings = calls.groups().get(&**group).ok_or_else(unknown)?.settings();
-    let decide = |present: Option<&Entry>| {
-        if !watched.is_unchanged(present) {
-            return (Update::Keep, Ok(Reply::NilArray.into()));
-        }
-        let draft = Arc::new(Draft::new(present, Arc::clone(&settings), calls.now()));
-        let result = run_on_draft(&call, group, &steps, &draft);
-        (if result.is_ok() { draft.total() } else { Update::Keep }, result)
+    let key = watched.as_ref().map(|watched| watched.key.clone()).or_else(|| first_key(call, &commands));
+    let steps = key.as_ref().map(|key| steps(call, key, &commands));
+    let (key, steps) = match (key, steps) {
+        (Some(key), Some(Ok(steps))) => (key, steps),
+        (_, Some(Err(refused))) if watched.is_some() => return Either::Left(Err(refused.into())),
+        _ => return Either::Left(Ok(client.transactions.run_one_by_one(commands).into())),
     };
-    call.calls().update(group, key.clone(), decide, deadlines::deadline(None)).await?
+    if let Some(tracking) = &client.tracking {
+        steps.iter().for_each(|(command, words)| tracking.note_reads(command.keys.of(words)));
+    }
+    let group = Arc::clone(&key.0);
+    later(atomic::run(call.clone(), Some(key), move |call| {
+        let original = call.draft.as_ref().and_then(|draft| draft.original.as_ref());
+        match &watched {
+            Some(watched) if !watched.is_unchanged(original) => Ok(Reply::NilArray.into()),
+            _ => run_steps(call, &group, &steps),
+        }
+    }))
 }
 
-/// Runs the commands, and gathers their replies. None of them waits, because a draft needs no other node.
-fn run_on_draft(call: &Call, group: &str, steps: &[QueuedCommand], draft: &Arc<Draft>) -> CallResult {
+/// The first key of a transaction, if it is in a key-value group. `None` for a single command, which is atomic anyway.
+fn first_key(call: &Call, commands: &VecDeque<Words>) -> Option<GroupKey> {
+    let mut names = commands.iter().filter_map(|words| Command::find(words).ok()?.keys.of(words).next());
+    let (first, _second) = (names.next()?, names.next()?);
+    let (group, key) = call.group_key(first).ok()?;
+    call.connection.server.calls.groups().get(&*group)?.is_key_value().then_some((group, key))
+}
+
+/// A command of an atomic transaction.
+type Step = (&'static Command, Words);
+
+/// Checks that the commands use no other key than this one.
+fn steps(call: &Call, key: &GroupKey, commands: &VecDeque<Words>) -> Result<Vec<Step>, Reply> {
+    let step = |words: &Words| match Command::find(words)? {
+        command if command.stays_within(call, Some(key), words) => Ok((command, Arc::clone(words))),
+        Command { name, .. } => Err(Reply::error(format!(
+            "EXECABORT Transaction discarded: after WATCH each command must use the watched key and no other, unlike '{name}'"
+        ))),
+    };
+    commands.iter().map(step).collect()
+}
+
+/// Runs the commands on the draft, and gathers their replies.
+fn run_steps(call: &Call, group: &str, steps: &[Step]) -> CallResult {
     let (mut replies, mut copies, mut bytes) = (Vec::new(), Vec::new(), 0);
     let mut reservation = call.connection.unsent.buffer_reservation(group, usize::MAX);
-    for QueuedCommand { run, words, .. } in steps {
-        let result =
-            match run(&Call { words: Arc::clone(words), draft: Some(Arc::clone(draft)), ..call.clone() }) {
-                Either::Left(result) => Some(result),
-                Either::Right(result) => result.now_or_never(),
-            };
-        let result =
-            result.ok_or_else(|| Reply::error("EXECABORT Transaction discarded: a command has waited"))?;
-        let result = result.unwrap_or_else(|failure| Reply::from(failure).into());
+    let end = Instant::now() + if call.may_block { SLOW_TIME } else { QUICK_TIME };
+    for (command, words) in steps {
+        if !replies.is_empty() && Instant::now() > end {
+            return Err(Failure::TooSlow);
+        }
+        let result = match command.run_on_draft(call, Arc::clone(words)) {
+            Err(Failure::TooSlow) => return Err(Failure::TooSlow),
+            result => result.unwrap_or_else(|failure| Reply::from(failure).into()),
+        };
+        drop(result.buffers);
         bytes += result.bytes;
         if !reservation.grow(bytes) {
             return Err(BudgetExhausted.into());

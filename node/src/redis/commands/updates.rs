@@ -4,10 +4,13 @@ use bytes::Bytes;
 use groupcache_group::group::{Expiry, Update};
 use groupcache_group::operation::{Action, AddError, Condition, value_of};
 use groupcache_group::value::Entry;
+use groupcache_member::ports::deadlines;
 
-use crate::redis::call::{Call, CallResult, CommandResult, later};
-use crate::redis::commands::Command;
+use crate::access::rules::Verb;
+use crate::calls::CallError;
+use crate::redis::call::{Call, CallResult, CommandResult, Failure, later};
 use crate::redis::commands::expiry::{ExpiryFormat, parse_integer};
+use crate::redis::commands::{Command, decimal};
 use crate::redis::keys::Keys;
 use crate::redis::reply::Reply;
 
@@ -28,9 +31,6 @@ pub(super) const COMMANDS: &[Command] = &[
     Command::write("incrbyfloat", 3..=3, Keys::First, |call| later(add_float(call.clone()))),
 ];
 
-/// Significant digits of floating-point results. More would expose binary rounding errors.
-const FLOAT_DIGITS: usize = 15;
-
 /// A reply with a value that was read.
 fn value_reply(value: Option<Bytes>) -> CommandResult {
     let bytes = value.as_ref().map_or(0, Bytes::len);
@@ -44,11 +44,35 @@ pub(super) async fn set_if(
     expiry: Expiry,
     returns_former: bool,
 ) -> CallResult {
-    let effect = call.apply(Action::Store(call.words[2].clone(), expiry).only_if(condition)).await?;
+    let replaces = condition != Some(Condition::Missing);
+    let effect = match call.apply(Action::Store(call.words[2].clone(), expiry).only_if(condition)).await {
+        Err(error) if replaces => return Err(after_failed_set(call, &call.words[1], error).await),
+        result => result?,
+    };
     Ok(match returns_former {
         true => value_reply(effect.former),
         false => (if effect.conditions_hold { Reply::OK } else { Reply::Nil }).into(),
     })
+}
+
+/// Removes the old value if the new one is too large, as memcached does. Frameworks ignore failed writes to a cache,
+/// and would keep reading the old value.
+pub(super) async fn after_failed_set(call: &Call, name: &Bytes, error: CallError) -> Failure {
+    if !matches!(error, CallError::ValueTooLarge { .. }) {
+        return error.into();
+    }
+    let remove = async {
+        if let Some(draft) = call.draft_for(&[Verb::Set])? {
+            return draft.update(|_| (Update::Remove, ()));
+        }
+        let (group, key) = call.split_key(name)?;
+        call.calls().remove_outdated(&group, key, deadlines::deadline(None)).await
+    };
+    // Boxed, so that this rare case does not enlarge the future of every SET.
+    Failure::Refused(Reply::error(match Box::pin(remove).await {
+        Ok(()) => format!("ERR {error}. The key was removed"),
+        Err(failed) => format!("ERR {error}. The key could not be removed: {failed}"),
+    }))
 }
 
 async fn set_if_missing(call: Call) -> CallResult {
@@ -96,14 +120,8 @@ async fn add(call: Call, amount: fn(&Call) -> Result<i64, Reply>) -> CallResult 
 
 /// INCRBYFLOAT. Replies with the new number.
 async fn add_float(call: Call) -> CallResult {
-    let amount = parse_float(&call.words[2])?;
-    let sum = |present: Option<&Entry>| {
-        let sum = value_of(present).map_or(Ok(0.0), parse_float)? + amount;
-        match sum.is_finite() {
-            true => Ok(format_float(sum)),
-            false => Err(Reply::error("ERR increment would produce NaN or Infinity")),
-        }
-    };
+    let sum =
+        |present: Option<&Entry>| decimal::add(value_of(present).map_or(b"0", |value| value), &call.words[2]);
     let decide = |present: Option<&Entry>| match sum(present) {
         Ok(sum) => (Update::Store(sum.clone().into(), Expiry::Keep), Reply::text(sum)),
         Err(error) => (Update::Keep, error),
@@ -113,38 +131,4 @@ async fn add_float(call: Call) -> CallResult {
 
 fn overflow() -> Reply {
     Reply::failure(&AddError::Overflow.into())
-}
-
-fn parse_float(word: &Bytes) -> Result<f64, Reply> {
-    let number = std::str::from_utf8(word).ok().and_then(|text| text.parse::<f64>().ok());
-    number.filter(|number| number.is_finite()).ok_or_else(|| Reply::error("ERR value is not a valid float"))
-}
-
-/// The number as Redis writes it: without an exponent, and without digits that come from binary fractions.
-fn format_float(number: f64) -> String {
-    let rounded = format!("{number:.precision$e}", precision = FLOAT_DIGITS - 1).parse().unwrap_or(number);
-    // Not -0.
-    format!("{}", if rounded == 0.0 { 0.0 } else { rounded })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_are_written_as_redis_writes_them() {
-        for (number, text) in [
-            (0.1 + 0.2, "0.3"),
-            (10.5 + 0.1, "10.6"),
-            (3.0e3 + 2.0e2, "3200"),
-            (-0.0, "0"),
-            (-1.5, "-1.5"),
-            (1e20, "100000000000000000000"),
-            (1e-7, "0.0000001"),
-        ] {
-            assert_eq!(format_float(number), text);
-        }
-        assert!(parse_float(&"1e3".into()).is_ok_and(|number| number == 1000.0));
-        assert!(["", " 1", "inf", "nan", "1x"].iter().all(|text| parse_float(&(*text).into()).is_err()));
-    }
 }

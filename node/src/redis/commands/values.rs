@@ -1,22 +1,24 @@
 //! Commands that read and store values.
 
+use std::collections::HashSet;
 use std::future::ready;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::Either;
 use futures::stream::{self, StreamExt, TryStreamExt};
-use groupcache_group::group::{Expiry, Served};
-use groupcache_group::operation::{Action, Condition};
+use groupcache_group::group::{Expiry, Served, Update};
+use groupcache_group::operation::Condition;
 use groupcache_group::value::Outcome;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::{SMALL_BYTES, SendPermit};
 
+use crate::access::rules::Verb;
 use crate::calls::incoming::BudgetExhausted;
 use crate::calls::{LargeHit, NewValue};
 use crate::redis::call::{Call, CallResult, CommandResult, Running, later};
 use crate::redis::commands::expiry::ExpiryFormat;
-use crate::redis::commands::updates::set_if;
+use crate::redis::commands::updates::{after_failed_set, set_if};
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
 use crate::redis::reply::Reply;
@@ -164,21 +166,33 @@ async fn set_many(call: Call) -> CallResult {
     if call.words.len().is_multiple_of(2) {
         return Err(Reply::error("ERR wrong number of arguments for 'mset' command").into());
     }
-    let stores: Vec<_> =
-        call.words[1..].chunks(2).map(|pair| store(&call, &pair[0], &pair[1], None)).collect();
-    stream::iter(stores).buffered(CONCURRENT_SETS).try_for_each(|_| ready(Ok(()))).await?;
+    // The last value of a key counts.
+    let mut seen = HashSet::new();
+    let mut positions: Vec<_> = (1..call.words.len()).step_by(2).rev().collect();
+    positions.retain(|at| seen.insert(call.group_key(&call.words[*at]).ok()));
+    drop(seen);
+    let stores = stream::iter(positions).map(|at| store(&call, &call.words[at], &call.words[at + 1], None));
+    stores.buffered(CONCURRENT_SETS).try_for_each(|_| ready(Ok(()))).await?;
     Ok(Reply::OK.into())
 }
 
 async fn store(call: &Call, name: &Bytes, value: &Bytes, ttl: Option<Duration>) -> CallResult {
-    if call.draft.is_some() {
-        call.apply(Action::Store(value.clone(), Expiry::After(ttl))).await?;
-        return Ok(Reply::OK.into());
+    let stored = match call.draft_for(&[Verb::Set])? {
+        Some(draft) => draft.update(|_| (Update::Store(detach(value), Expiry::After(ttl)), ())),
+        None => {
+            let (group, key) = call.split_key(name)?;
+            let own = call.announce_writes(&group, std::slice::from_ref(&key));
+            let value = NewValue { ttl, ..detach(value).into() };
+            call.calls()
+                .set(&group, detach(&key), value, deadlines::deadline(None))
+                .await
+                .map(|()| own.confirm())
+        }
+    };
+    match stored {
+        Ok(()) => Ok(Reply::OK.into()),
+        Err(error) => Err(after_failed_set(call, name, error).await),
     }
-    let (group, key) = call.split_key(name)?;
-    let (key, value) = (detach(&key), detach(value));
-    call.calls().set(&group, key, NewValue { ttl, ..value.into() }, deadlines::deadline(None)).await?;
-    Ok(Reply::OK.into())
 }
 
 /// STRLEN.

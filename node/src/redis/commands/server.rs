@@ -1,0 +1,109 @@
+//! Commands about the node: INFO, TIME and ROLE. They ask no other node, because clients send INFO when they connect.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use groupcache_group::group::Group;
+
+use crate::redis::RedisServer;
+use crate::redis::commands::{Command, MANY};
+use crate::redis::reply::Reply;
+
+/// The Redis version reported to clients. Some use it to choose their commands.
+pub(super) const REDIS_VERSION: &str = "7.4.0";
+
+pub(super) const COMMANDS: &[Command] = &[
+    Command::connection("info", 1..=MANY, |_, server, words| info(server, &words[1..])),
+    Command::plain("time", 1..=1, |_| {
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        Reply::Array(vec![
+            Reply::text(now.as_secs().to_string()),
+            Reply::text(now.subsec_micros().to_string()),
+        ])
+    }),
+    // Every node accepts writes.
+    Command::plain("role", 1..=1, |_| {
+        Reply::Array(vec![Reply::text("master"), Reply::Integer(0), Reply::Array(Vec::new())])
+    }),
+];
+
+/// The lines of one section of INFO.
+type Lines = fn(&RedisServer) -> Vec<String>;
+
+const SECTIONS: [(&str, Lines); 8] = [
+    ("Server", process),
+    ("Clients", |server| {
+        vec![
+            format!("connected_clients:{}", server.statistics.totals().connected),
+            "blocked_clients:0".into(),
+        ]
+    }),
+    ("Memory", memory),
+    ("Persistence", |server| vec![format!("loading:{}", u8::from(server.calls.groups().view().is_none()))]),
+    ("Stats", stats),
+    ("Replication", |_| vec!["role:master".into(), "connected_slaves:0".into()]),
+    ("Cluster", |_| vec!["cluster_enabled:0".into()]),
+    ("Keyspace", keyspace),
+];
+
+fn info(server: &RedisServer, wanted: &[Bytes]) -> Reply {
+    let names = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
+    let wants_all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(names);
+    let sections = SECTIONS.iter().filter(|(name, _)| wants_all || names(name)).map(|(name, lines)| {
+        lines(server).iter().fold(format!("# {name}\r\n"), |section, line| section + line + "\r\n")
+    });
+    Reply::text(sections.collect::<Vec<_>>().join("\r\n"))
+}
+
+fn process(server: &RedisServer) -> Vec<String> {
+    let uptime = server.statistics.totals().uptime.as_secs();
+    vec![
+        format!("redis_version:{REDIS_VERSION}"),
+        "redis_mode:standalone".into(),
+        format!("groupcache_version:{}", env!("CARGO_PKG_VERSION")),
+        format!("process_id:{}", std::process::id()),
+        format!("uptime_in_seconds:{uptime}"),
+        format!("uptime_in_days:{}", uptime / 86_400),
+    ]
+}
+
+fn memory(server: &RedisServer) -> Vec<String> {
+    let groups = server.calls.groups().all();
+    let used = groups.iter().map(|group| group.sizes()).map(|sizes| sizes.main_bytes + sizes.hot_bytes).sum();
+    let most = groups.iter().map(|group| group.settings().max_bytes).sum();
+    let human = |bytes: u64| format!("{:.2}M", bytes as f64 / f64::from(1 << 20));
+    vec![
+        format!("used_memory:{used}"),
+        format!("used_memory_human:{}", human(used)),
+        format!("maxmemory:{most}"),
+        format!("maxmemory_human:{}", human(most)),
+        // The closest policy of Redis: any key may be evicted.
+        "maxmemory_policy:allkeys-lru".into(),
+        format!("number_of_cached_scripts:{}", server.scripts.len()),
+    ]
+}
+
+fn stats(server: &RedisServer) -> Vec<String> {
+    let totals = server.statistics.totals();
+    let stats: Vec<_> = server.calls.groups().all().iter().map(|group| group.stats()).collect();
+    vec![
+        format!("total_connections_received:{}", totals.connections),
+        format!("total_commands_processed:{}", totals.commands),
+        format!("keyspace_hits:{}", stats.iter().map(|stats| stats.main_hits + stats.hot_hits).sum::<u64>()),
+        format!("keyspace_misses:{}", stats.iter().map(|stats| stats.not_found + stats.loaded).sum::<u64>()),
+        format!("evicted_keys:{}", stats.iter().map(|stats| stats.evictions).sum::<u64>()),
+    ]
+}
+
+/// The entries at this node. The store does not count those with a TTL, so only groups with a TTL count as `expires`.
+fn keyspace(server: &RedisServer) -> Vec<String> {
+    let entries = |group: &Arc<Group>| group.sizes().main_entries;
+    let line = |number: i32| {
+        let groups = server.database.select(number).groups();
+        let keys: u64 = groups.iter().map(entries).sum();
+        let expires: u64 = groups.iter().filter(|group| group.settings().ttl.is_some()).map(entries).sum();
+        (keys > 0).then(|| format!("db{number}:keys={keys},expires={expires},avg_ttl=0"))
+    };
+    server.database.numbers().into_iter().filter_map(line).collect()
+}
