@@ -46,6 +46,9 @@ async function checkSessions() {
   assert.deepStrictEqual((await call("all")).map(({ user }) => user).sort(), [5, 6]);
   await call("destroy", "one");
   assert(!(await call("get", "one")));
+  const ids = Array.from({ length: 5_000 }, (_, id) => id);
+  await client.mSet(ids.map((id) => [`session:${id}`, "{}"]));
+  assert.strictEqual(await call("length"), 5_001);
   await call("clear");
   assert.strictEqual(await call("length"), 0);
   await client.close();

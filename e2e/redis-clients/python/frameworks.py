@@ -1,9 +1,10 @@
-"""django-redis, Flask-Caching, aiocache and cashews: the documented calls that need no scripts in Redis."""
+"""django-redis, Flask-Caching, aiocache and cashews: their documented calls."""
 
 import asyncio
 import sys
 
 import aiocache
+import aiocache.lock
 import django
 from cashews import Cache
 from django.conf import settings
@@ -29,6 +30,7 @@ def check_django_redis() -> None:
     assert cache.get_many(["a", "b", "missing"]) == {"a": 2, "b": 1}
     assert sorted(cache.keys("*")) == ["a", "b"] and sorted(cache.iter_keys("*")) == ["a", "b"]
     assert cache.delete_pattern("a*") == 1 and "a" not in cache
+    assert cache.incr("new", ignore_key_check=True) == 1
     cache.clear()
     assert "b" not in cache
 
@@ -50,7 +52,9 @@ def check_flask() -> None:
         assert double(2) == double(2) == 4 and calls == [2]
         cache.delete_memoized(double, 2)
         assert double(2) == 4 and calls == [2, 2]
-        assert cache.delete("a") and cache.delete_many("x", "y") and cache.clear()
+        assert cache.delete("a") and cache.delete_many("x", "y")
+        assert cache.set_many({f"many:{number}": number for number in range(5_000)}, timeout=0)
+        assert cache.clear() and not cache.has("many:4999")
 
 
 async def check_aiocache() -> None:
@@ -66,6 +70,9 @@ async def check_aiocache() -> None:
             raise AssertionError("a present key was added")
         assert await cache.multi_set([("x", 1), ("y", "2")], ttl=60)
         assert await cache.multi_get(["x", "y", "z"]) == [1, "2", None]
+        async with aiocache.lock.RedLock(cache, "job", lease=60):
+            assert await cache.exists("job-lock")
+        assert not await cache.exists("job-lock")
         assert await cache.delete("a") == 1 and await cache.clear()
 
 
@@ -87,6 +94,10 @@ async def check_cashews() -> None:
     assert dict([pair async for pair in cache.get_match("x:*")]) == {"x:1": 1, "x:2": 2}
     await cache.delete_match("x:*")
     assert await cache.get("x:1") is None and await cache.delete("a")
+    assert [await cache.incr("hits", expire=60) for _ in range(2)] == [1, 2]
+    async with cache.lock("job", expire=60):
+        assert await cache.is_locked("job")
+    assert not await cache.is_locked("job")
     await cache.clear()
     await cache.close()
 

@@ -51,13 +51,15 @@ fn run() -> Result<()> {
 
     let mut java = Command::new("java");
     java.arg("--class-path").arg(libraries.join("java/*")).arg(sources.join("java/SpringCache.java"));
-    ensure!(output(java.arg(second), None).context("Spring")?.trim() == "ok");
+    ensure!(output(java.arg(&second), None).context("Spring")?.trim() == "ok");
 
-    // Passed on stdin, because an ES module resolves libraries only relative to its file or the working directory.
-    let program = fs::read_to_string(sources.join("node/keyv_and_sessions.mjs"))?;
-    let mut node = Command::new("node");
-    node.args(["--input-type=module", "-", &third]).current_dir(libraries.join("node"));
-    ensure!(output(&mut node, Some(&program)).context("Keyv and connect-redis")?.trim() == "ok");
+    for name in ["keyv_and_sessions.mjs", "limits_and_locks.mjs"] {
+        // Passed on stdin, because an ES module resolves libraries only relative to its file or the working directory.
+        let program = fs::read_to_string(sources.join("node").join(name))?;
+        let mut node = Command::new("node");
+        node.args(["--input-type=module", "-", &third, &first, &second]).current_dir(libraries.join("node"));
+        ensure!(output(&mut node, Some(&program)).context(name)?.trim() == "ok");
+    }
 
     let server = server.to_string();
     python("compare.py", &[&first, &server, SEED]).context("random commands")
@@ -69,6 +71,6 @@ fn frameworks_work_as_with_redis() {
     let scenario = Scenario::begin("frameworks");
     run().unwrap();
     scenario.end(
-        "Django, Spring, Keyv and connect-redis work, and 10,000 random commands get the replies of redis-server",
+        "Django, Spring, Keyv, connect-redis, rate limiters and redlock work, and 10,000 random commands get the replies of redis-server",
     );
 }

@@ -63,6 +63,12 @@ fn run_caches() -> Result<()> {
     python.env("PYTHONPATH", libraries.join("python"));
     python.arg(workspace().join("e2e/redis-clients/python/frameworks.py")).arg(first);
     ensure!(output(&mut python, None)?.trim() == "ok");
+    let mut python = Command::new("python3");
+    python.env("PYTHONPATH", libraries.join("python"));
+    python.arg(workspace().join("e2e/redis-clients/python/counters_and_locks.py"));
+    ensure!(
+        output(python.args(nodes.nodes.iter().map(|node| node.redis().to_string())), None)?.trim() == "ok"
+    );
     ensure!(output(Command::new(libraries.join("go")).args([&*second, "caches"]), None)?.trim() == "ok");
     Ok(())
 }
@@ -74,6 +80,6 @@ fn redis_clients_work_with_the_cache() {
     let line = run().unwrap();
     run_caches().unwrap();
     scenario.end(&format!(
-        "{line}; django-redis, Flask-Caching, aiocache, cashews, rueidis and go-redis/cache work as with Redis"
+        "{line}; django-redis, Flask-Caching, aiocache, cashews, limits, rueidis and go-redis/cache work as with Redis"
     ));
 }
