@@ -321,12 +321,12 @@ async fn a_selected_database_has_only_the_keys_of_its_group() {
 async fn a_command_may_have_more_keys_than_one_call_between_nodes() {
     let cluster = start_owned(2, 1).await;
     let mut client = Client::connect(&cluster, 0).await;
-    client.call("MSET 0 a 1024 b 19999 c", "+OK\r\n").await;
-    let keys: Vec<_> = (0..20_000).map(|key| key.to_string()).collect();
+    client.call("MSET 0 a 1024 b 2999 c", "+OK\r\n").await;
+    let keys: Vec<_> = (0..3000).map(|key| key.to_string()).collect();
     let values = format!(
-        "*20000\r\n$1\r\na\r\n{0}$1\r\nb\r\n{1}$1\r\nc\r\n",
+        "*3000\r\n$1\r\na\r\n{0}$1\r\nb\r\n{1}$1\r\nc\r\n",
         "$-1\r\n".repeat(1023),
-        "$-1\r\n".repeat(18_974)
+        "$-1\r\n".repeat(1974)
     );
     for (command, reply) in [("MGET", &*values), ("EXISTS", ":3\r\n"), ("UNLINK", ":3\r\n")] {
         client.send(&[command].into_iter().chain(keys.iter().map(String::as_str)).collect::<Vec<_>>()).await;

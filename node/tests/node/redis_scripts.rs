@@ -3,6 +3,7 @@
 use futures::future::join_all;
 use groupcache_proto::cluster::{Access, Configuration, Verb};
 use groupcache_ring::Version;
+use tokio::time::{Duration, sleep};
 
 use crate::redis::Client;
 use crate::redis_commands::{start_key_value, start_owned};
@@ -110,6 +111,9 @@ async fn each_command_of_a_script_or_transaction_needs_its_permission() {
         Vec::<String>::new()
     );
     cluster.wait_until_serving().await;
+    while cluster.nodes[0].groups().all().iter().any(|group| group.waiting_for().is_some()) {
+        sleep(Duration::from_millis(10)).await;
+    }
     let eval = |words: &str| format!("EVAL 'return redis.call(unpack(ARGV))' 1 app:k {words}");
     for (token, commands, reply) in [
         (

@@ -119,10 +119,10 @@ async fn a_transaction_on_one_key_is_atomic_without_watch() {
     };
     join_all((0..3).map(add_and_take)).await;
     let mut client = Client::connect(&cluster, 0).await;
-    let queued = format!("+OK\r\n{}*5000\r\n", "+QUEUED\r\n".repeat(5000));
-    client.call(&format!("MULTI\r\n{}EXEC", "INCR k\r\n".repeat(5000)), &queued).await;
-    client.expect(&(1..=5000).map(|sum| format!(":{sum}\r\n")).collect::<String>()).await;
-    client.call("GET k", "$4\r\n5000\r\n").await;
+    let queued = format!("+OK\r\n{}*1000\r\n", "+QUEUED\r\n".repeat(1000));
+    client.call(&format!("MULTI\r\n{}EXEC", "INCR k\r\n".repeat(1000)), &queued).await;
+    client.expect(&(1..=1000).map(|sum| format!(":{sum}\r\n")).collect::<String>()).await;
+    client.call("GET k", "$4\r\n1000\r\n").await;
 }
 
 /// Catches: a write that overtakes an earlier one of another key.

@@ -86,13 +86,26 @@ fn memory(server: &RedisServer) -> Vec<String> {
 
 fn stats(server: &RedisServer) -> Vec<String> {
     let totals = server.statistics.totals();
-    let stats: Vec<_> = server.calls.groups().all().iter().map(|group| group.stats()).collect();
+    let (mut hits, mut misses, mut evictions) = (0_u64, 0_u64, 0_u64);
+    for group in server.calls.groups().all() {
+        let stats = group.stats();
+        let cached = stats.main_hits + stats.hot_hits;
+        if group.is_key_value() {
+            // Such a group counts every answer as a hit or a fetch, even that a key is missing.
+            hits += (cached + stats.fetches).saturating_sub(stats.not_found);
+            misses += stats.not_found;
+        } else {
+            hits += cached;
+            misses += stats.loaded;
+        }
+        evictions += stats.evictions;
+    }
     vec![
         format!("total_connections_received:{}", totals.connections),
         format!("total_commands_processed:{}", totals.commands),
-        format!("keyspace_hits:{}", stats.iter().map(|stats| stats.main_hits + stats.hot_hits).sum::<u64>()),
-        format!("keyspace_misses:{}", stats.iter().map(|stats| stats.not_found + stats.loaded).sum::<u64>()),
-        format!("evicted_keys:{}", stats.iter().map(|stats| stats.evictions).sum::<u64>()),
+        format!("keyspace_hits:{hits}"),
+        format!("keyspace_misses:{misses}"),
+        format!("evicted_keys:{evictions}"),
     ]
 }
 
