@@ -118,14 +118,15 @@ impl NodeControl {
         let Some(member) = in_force.view.snapshot().member(node) else { return Ok(()) };
         // Read the hints once, because a concurrent call may change them. Only a call from another process allocates.
         let known = self.peers.with_process(member, |known, address| match boot == known || boot == 0 {
-            true => Break(announced != address && !announced.is_empty()),
+            // With a hint, running Removes that still know the previous process reach this one too.
+            true => Break(!announced.is_empty() && (announced != address || boot != 0)),
             false => Continue(Member { boot: known, address: address.to_owned(), ..member.clone() }),
         });
         let known = match known {
             Continue(known) => known,
-            Break(has_moved) => {
+            Break(needs_hint) => {
                 self.unheard_since.lock().remove(node);
-                if has_moved && is_callable(announced) {
+                if needs_hint && is_callable(announced) {
                     self.peers.hint(node, boot, announced);
                 }
                 return Ok(());
