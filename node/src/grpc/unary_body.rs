@@ -68,12 +68,8 @@ impl UnaryBody {
             *to = *from;
         }
         self.received += data.len();
-        let mut message = 0;
-        if let [_, length @ ..] = self.prefix
-            && self.received >= PREFIX_BYTES
-        {
-            message = u32::from_be_bytes(length) as usize;
-        }
+        let [_, length @ ..] = self.prefix;
+        let message = if self.received >= PREFIX_BYTES { u32::from_be_bytes(length) as usize } else { 0 };
         if message > self.limits.bytes {
             return match self.limits.value {
                 Some(limit) => Err(CallError::ValueTooLarge { bytes: None, limit }),

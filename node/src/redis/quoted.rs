@@ -34,8 +34,8 @@ fn in_double_quotes<'a>(mut text: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u
     loop {
         text = match text {
             [b'"', rest @ ..] => return Some(rest),
-            [b'\\', b'x', high, low, rest @ ..] if let Some(byte) = from_hex(*high, *low) => {
-                word.push(byte);
+            [b'\\', b'x', high, low, rest @ ..] if from_hex(*high, *low).is_some() => {
+                word.extend(from_hex(*high, *low));
                 rest
             }
             [b'\\', escaped, rest @ ..] => {
