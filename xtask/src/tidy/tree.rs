@@ -10,7 +10,7 @@ use walkdir::WalkDir;
 use crate::tidy::violation::Violation;
 
 /// Directories to which the rules do not apply.
-const SKIPPED_FOLDERS: [&str; 5] = [".git", "target", "generated", "node_modules", "dist"];
+const SKIPPED_FOLDERS: [&str; 6] = [".git", "target", "generated", "node_modules", "dist", ".venv"];
 /// Generated files, to which the rules do not apply.
 const SKIPPED_FILES: [&str; 3] = ["Cargo.lock", "go.sum", "package-lock.json"];
 

@@ -20,7 +20,8 @@ pub const PYTHON_LIBRARIES: &str = "python";
 const CHECKERS: &str = "e2e/openapi/requirements.txt";
 const SOURCES: [&str; 4] = [EXAMPLES, "proto/proto", "client/service-config.json", CHECKERS];
 /// What a developer who has run the examples may have in the workspace.
-const OUTPUTS: [&str; 6] = ["generated", "node_modules", "dist", "__pycache__", ".mypy_cache", ".ruff_cache"];
+const OUTPUTS: [&str; 7] =
+    [".venv", "generated", "node_modules", "dist", "__pycache__", ".mypy_cache", ".ruff_cache"];
 
 const PACKAGES: [Package; 3] = [
     Package { name: "protobuf-compiler", probe: "protoc", why: "generates the code of the examples" },
