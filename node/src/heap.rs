@@ -4,10 +4,11 @@
 //! the first such `free` it raises that threshold, and places blocks of that size among the others. Values of many
 //! sizes then leave holes that the next ones do not fit: with caches of 140 MiB a process needed 260 MiB.
 
-use std::env;
 use std::ffi::OsStr;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 
 /// An explicit threshold stays fixed. The heap may use a quarter of the mappings that Linux allows a process; further
 /// large blocks are placed among the others.
@@ -23,10 +24,18 @@ pub fn set_up() {
     }
     let mut arguments = env::args_os();
     let name = arguments.next();
-    if let Ok(program) = env::current_exe() {
+    if let Some(program) = env::current_exe().ok().filter(|program| can_execute(program)) {
         let mut command = Command::new(&program);
         command.arg0(name.as_deref().unwrap_or(OsStr::new("groupcache-node"))).args(arguments).envs(SETTINGS);
         // Returns only on failure. The process then runs with glibc's defaults.
         let _ = command.exec();
     }
+}
+
+/// False under an emulator such as qemu-user that the kernel does not start by itself. `exec` would not fail there, but
+/// run the binary as a shell script. Such an emulator hides itself in `/proc/self`, but not in `/proc/thread-self`.
+fn can_execute(program: &Path) -> bool {
+    let is_native = fs::read_link("/proc/thread-self/exe").is_ok_and(|running| running == program);
+    let help = || Command::new(program).arg("--help").envs(SETTINGS).output();
+    is_native || help().is_ok_and(|output| output.status.success())
 }
