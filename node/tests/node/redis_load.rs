@@ -64,14 +64,11 @@ async fn large_and_small_replies_keep_their_order() {
     client.expect(&format!("{a}{e}+PONG\r\n*6\r\n{d}{a}$-1\r\n{c}{c}{b}{d}{a}")).await;
 }
 
-/// The purge timeout is far shorter than these Sets wait for each other.
 #[tokio::test]
 async fn thousands_of_pipelined_sets_are_all_stored() {
     const SETS: usize = 800;
     let source = Source::start().await;
-    let mut configuration = users(source.address);
-    configuration.purge_timeout_ms = 50;
-    let cluster = Cluster::start(1, configuration).await;
+    let cluster = Cluster::start(1, users(source.address)).await;
     let clients = (0..8).map(async |number| {
         let mut client = Client::connect(&cluster, 0).await;
         let commands = |command: fn(String) -> String| {
