@@ -367,7 +367,7 @@ impl ReadThrough {
         deadline: Instant,
     ) -> Result<(), SetError> {
         self.cache.check_size(&key, value.len())?;
-        let called = self.cache.leases.clock().now();
+        let called = set::Called::now(&self.removes, &key);
         let entry = Item { entry: self.cache.new_entry(&key, value, ttl, source_version), metadata };
         let result = set::set(&self.removes, key, entry, called, deadline).await;
         self.cache.count(if result.is_ok() { Count::Sets } else { Count::SetsFailed });

@@ -24,12 +24,28 @@ use crate::purge;
 use crate::remove::Removes;
 use crate::remove::cancellation::check_for_cancellation;
 
-/// Invalidates the key and stores the entry. `called`: when the Set was called.
+/// When a Set was called, and its key's generation at that time.
+#[derive(Clone, Copy)]
+pub(crate) struct Called {
+    time: Instant,
+    generation: Generation,
+}
+
+impl Called {
+    pub(crate) fn now(removes: &Removes, key: &Key) -> Self {
+        let cache = &removes.cache;
+        // The generation comes first, so that it includes no purge from after a pause.
+        let generation = cache.generations.purge_state(cache.hasher.hash_one(key), Instant::now()).generation;
+        Called { time: cache.leases.clock().now(), generation }
+    }
+}
+
+/// Invalidates the key and stores the entry.
 pub(crate) async fn set(
     removes: &Arc<Removes>,
     key: Key,
     entry: Item,
-    called: Instant,
+    called: Called,
     deadline: Instant,
 ) -> Result<(), SetError> {
     let cache = &removes.cache;
@@ -38,10 +54,7 @@ pub(crate) async fn set(
     let mut removal = removes.new_removal(what, version, true, deadline)?;
     let started = Instant::now();
     let (in_task, hash) = (removes.clone(), cache.hasher.hash_one(&key));
-    let at_call = cache.generations.purge_state(hash, called).generation;
-    let is_late = || cache.leases.clock().now() >= after(called, cache.settings().purge_timeout);
-    // After a pause, `at_call` may include purges that came after the call.
-    let started_late = is_late();
+    let at_call = called.generation;
     let purge = trace::spawn(async move {
         let (_permit, was_queued) = in_task.wait_for_permit(deadline).await?;
         removal.coordinate().await?;
@@ -59,7 +72,7 @@ pub(crate) async fn set(
     }
     // More than a window has passed since the call. A Remove called in the meantime may have purged the key on its
     // owner before this Set did, so the value may be outdated.
-    if is_late() {
+    if cache.leases.clock().now() >= after(called.time, cache.settings().purge_timeout) {
         let has_peers = view.in_effect().members.len() > 1;
         if has_peers && !was_queued && !removal.was_delayed() {
             return not_stored(view.me(), "this node took longer than the purge timeout; set it again");
@@ -68,7 +81,7 @@ pub(crate) async fn set(
         let is_only_purge =
             |own| own == 0 || cache.generations.is_only_purge(hash, at_call, Generation::from_number(own));
         // The old value is gone, and the next Get loads the key.
-        if has_peers || started_late || !removal.generation_at(view.me()).is_some_and(is_only_purge) {
+        if has_peers || !removal.generation_at(view.me()).is_some_and(is_only_purge) {
             return Ok(());
         }
     }
