@@ -279,7 +279,7 @@ async fn clients_that_stop_sending_lose_their_memory_when_another_one_is_rejecte
     http.write_all(head.as_bytes()).await.unwrap();
     let mut redis = TcpStream::connect(node.redis.unwrap()).await.unwrap();
     redis.write_all(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2000000\r\n").await.unwrap();
-    redis.write_all(&vec![b'x'; BYTES - 100]).await.unwrap();
+    redis.write_all(&vec![b'x'; BYTES - 300]).await.unwrap();
     while metric(node, "groupcache_incoming_bytes").await < (8 << 20) - 1_000 {
         tokio::task::yield_now().await;
     }
