@@ -120,7 +120,12 @@ pub struct Faults {
 impl Faults {
     /// Adds a fault that lasts until all faults are ended.
     pub fn add(&mut self, fault: Fault) {
-        self.present.push((fault, u64::MAX));
+        self.add_until(fault, u64::MAX);
+    }
+
+    /// Adds a fault that lasts until this time.
+    pub fn add_until(&mut self, fault: Fault, until: u64) {
+        self.present.push((fault, until));
     }
 
     /// Starts without any fault.

@@ -6,25 +6,13 @@ use std::fmt::Write;
 /// The maximum number of events that are kept as text.
 const MAX_EVENTS: usize = 200_000;
 
-/// One event.
-#[derive(Clone, Copy, Debug)]
-struct Event {
-    at: u64,
-    what: &'static str,
-    node: usize,
-    /// The key, peer or call.
-    subject: u64,
-    /// A value, version or result.
-    detail: u64,
-}
-
 /// The events of a run.
 #[derive(Debug)]
 pub struct Journal {
     digest: u64,
     count: u64,
-    /// The last events; `None` if they are not kept.
-    events: Option<VecDeque<Event>>,
+    /// The last events with their times; `None` if they are not kept.
+    events: Option<VecDeque<(u64, String)>>,
 }
 
 impl Journal {
@@ -43,11 +31,16 @@ impl Journal {
         for word in [at, node as u64, subject, detail] {
             self.mix(word);
         }
+        self.describe(at, || format!("n{node} {what} {subject} {detail}"));
+    }
+
+    /// Adds a line that is only displayed, and is no part of the digest.
+    pub fn describe(&mut self, at: u64, text: impl FnOnce() -> String) {
         if let Some(events) = &mut self.events {
             if events.len() == MAX_EVENTS {
                 events.pop_front();
             }
-            events.push_back(Event { at, what, node, subject, detail });
+            events.push_back((at, text()));
         }
     }
 
@@ -67,9 +60,8 @@ impl Journal {
     #[must_use]
     pub fn tail(&self, since: u64) -> String {
         let mut text = String::new();
-        for event in self.events.iter().flatten().filter(|event| event.at >= since) {
-            let Event { at, what, node, subject, detail } = event;
-            let _ = writeln!(text, "{:>7}.{:03} n{node} {what} {subject} {detail}", at / 1000, at % 1000);
+        for (at, event) in self.events.iter().flatten().filter(|(at, _)| *at >= since) {
+            let _ = writeln!(text, "{:>7}.{:03} {event}", at / 1000, at % 1000);
         }
         text
     }

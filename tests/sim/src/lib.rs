@@ -6,7 +6,7 @@
 //!
 //! Start reading at [`world::run`]. [`network`] is the interface to both networks, [`operator`] publishes memberships,
 //! [`faults`] and [`workload`] generate the faults and the calls, [`calls`] runs a call and checks its result, and
-//! [`checker`] tracks the guarantees.
+//! [`checker`] tracks the guarantees. [`linearizable`] is a separate kind of run, for key-value groups.
 //!
 //! P1 to P8 are the guarantees in `docs/reliability.md`. K4, G5 and the like are rules in
 //! `docs/design/invalidation.md`.
@@ -17,6 +17,7 @@ pub mod checker;
 pub mod database;
 pub mod faults;
 pub mod journal;
+pub mod linearizable;
 pub mod loader;
 pub mod messages;
 pub mod mutations;

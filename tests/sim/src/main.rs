@@ -7,10 +7,10 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use groupcache_sim::messages;
 use groupcache_sim::mutations::{self, MutationResult, OWNED_RULES, REPLICATED_RULES, RULES};
 use groupcache_sim::stats::RunStats;
 use groupcache_sim::world::{Options, Outcome, RunSeed};
+use groupcache_sim::{linearizable, messages};
 
 /// Simulates clusters of real nodes in virtual time, injects faults, and checks the guarantees
 #[derive(Parser)]
@@ -45,6 +45,9 @@ struct Arguments {
     /// Simulate a partitioned (Owned) key-value group, with one or two replicas per entry
     #[arg(long, conflicts_with_all = ["wire", "replicated"])]
     owned: bool,
+    /// Check that key-value groups are linearizable. The seed selects the mode and whether faults overlap
+    #[arg(long, conflicts_with_all = ["wire", "replicated", "owned", "mutations"])]
+    linearizable: bool,
 }
 
 /// The command that users run to start this binary.
@@ -71,6 +74,7 @@ fn main() -> ExitCode {
         }
         (false, true) => messages::run_replicated,
         (false, false) if arguments.owned => messages::run_owned,
+        (false, false) if arguments.linearizable => linearizable::run,
         (false, false) => messages::run,
     };
     let passed = if arguments.mutations {
@@ -105,7 +109,7 @@ fn run_all(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
         if last_progress.elapsed() > Duration::from_secs(1) {
             last_progress = Instant::now();
             progress(&format!(
-                "{} seeds, {:.2} cluster-hours, {} Removes checked, {failed} seeds failed, {:.0} s",
+                "{} seeds, {:.2} cluster-hours, {} writes checked, {failed} seeds failed, {:.0} s",
                 sum.seeds,
                 sum.hours(),
                 sum.succeeded,
@@ -116,7 +120,7 @@ fn run_all(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     progress("");
     println!("{sum}");
     println!(
-        "speed      {:.1} s with {jobs} threads, {:.1} s of CPU time; {:.0} Removes across a fault or view change per CPU minute",
+        "speed      {:.1} s with {jobs} threads, {:.1} s of CPU time; {:.0} writes across a fault or view change per CPU minute",
         began.elapsed().as_secs_f64(),
         cpu_time.as_secs_f64(),
         sum.writes_across_faults_per_minute(cpu_time)
@@ -165,6 +169,7 @@ fn print_violations(outcome: &Outcome, arguments: &Arguments) {
         (true, _) => " --wire",
         (false, true) => " --replicated",
         (false, false) if arguments.owned => " --owned",
+        (false, false) if arguments.linearizable => " --linearizable",
         (false, false) => "",
     };
     println!("  replay it: {COMMAND}{network} --seed {} --seeds 1 --journal", outcome.seed);

@@ -129,14 +129,24 @@ impl Network for MessageNetwork {
 }
 
 impl MessageNetwork {
+    /// The host of a slot.
+    #[must_use]
+    pub fn host(&self, slot: usize) -> &Host {
+        &self.hosts[slot]
+    }
+
     /// Hands a message to its node, or returns it if it is an acknowledgement for the operator.
     fn deliver(&mut self, message: Message) -> Option<PushAck> {
-        let Message { call, from, to, body, .. } = message;
+        if self.shared.plan.is_key_value {
+            self.shared.journal().describe(self.shared.now(), || message.to_string());
+        }
+        let Message { call, from, to, sender, body, .. } = message;
         match body {
             Body::Reply(Reply::Pushed(ack)) => return Some(ack),
             Body::Reply(reply) => self.delivery.lock().deliver_reply(call, reply),
             Body::Request(version, request) => {
-                self.hosts[to].with_node(|node| server::handle_call(node, from, call, version, request));
+                self.hosts[to]
+                    .with_node(|node| server::handle_call(node, (from, sender), call, version, request));
             }
             Body::Cancel => {
                 self.hosts[to].with_node(|node| server::cancel_call(node, call));

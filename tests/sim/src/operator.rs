@@ -142,6 +142,12 @@ impl Operator {
         self.endpoints.remove(&slot);
     }
 
+    /// Removes the member in a slot, whose pod no longer exists.
+    pub fn pod_deleted(&mut self, slot: usize) {
+        self.leave(slot);
+        self.pods.remove(&slot);
+    }
+
     /// Starts a new operator, which knows the ledger and the snapshots of the reachable nodes. Sometimes the ledger is
     /// first restored from an old backup.
     pub fn take_over(&mut self, installed: impl Iterator<Item = Arc<Snapshot>>) {

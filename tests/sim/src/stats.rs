@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use crate::linearizable::summary::Summary;
+
 /// The stats of one or more runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RunStats {
@@ -49,6 +51,8 @@ pub struct RunStats {
     pub faults: BTreeMap<&'static str, u64>,
     /// The longest time by which a call missed its deadline, in milliseconds.
     pub latest: u64,
+    /// The stats of `--linearizable`.
+    pub histories: Summary,
 }
 
 impl RunStats {
@@ -81,6 +85,7 @@ impl RunStats {
             *sum += one;
         }
         self.latest = self.latest.max(other.latest);
+        self.histories.add(&other.histories);
         for (kind, count) in &other.faults {
             *self.faults.entry(kind).or_default() += count;
         }
@@ -111,6 +116,9 @@ impl fmt::Display for RunStats {
         writeln!(f, "simulated  {:.2} cluster-hours, {seeds} seeds, {events} events", self.hours())?;
         let kinds: Vec<String> = self.faults.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
         writeln!(f, "faults     {}: {}", self.faults.values().sum::<u64>(), kinds.join(", "))?;
+        if self.histories.keys > 0 {
+            return write!(f, "messages   {messages}\n{}", self.histories);
+        }
         writeln!(
             f,
             "Gets       {gets} called, {answered} answered, {hits} from the node itself ({hot_hits} hot); {loads} loads, {messages} messages"

@@ -91,7 +91,7 @@ pub fn run_planned<N: Network>(plan: Plan, options: &Options) -> Outcome {
     world.finish(began)
 }
 
-fn thread_cpu_time() -> Duration {
+pub(crate) fn thread_cpu_time() -> Duration {
     let now = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(u64::try_from(now.tv_sec).unwrap_or(0), u32::try_from(now.tv_nsec).unwrap_or(0))
 }

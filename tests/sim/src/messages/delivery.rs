@@ -1,6 +1,7 @@
 //! The links between nodes, which can delay, hold, drop or refuse messages.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,6 +50,11 @@ pub enum Request {
     Pull,
     /// Adopt a snapshot of the operator.
     Push(Arc<Snapshot>),
+    /// The caller's process has started, or has released its lease.
+    Announce {
+        /// True if it has released its lease.
+        released: bool,
+    },
 }
 
 /// The reply to a call.
@@ -62,6 +68,8 @@ pub enum Reply {
     Snapshot(Option<Arc<Snapshot>>),
     /// The answer to a push.
     Pushed(PushAck),
+    /// The answer to an announcement.
+    Announced,
     /// No process listens there, or the connection broke.
     Unreachable,
 }
@@ -86,10 +94,29 @@ pub struct Message {
     pub from: usize,
     /// The slot of the receiver.
     pub to: usize,
+    /// The sending process, whose number is its boot id.
+    pub sender: u64,
     /// The receiving process. If another one runs there on arrival, the message is not delivered.
     pub process: u64,
     /// The content.
     pub body: Body,
+}
+
+impl fmt::Display for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "n{} <- n{} #{} ", self.to, self.from, self.call)?;
+        match &self.body {
+            Body::Request(_, Request::Peer(sent, _)) => write!(f, "{:?}", sent.content.request),
+            Body::Request(_, Request::Push(snapshot)) => write!(f, "Push({:?})", snapshot.version()),
+            Body::Request(_, request) => write!(f, "{request:?}"),
+            Body::Reply(Reply::Peer(Sent { content: Ok(reply), .. })) => {
+                write!(f, "reply {:?}", reply.answer)
+            }
+            Body::Reply(Reply::Snapshot(_)) => write!(f, "reply Snapshot"),
+            Body::Reply(reply) => write!(f, "reply {reply:?}"),
+            Body::Cancel => write!(f, "Cancel"),
+        }
+    }
 }
 
 /// A call whose caller waits for replies.
@@ -186,7 +213,8 @@ impl Delivery {
 
     /// Sends a message, unless the link prevents it.
     pub fn send(&mut self, call: u64, from: usize, to: usize, body: Body) {
-        let message = Message { call, from, to, process: self.processes[to], body };
+        let message =
+            Message { call, from, to, sender: self.processes[from], process: self.processes[to], body };
         match self.links[from][to] {
             Link::Blackholed => {}
             Link::Refusing => self.refuse(&message),
@@ -205,7 +233,8 @@ impl Delivery {
         if matches!(message.body, Body::Request(..)) {
             let (call, from, to) = (message.call, message.to, message.from);
             let body = Body::Reply(Reply::Unreachable);
-            let reply = Message { call, from, to, process: self.processes[to], body };
+            let reply =
+                Message { call, from, to, sender: self.processes[from], process: self.processes[to], body };
             self.post(reply);
         }
     }
@@ -305,6 +334,12 @@ impl Delivery {
     /// Notes that a process has started.
     pub fn process_starts(&mut self, node: usize, process: u64) {
         self.processes[node] = process;
+    }
+
+    /// The process at a node; 0 for none.
+    #[must_use]
+    pub fn process(&self, node: usize) -> u64 {
+        self.processes[node]
     }
 
     /// The number of messages so far.

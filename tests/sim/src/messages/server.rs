@@ -22,9 +22,9 @@ const NEXT_KEEPALIVE: Duration = Duration::from_secs(1);
 /// The timeout for fetching the newer membership of a caller.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
-/// Starts a task that answers a call.
-pub fn handle_call(node: &Arc<Node>, caller: usize, call: u64, version: Version, request: Request) {
-    node.shared.note("is asked", node.me, call, caller as u64);
+/// Starts a task that answers a call. `caller` is a slot and a boot id.
+pub fn handle_call(node: &Arc<Node>, caller: (usize, u64), call: u64, version: Version, request: Request) {
+    node.shared.note("is asked", node.me, call, caller.0 as u64);
     let fetch = matches!(&request, Request::Peer(sent, _) if fetched_key(&sent.content).is_some());
     let task = tokio::spawn(answer(node.clone(), caller, call, version, request));
     if fetch {
@@ -41,11 +41,19 @@ pub fn cancel_call(node: &Node, call: u64) {
     }
 }
 
-async fn answer(node: Arc<Node>, caller: usize, call: u64, version: Version, request: Request) {
+async fn answer(
+    node: Arc<Node>,
+    (caller, boot): (usize, u64),
+    call: u64,
+    version: Version,
+    request: Request,
+) {
     node.note_version(caller, version);
     let send = |reply| {
         node.delivery.lock().send(call, node.me, caller, Body::Reply(reply));
     };
+    let caller_name = name(caller);
+    let asker = peer::Process { node: &caller_name, boot };
     let reply = match request {
         Request::Peer(sent, left) => {
             let call = sent.received(node.clock.now(), |call| call.request.entries_mut());
@@ -53,13 +61,26 @@ async fn answer(node: Arc<Node>, caller: usize, call: u64, version: Version, req
             if node.groups.should_catch_up(&call) {
                 node.catch_up(caller, version, Instant::now() + CATCH_UP).await;
             }
-            let (key, caller_name) = (fetched_key(&call), name(caller));
-            let answer = node.groups.answer(&caller_name, call, usize::MAX);
-            let content = match key {
+            let key = fetched_key(&call);
+            let answer = node.groups.answer(asker, call, usize::MAX);
+            let mut content = match key {
                 Some(key) => fetch(&node, &key, Box::pin(answer), || send(Reply::Pending)).await,
                 None => answer.await,
             };
+            if let Ok(peer::Reply { answer: Answer::Purge(ack), .. }) = &mut content {
+                ack.boot = node.delivery.lock().process(node.me);
+            }
             Reply::Peer(Sent { content, at: node.clock.now() })
+        }
+        Request::Announce { released } => {
+            // A node believes only the process that listens at the member's address.
+            let listens = node.delivery.lock().process(caller) == boot;
+            match (listens, released) {
+                (true, true) => node.groups.leases().note_released(asker),
+                (true, false) => node.groups.leases().note_alive(asker),
+                (false, _) => {}
+            }
+            Reply::Announced
         }
         Request::Pull => Reply::Snapshot(node.groups.view().map(|view| Arc::new(view.snapshot().clone()))),
         Request::Push(snapshot) => {

@@ -1,0 +1,20 @@
+//! Records the operations on one key of a key-value group, and checks them against guarantee P9.
+//!
+//! It shares no code with the cache. The simulation and the end-to-end tests choose calls with [`workload`], record
+//! them in a [`history::History`], and pass that to [`check::check`]. The rules are:
+//!
+//! * Writes and atomic operations are linearizable, and so are reads in an Owned group.
+//! * A read in a Replicated group is never older than the last acknowledged write.
+//! * A failed write takes effect at most once, and not after a Set or Delete that was called after it failed.
+//! * A TTL starts no earlier than its call. Around its end, nodes may disagree on whether the entry has expired.
+//! * An entry may go missing only in the periods that the test names. An overwritten or deleted value never returns.
+
+pub mod check;
+pub mod guarantee;
+pub mod history;
+mod linearizability;
+pub mod operation;
+mod stale_reads;
+#[cfg(test)]
+mod tests;
+pub mod workload;

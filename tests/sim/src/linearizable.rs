@@ -1,0 +1,261 @@
+//! `--linearizable`: records every call to a key-value group during faults, and checks the histories against P9.
+//!
+//! A run is a series of episodes. Each begins in a healthy cluster, injects one fault or several overlapping ones, and
+//! ends when the cluster has healed. `groupcache-history` states the rules.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use groupcache_group::simulation;
+use groupcache_history::check::{Anomaly, check};
+use groupcache_history::guarantee::Guarantee;
+use groupcache_history::operation::Operation;
+
+use crate::checker::Violation;
+use crate::linearizable::callers::Callers;
+use crate::linearizable::cluster::Cluster;
+use crate::linearizable::disruption::Disruption;
+use crate::linearizable::summary::Summary;
+use crate::plan::Plan;
+use crate::rng::SeededRng;
+use crate::shared::Shared;
+use crate::world::{Options, Outcome, thread_cpu_time};
+
+mod callers;
+mod cluster;
+mod disruption;
+mod group_calls;
+mod lifecycle;
+pub mod summary;
+
+/// The staleness bound in milliseconds. It is the same for all seeds, so that their latencies are comparable.
+const BOUND: u64 = 1000;
+
+/// The number of episodes in a run.
+const EPISODES: usize = 4;
+
+/// The cluster has healed once it has looked healthy for this many milliseconds. Right after a fault, nodes may not
+/// have noticed it yet.
+const HEALTHY_FOR: u64 = 300;
+
+/// The time between two looks at the cluster's health, and the timeout for healing, in milliseconds.
+const HEALTH_INTERVAL: u64 = 50;
+const HEALING_LIMIT: u64 = 90_000;
+
+/// How long after the last episode every call must succeed, in milliseconds.
+const RECOVERY_TIME: u64 = 2 * BOUND;
+
+/// A copy of an entry expires later by its time in transit, and faults hold messages for up to four staleness bounds.
+const EXPIRY_GRACE: Duration = Duration::from_millis(10 * BOUND);
+
+/// The number of invalid histories that a run shows, because reducing one takes many searches.
+const MAX_VIOLATIONS: usize = 3;
+
+/// Runs one seed. Its remainder by 4 selects a Replicated group (0) or the number of copies. Faults overlap if its
+/// remainder by 8 is at least 4.
+#[must_use]
+pub fn run(seed: u64, options: &Options) -> Outcome {
+    let began = thread_cpu_time();
+    simulation::begin(seed, &options.rules_off);
+    let plan = Plan::key_value(seed);
+    let copies = Some(seed as usize % 4).filter(|copies| *copies > 0);
+    let plan = Plan { copies, keys: 1, bound: BOUND, window: plan.window.min(400), ..plan };
+    let shared = Shared::new(plan, options.keep_journal);
+    let mut run = Run {
+        cluster: Cluster::start(&shared),
+        callers: Callers::new(&shared),
+        rng: SeededRng::new(seed, 20),
+        overlaps: seed % 8 >= 4,
+        episodes: Vec::new(),
+        losses: Vec::new(),
+        shared,
+    };
+    if let Err(what) = run.run_phases() {
+        let what = format!("{}: {what}", run.description());
+        run.shared.checker.lock().report_violation(run.shared.now(), "liveness", what);
+    }
+    let outcome = run.finish();
+    Outcome { cpu_time: thread_cpu_time().saturating_sub(began), ..outcome }
+}
+
+/// The time from a fault until the cluster has healed.
+struct Episode {
+    name: &'static str,
+    period: Range<Duration>,
+    /// The nodes that the faults hit.
+    victims: Vec<usize>,
+}
+
+struct Run {
+    shared: Arc<Shared>,
+    cluster: Cluster,
+    callers: Callers,
+    rng: SeededRng,
+    /// Whether episodes have several faults.
+    overlaps: bool,
+    episodes: Vec<Episode>,
+    /// The periods in which entries may be lost.
+    losses: Vec<Range<Duration>>,
+}
+
+impl Run {
+    /// Returns an error if the cluster does not recover.
+    fn run_phases(&mut self) -> Result<(), String> {
+        self.heal()?;
+        self.callers.is_active = true;
+        self.run_for(BOUND);
+        for _ in 0..EPISODES {
+            self.run_episode()?;
+            self.callers.read_all(&self.cluster);
+            let pause = self.rng.number(0, BOUND);
+            self.run_for(pause);
+        }
+        self.callers.is_active = false;
+        self.run_for(RECOVERY_TIME);
+        self.wait_for_calls()?;
+        // All reads come first, because a write would hide a wrong value.
+        for writes in [false, true] {
+            for node in self.cluster.open_nodes() {
+                self.callers.probe_all(&self.cluster, node, writes);
+                self.wait_for_calls()?;
+            }
+        }
+        self.callers.failed_probe.take().map_or(Ok(()), Err)
+    }
+
+    fn run_episode(&mut self) -> Result<(), String> {
+        let (began, mut victims) = (self.now(), Vec::new());
+        let first = self.disrupt(&Disruption::SINGLE, &mut victims);
+        let mut loses_from = (self.shared.plan.copies == Some(1) && !first.is_scaling()).then_some(began);
+        if self.overlaps {
+            for _ in 0..self.rng.number(1, 4) {
+                let pause = self.rng.number(0, 2 * BOUND);
+                self.run_for(pause);
+                loses_from.get_or_insert(self.now());
+                self.disrupt(&[&Disruption::SINGLE[..], &Disruption::LARGE].concat(), &mut victims);
+            }
+        }
+        let healed = self.heal();
+        let name = if self.overlaps { "overlapping faults" } else { first.name() };
+        self.episodes.push(Episode { name, period: began..self.now(), victims });
+        self.losses.extend(loses_from.map(|from| from..Duration::from_millis(self.shared.now())));
+        healed
+    }
+
+    /// Injects one of these faults while calls are in progress.
+    fn disrupt(&mut self, choices: &[Disruption], victims: &mut Vec<usize>) -> Disruption {
+        self.callers.begin_burst();
+        let delay = self.rng.number(1, 15);
+        self.run_for(delay);
+        loop {
+            let disruption = self.rng.one_of(choices);
+            if let Some(hit) = disruption.inject(&mut self.cluster, &mut self.rng) {
+                *self.shared.checker.lock().stats.faults.entry(disruption.name()).or_default() += 1;
+                self.shared
+                    .journal()
+                    .describe(self.shared.now(), || format!("fault: {} {hit:?}", disruption.name()));
+                victims.extend(hit);
+                return disruption;
+            }
+        }
+    }
+
+    /// Runs until all faults have ended and the cluster has healed.
+    fn heal(&mut self) -> Result<(), String> {
+        let (limit, mut unhealthy_at) = (self.shared.now() + HEALING_LIMIT, self.shared.now());
+        while self.shared.now() < unhealthy_at + HEALTHY_FOR {
+            self.run_for(HEALTH_INTERVAL);
+            match self.cluster.unhealthy_reason() {
+                Some(reason) if self.shared.now() > limit => {
+                    return Err(format!("the cluster has not healed after {HEALING_LIMIT} ms: {reason}"));
+                }
+                Some(_) => unhealthy_at = self.shared.now(),
+                None => {}
+            }
+        }
+        self.shared.journal().describe(self.shared.now(), || "fault: healed".to_owned());
+        Ok(())
+    }
+
+    fn wait_for_calls(&mut self) -> Result<(), String> {
+        for _ in 0..2 * callers::TIMEOUT {
+            if self.callers.is_idle() {
+                return Ok(());
+            }
+            self.run_for(1);
+        }
+        Err("a call has not ended long after its deadline".to_owned())
+    }
+
+    fn run_for(&mut self, milliseconds: u64) {
+        for _ in 0..milliseconds {
+            self.shared.advance();
+            self.callers.begin_calls(&self.cluster);
+            self.cluster.step();
+            self.callers.record_results();
+        }
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_millis(self.shared.now())
+    }
+
+    fn description(&self) -> String {
+        let Plan { nodes, copies, .. } = self.shared.plan;
+        let mode = copies.map_or("Replicated".to_owned(), |copies| format!("copies: {copies}"));
+        format!("{mode}, {nodes} nodes, {} faults", if self.overlaps { "overlapping" } else { "single" })
+    }
+
+    /// Checks the history of every key.
+    fn check_histories(&self, summary: &mut Summary) -> Vec<Violation> {
+        let is_replicated = self.shared.plan.copies.is_none();
+        let guarantee = Guarantee { is_replicated, losses: self.losses.clone(), expiry_grace: EXPIRY_GRACE };
+        let mut violations = Vec::new();
+        for (key, operations) in self.callers.histories().enumerate() {
+            summary.keys += 1;
+            summary.operations += operations.len() as u64;
+            let Err(violation) = check(&operations, &guarantee) else { continue };
+            let during = self.episodes.iter().rfind(|episode| episode.period.start <= violation.at);
+            let after = during
+                .map_or("no fault yet".to_owned(), |it| format!("after {} at {:.3?}", it.name, it.period));
+            violations.push(Violation {
+                at: violation.at.as_millis() as u64,
+                guarantee: if violation.anomaly == Anomaly::Undecided { "undecided" } else { "P9" },
+                what: format!("{}; {after}: key-{key}: {violation}", self.description()),
+            });
+            if violations.len() == MAX_VIOLATIONS {
+                break;
+            }
+        }
+        violations
+    }
+
+    /// The episode during which a write ran, if any.
+    fn episode_of(&self, write: &Operation) -> Option<&Episode> {
+        self.episodes.iter().find(|it| it.period.start <= write.ended && write.called <= it.period.end)
+    }
+
+    fn finish(self) -> Outcome {
+        let mut stats = self.shared.checker.lock().stats.clone();
+        for write in &self.callers.patient_writes {
+            let episode = self.episode_of(write);
+            stats.succeeded += u64::from(write.reply().is_some());
+            stats.called_across += u64::from(episode.is_some());
+            if episode.is_none_or(|episode| !episode.victims.contains(&write.node)) {
+                stats.histories.record_write(
+                    episode.map_or("no fault", |episode| episode.name),
+                    write,
+                    self.shared.plan.seed,
+                );
+            }
+        }
+        let mut violations = self.check_histories(&mut stats.histories);
+        violations.extend(self.shared.checker.lock().violations.iter().cloned());
+        violations.sort_by_key(|violation| violation.at);
+        let journal = self.shared.journal();
+        (stats.simulated, stats.events) = (self.shared.now(), journal.count());
+        let (seed, digest) = (self.shared.plan.seed, journal.digest());
+        Outcome { seed, stats, violations, digest, journal: journal.tail(0), cpu_time: Duration::ZERO }
+    }
+}
