@@ -40,9 +40,6 @@ pub const DEFAULT_BOUND: Duration = Duration::from_secs(5);
 /// fetch the view first. Voters that take longer are unreachable rather than slow.
 const MAX_WAIT: Duration = Duration::from_millis(100);
 
-/// How long a successor counts as responsive, whatever Removes that still fence its predecessor report.
-const SUCCESSOR_GRACE: Duration = Duration::from_secs(2);
-
 /// The value of [`Leases::serves_until`] in a process that needs no lease.
 const ALWAYS: u64 = u64::MAX;
 
@@ -66,8 +63,6 @@ pub struct Leases {
     /// Members whose process has released its lease, with its boot id. They count as unresponsive until another process
     /// is heard from, because that one still acknowledges purges while its port is closing.
     released_peers: Mutex<BTreeMap<String, u64>>,
-    /// When the successors of such processes were first heard from.
-    successors: Mutex<BTreeMap<String, Instant>>,
     /// True once this process has released its own lease. Written under the lock of `lease_holder`.
     is_released: AtomicBool,
 }
@@ -93,7 +88,6 @@ impl Leases {
             clocks: Mutex::default(),
             unresponsive: Mutex::default(),
             released_peers: Mutex::default(),
-            successors: Mutex::default(),
             is_released: AtomicBool::new(false),
             clock,
         })
@@ -140,7 +134,6 @@ impl Leases {
         }
         self.unresponsive.lock().retain(|node| view.member(node).is_some());
         self.released_peers.lock().retain(|node, _| view.member(node).is_some());
-        self.successors.lock().retain(|node, _| view.member(node).is_some());
         let mut lease_holder = self.lease_holder.lock();
         let now = self.clock.now();
         let served = self.serves(now);
@@ -343,10 +336,7 @@ impl Leases {
 
     /// True if this member has released its lease or a Remove had to fence it, and it has not been heard from since.
     pub fn is_unresponsive(&self, node: &str) -> bool {
-        let is_marked = self.unresponsive.lock().contains(node);
-        let is_new = |since: &Instant| self.clock.now() < after(*since, SUCCESSOR_GRACE);
-        self.released_by(node).is_some()
-            || (is_marked && !self.successors.lock().get(node).is_some_and(is_new))
+        self.released_by(node).is_some() || self.unresponsive.lock().contains(node)
     }
 
     /// Marks members that a local Remove must fence as unresponsive. Other voters learn of them from the request.
@@ -360,7 +350,6 @@ impl Leases {
         let mut released = self.released_peers.lock();
         if released.get(node).is_some_and(|released| *released != boot) {
             released.remove(node);
-            self.successors.lock().insert(node.to_owned(), self.clock.now());
         }
     }
 

@@ -20,6 +20,7 @@ pub(crate) mod cancellation;
 mod fencing;
 pub(crate) mod removal;
 mod round;
+mod round_limit;
 mod round_result;
 mod scope;
 

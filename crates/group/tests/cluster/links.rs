@@ -9,7 +9,7 @@ use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
-use groupcache_group::peer::{Answer, Call, PeerError, Peers, Reply, Request};
+use groupcache_group::peer::{Answer, Call, PeerError, Peers, Process, Reply, Request};
 use groupcache_group::view::View;
 use groupcache_ring::Member;
 
@@ -20,6 +20,7 @@ use crate::partitioned::KEY_VALUE_ALIAS;
 struct NetworkPeers {
     network: Arc<Network>,
     me: String,
+    boot: u64,
 }
 
 impl NetworkPeers {
@@ -53,7 +54,10 @@ impl Peers for NetworkPeers {
                 self.exchange_memberships(&peer.name);
             }
             let node = self.network.node(&peer.name);
-            let mut answer = node.answer(&self.me, call, usize::MAX).await;
+            let mut answer = node.answer(Process { node: &self.me, boot: self.boot }, call, usize::MAX).await;
+            if let Ok(Reply { answer: Answer::Purge(ack), .. }) = &mut answer {
+                ack.boot = self.network.boot(&peer.name);
+            }
             if let Some(reply) = reply {
                 self.deliver(reply, &peer.name).await?;
             }
@@ -85,7 +89,8 @@ impl Cluster {
     /// Starts the process of a node, which knows no membership yet.
     pub(crate) fn start_process(&mut self, at: usize, settings: &Settings, bound: Duration) -> Arc<Groups> {
         let me = format!("n{at}");
-        let peers = NetworkPeers { network: self.network.clone(), me: me.clone() };
+        let boot = *self.network.boots.lock().entry(me.clone()).and_modify(|boot| *boot += 1).or_insert(1);
+        let peers = NetworkPeers { network: self.network.clone(), me: me.clone(), boot };
         let groups = Arc::new(Groups::new(Arc::new(peers), Leases::new(self.network.clock(&me))));
         groups.leases().set_bounds(bound, bound);
         self.heartbeats.insert(at, tokio::spawn(heartbeats::renew_forever(groups.clone())).abort_handle());

@@ -30,6 +30,7 @@ mod refusals;
 mod removes;
 mod renamed;
 mod replicated;
+mod restarts;
 mod retired;
 mod retries;
 mod revalidation;

@@ -63,6 +63,8 @@ type Link = watch::Sender<(usize, LinkState)>;
 
 pub(crate) struct Network {
     pub(crate) nodes: Mutex<HashMap<String, Arc<Groups>>>,
+    /// The boot id of each node's latest process.
+    pub(crate) boots: Mutex<HashMap<String, u64>>,
     /// The link for each kind of message and each node.
     links: Mutex<HashMap<(Message, String), Link>>,
     /// Nodes that cannot reach any other node.
@@ -81,6 +83,7 @@ impl Default for Network {
     fn default() -> Self {
         Network {
             nodes: Mutex::default(),
+            boots: Mutex::default(),
             links: Mutex::default(),
             isolated: Mutex::default(),
             random_delays: AtomicBool::new(false),
@@ -220,6 +223,10 @@ impl Network {
 
     pub(crate) fn node(&self, name: &str) -> Arc<Groups> {
         self.nodes.lock()[name].clone()
+    }
+
+    pub(crate) fn boot(&self, name: &str) -> u64 {
+        self.boots.lock()[name]
     }
 }
 

@@ -36,14 +36,14 @@ pub(super) struct Fences {
 }
 
 impl Fences {
-    /// Returns once enough voters of every membership in effect have fenced the unreachable nodes, and their last
-    /// renewals have expired.
+    /// Has enough voters of every membership in effect fence the unreachable nodes. Returns when their last renewals
+    /// expire, by the clock of the leases.
     pub(super) async fn fence(
         &mut self,
         scope: &mut Scope,
         unreachable: &BTreeSet<String>,
         reasons: &BTreeMap<String, String>,
-    ) -> Result<(), AttemptError> {
+    ) -> Result<Instant, AttemptError> {
         scope.cache.leases.note_unresponsive(unreachable);
         let clock = scope.cache.leases.clock().clone();
         let mut fencing_voters: BTreeSet<String> = BTreeSet::new();
@@ -78,16 +78,8 @@ impl Fences {
                 () = sleep_until(deadline) => return Err(AttemptError::Failed(fencing_failures(scope, unreachable, reasons))),
             }
         }
-        let remaining = leases_end.saturating_duration_since(clock.now());
-        if after(Instant::now(), remaining) >= scope.deadline {
-            return Err(AttemptError::Failed(deadline_failures(unreachable, reasons, remaining)));
-        }
-        // One sleep is usually enough. More are needed if the host is suspended, which stops the runtime's clock.
-        while rules::must_wait_for_leases(clock.now() < leases_end) {
-            sleep(leases_end.saturating_duration_since(clock.now()).max(Duration::from_millis(1))).await;
-        }
         self.note_blocked(scope, unreachable);
-        Ok(())
+        Ok(leases_end)
     }
 
     fn send_fence(
@@ -176,6 +168,25 @@ impl Fences {
     pub(super) fn restart(&mut self) {
         self.blocked = None;
     }
+}
+
+/// Waits until the leases of the fenced nodes have expired, or fails at once if that is after the deadline.
+pub(super) async fn wait_for_leases(
+    scope: &Scope,
+    leases_end: Instant,
+    unreachable: &BTreeSet<String>,
+    reasons: &BTreeMap<String, String>,
+) -> Result<(), AttemptError> {
+    let clock = scope.cache.leases.clock();
+    let remaining = leases_end.saturating_duration_since(clock.now());
+    if after(Instant::now(), remaining) >= scope.deadline {
+        return Err(AttemptError::Failed(deadline_failures(unreachable, reasons, remaining)));
+    }
+    // One sleep is usually enough. More are needed if the host is suspended, which stops the runtime's clock.
+    while rules::must_wait_for_leases(clock.now() < leases_end) {
+        sleep(leases_end.saturating_duration_since(clock.now()).max(Duration::from_millis(1))).await;
+    }
+    Ok(())
 }
 
 /// The reachable voters that have not been asked to fence the nodes yet.

@@ -1,6 +1,7 @@
 //! The steps of one Remove, in order.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::sync::Arc;
 
 use groupcache_cluster::failure::{NodeFailure, RemoveError};
@@ -10,8 +11,9 @@ use groupcache_cluster::view::View;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::remove::fencing::Fences;
+use crate::remove::fencing::{Fences, wait_for_leases};
 use crate::remove::round::Rounds;
+use crate::remove::round_limit::RoundLimit;
 use crate::remove::scope::{AttemptError, Scope};
 
 /// A running Remove, Set or Flush.
@@ -85,11 +87,11 @@ impl Removal {
         let Removal { scope, rounds, fences, was_paused } = self;
         scope.restart();
         fences.restart();
-        let mut first = rounds.run(scope, 1, &[].into()).await;
+        let mut first = rounds.run(scope, 1, &[].into(), RoundLimit::usual(scope)).await;
         // Only once, so that a node that is always late still gets past members that are really unreachable.
         if first.was_paused && !first.is_complete() && Instant::now() < scope.deadline {
             *was_paused = true;
-            first = Box::pin(rounds.run(scope, 1, &[].into())).await;
+            first = Box::pin(rounds.run(scope, 1, &[].into(), RoundLimit::usual(scope))).await;
         }
         if first.is_complete() {
             return Ok(());
@@ -98,13 +100,17 @@ impl Removal {
             return Err(AttemptError::Failed(first.failures(&BTreeMap::new())));
         }
         let mut unreachable = first.missing();
-        let mut reasons = first.reasons;
+        let (mut reasons, mut ended_early) = (first.reasons, first.ended_early);
         loop {
-            Box::pin(fences.fence(scope, &unreachable, &reasons)).await?;
+            let leases_end = Box::pin(fences.fence(scope, &unreachable, &reasons)).await?;
+            if take(&mut ended_early) && Box::pin(repeat_first_round(scope, rounds, leases_end)).await {
+                return Ok(());
+            }
+            Box::pin(wait_for_leases(scope, leases_end, &unreachable, &reasons)).await?;
             if !rules::needs_second_round() {
                 return Ok(());
             }
-            let second = rounds.run(scope, 2, &unreachable).await;
+            let second = rounds.run(scope, 2, &unreachable, RoundLimit::usual(scope)).await;
             // A node that acknowledges the second round is no longer fenced (R4).
             let acknowledged: Vec<String> = unreachable.intersection(&second.acknowledged).cloned().collect();
             unreachable.retain(|node| !second.acknowledged.contains(node));
@@ -124,6 +130,15 @@ impl Removal {
             reasons.extend(second.reasons);
         }
     }
+}
+
+/// A member that was presumed absent but holds a lease is probably running, and only slow to answer. The time until
+/// `leases_end` is therefore used for another first round that waits for it. Returns true if all members acknowledge.
+async fn repeat_first_round(scope: &mut Scope, rounds: &mut Rounds, leases_end: Instant) -> bool {
+    let remaining = leases_end.saturating_duration_since(scope.cache.leases.clock().now());
+    // A failure must still reach the caller before its deadline.
+    let time = remaining.min(scope.deadline.saturating_duration_since(Instant::now()) / 2);
+    !time.is_zero() && rounds.run(scope, 1, &[].into(), RoundLimit::for_all(scope, time)).await.is_complete()
 }
 
 /// A Remove that is cancelled also unfences the nodes that it fenced.

@@ -18,15 +18,9 @@ use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::purge;
+use crate::remove::round_limit::{PAUSE, RoundLimit};
 use crate::remove::round_result::Round;
 use crate::remove::scope::Scope;
-
-/// The delay before a node that rejects the purge or is unreachable is tried again. It may be starting, so it has until
-/// the end of the window (R1).
-const PAUSE: Duration = Duration::from_millis(50);
-
-/// How long a round waits for a member that was unresponsive in an earlier Remove: enough if it has recovered.
-const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A round that ends this long after its window shows that this node was paused.
 const PAUSE_THRESHOLD: Duration = Duration::from_millis(100);
@@ -53,21 +47,24 @@ impl Rounds {
     }
 
     /// Purges this node, then all members concurrently. Members in `optional` are purged but not waited for.
-    pub(super) async fn run(&mut self, scope: &mut Scope, number: u32, optional: &BTreeSet<String>) -> Round {
+    pub(super) async fn run(
+        &mut self,
+        scope: &mut Scope,
+        number: u32,
+        optional: &BTreeSet<String>,
+        limit: RoundLimit,
+    ) -> Round {
         let clock = scope.cache.leases.clock().clone();
         // Measured on the clock that counts suspended time: a response after the window has closed is not an
         // acknowledgement.
         let window_end = after(clock.now(), scope.window);
-        let started = Instant::now();
-        let deadline = scope.deadline.min(after(started, scope.window));
         let mut round = self.purge_here(scope, number);
         let mut adopted = scope.cache.adopted.subscribe();
         let mut pending: FuturesUnordered<PendingPurge> = FuturesUnordered::new();
-        let mut contacted = self.contact(scope, None, &pending, number, deadline);
+        let mut contacted = self.contact(scope, None, &pending, number, limit);
         round.required = self.required(scope, optional);
-        let mut timeout = pin!(sleep_until(deadline));
-        while let Some(wait_limit) = wait_limit(scope, &round) {
-            let wait_end = deadline.min(after(started, wait_limit));
+        let mut timeout = pin!(sleep_until(limit.deadline));
+        while let Some(wait_end) = limit.wait_end(scope, &round) {
             if wait_end != timeout.deadline() {
                 timeout.as_mut().reset(wait_end);
             }
@@ -84,7 +81,7 @@ impl Rounds {
                         break;
                     }
                     if scope.adopt_newer_view() {
-                        contacted = self.contact(scope, Some(&contacted), &pending, number, deadline);
+                        contacted = self.contact(scope, Some(&contacted), &pending, number, limit);
                         round.required = self.required(scope, optional);
                     }
                 }
@@ -95,7 +92,7 @@ impl Rounds {
             }
         }
         if pending.iter().next().is_some() {
-            // Optional and unresponsive members are still purged until the end of the window (R4).
+            // Optional and absent members are still purged until the end of the window (R4).
             tokio::spawn(async move { while pending.next().await.is_some() {} });
         }
         if scope.adopt_newer_view() {
@@ -106,6 +103,7 @@ impl Rounds {
         }
         round.newer_membership = scope.newer_membership();
         round.was_paused = clock.now() > after(window_end, PAUSE_THRESHOLD);
+        round.ended_early = limit.has_time_left();
         round
     }
 
@@ -116,11 +114,11 @@ impl Rounds {
         before: Option<&MembershipsInEffect>,
         pending: &FuturesUnordered<PendingPurge>,
         number: u32,
-        deadline: Instant,
+        limit: RoundLimit,
     ) -> Arc<MembershipsInEffect> {
         for (name, member) in &scope.in_effect.members {
             if name != scope.me() && !before.is_some_and(|before| before.members.contains_key(name)) {
-                pending.push(self.send_purge(scope, Arc::clone(member), self.what.clone(), number, deadline));
+                pending.push(self.send_purge(scope, Arc::clone(member), self.what.clone(), number, limit));
             }
         }
         Arc::clone(&scope.in_effect)
@@ -163,18 +161,19 @@ impl Rounds {
             required: BTreeSet::new(),
             newer_membership: None,
             was_paused: false,
+            ended_early: false,
         }
     }
 
-    /// Sends the purge to one member until it acknowledges or the window ends. A member that was unresponsive in an
-    /// earlier Remove gets it only once.
+    /// Sends the purge to one member until it acknowledges or the round ends. A member that is presumed absent gets it
+    /// only once.
     fn send_purge(
         &self,
         scope: &Scope,
         member: Arc<Member>,
         what: PurgeTarget,
         number: u32,
-        deadline: Instant,
+        limit: RoundLimit,
     ) -> PendingPurge {
         let cache = scope.cache.clone();
         let request = PurgeRequest {
@@ -186,19 +185,19 @@ impl Rounds {
             store_follows: self.store_follows,
             change: None,
         };
-        let call = cache.call_to_peer(scope.view.version(), deadline, request);
+        let call = cache.call_to_peer(scope.view.version(), limit.deadline, request);
         Box::pin(async move {
             loop {
                 let purge = cache.peers.ask(&member, call.clone());
-                let ack = timeout_at(deadline, purge).await.unwrap_or(Err(PeerError::DeadlineExceeded));
+                let ack = timeout_at(limit.deadline, purge).await.unwrap_or(Err(PeerError::DeadlineExceeded));
                 if let Ok(ack) = &ack {
                     cache.leases.note_alive(Process { node: &member.name, boot: ack.answer.boot });
                 }
                 let is_refused = ack.as_ref().is_ok_and(|ack| ack.answer.refused);
                 let ack = if is_refused { Err(unknown_group_error()) } else { ack };
-                let late = Instant::now() + PAUSE >= deadline || cache.leases.is_unresponsive(&member.name);
+                let retries = || limit.allows_retry(&cache, &member.name);
                 match ack {
-                    Err(PeerError::Unreachable(_) | PeerError::Refused(_)) if !late => sleep(PAUSE).await,
+                    Err(PeerError::Unreachable(_) | PeerError::Refused(_)) if retries() => sleep(PAUSE).await,
                     ack => return (member.name.clone(), ack),
                 }
             }
@@ -239,12 +238,12 @@ impl Rounds {
     pub(super) async fn purge_go_processes(&self, scope: &Scope, owned: bool) -> Vec<NodeFailure> {
         // Their libraries cannot purge a whole group.
         let PurgeTarget::Keys(keys) = &self.what else { return Vec::new() };
-        let deadline = scope.step_deadline();
+        let limit = RoundLimit::for_all(scope, scope.window);
         let purges = scope.view.go_processes().iter().filter_map(|process| {
             let concerned = keys.iter().filter(|key| is_owner(scope, process, key) == owned);
             let keys: Vec<Key> = concerned.cloned().collect();
             (!keys.is_empty()).then(|| {
-                self.send_purge(scope, Arc::new(process.clone()), PurgeTarget::Keys(keys.into()), 1, deadline)
+                self.send_purge(scope, Arc::new(process.clone()), PurgeTarget::Keys(keys.into()), 1, limit)
             })
         });
         let acks = join_all(purges).await.into_iter();
@@ -264,17 +263,6 @@ impl Rounds {
         let processes = scope.view.go_processes().iter();
         self.generations.extend(processes.map(|process| (process.name.clone(), NO_GENERATION)));
     }
-}
-
-/// How long after its start the round waits for answers; `None` if none is missing that may still come.
-fn wait_limit(scope: &Scope, round: &Round) -> Option<Duration> {
-    let leases = &scope.cache.leases;
-    let mut missing = round.required.difference(&round.acknowledged);
-    if !missing.clone().all(|node| leases.is_unresponsive(node)) || scope.newer_membership().is_some() {
-        return Some(scope.window);
-    }
-    // An unresponsive member is tried only once.
-    missing.any(|node| !round.reasons.contains_key(node)).then_some(UNRESPONSIVE_TIMEOUT)
 }
 
 fn is_owner(scope: &Scope, process: &Member, key: &Key) -> bool {

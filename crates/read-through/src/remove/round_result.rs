@@ -18,6 +18,8 @@ pub(super) struct Round {
     pub(super) newer_membership: Option<NodeFailure>,
     /// True if this node was paused during the round, so that missing answers say nothing about the other nodes.
     pub(super) was_paused: bool,
+    /// True if the round ended before its deadline, although members that are presumed absent may not have answered.
+    pub(super) ended_early: bool,
 }
 
 impl Round {
