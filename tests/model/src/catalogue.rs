@@ -207,6 +207,17 @@ pub const LATE_LEASES: Scenario = Scenario {
     ..ONE_VIEW
 };
 
+/// A graceful stop, whose release may arrive after the restart.
+pub const RELEASE: Scenario = Scenario {
+    name: "release",
+    text: "one view, C stops gracefully and restarts, its renewals and releases arrive late; A removes",
+    stopping: Some(C as usize),
+    restarting: 0b100,
+    coordinators: 0b1,
+    late_leases: true,
+    ..ONE_VIEW
+};
+
 /// Fences that expire.
 pub const FENCE_EXPIRY: Scenario = Scenario {
     name: "fence-expiry",
@@ -276,6 +287,7 @@ pub const ALL: &[Scenario] = &[
     ONE_VIEW_FREE,
     TWO_NODES,
     LATE_LEASES,
+    RELEASE,
     FENCE_EXPIRY,
     OWNER_CHANGE,
     PEEKS,

@@ -54,6 +54,10 @@ impl Model {
             }
             Transition::Adopt(node, view) => format!("{} adopts view {}", letter(node), view + 1),
             Transition::Restart(node, view) => format!("{} restarts with view {}", letter(node), view + 1),
+            Transition::Stop(node) => format!("{} stops and sends its release", letter(node)),
+            Transition::ReleaseArrives(node, voter) => {
+                format!("the release of {} arrives at {}", letter(node), letter(voter))
+            }
             Transition::Start(flight) => describe_start(&flight),
             Transition::Answer(slot) => self.describe_answer(before, &before.flights[slot]),
             Transition::Finish(slot) => self.describe_end(&before.flights[slot]),

@@ -2,15 +2,15 @@
 
 use crate::catalogue::{
     FOUR_SHORT, JOIN_FOUR, JOIN_ONE_VOTER, LATE_LEASES, LEAVE, LEAVE_RESTART, ONE_VIEW, OWNER_CHANGE, PEEKS,
-    PEEKS_EXPIRY, PEEKS_FOUR, PEEKS_RESTART, SHRINK, VOTERS_IN, VOTERS_OUT,
+    PEEKS_EXPIRY, PEEKS_FOUR, PEEKS_RESTART, RELEASE, SHRINK, VOTERS_IN, VOTERS_OUT,
 };
 use crate::rules::Rule::{
     self, G1Majorities, G1UnderView, G2Expiry, G3Fenced, G3Newer, G3Older, G3Self, G3Sending, G4Report,
-    G4RestartWait, G5Cumulative, G5WaitAll, G5WaitMajority, G6Keep, G6Settled, K1Forget, K1Generation,
-    K1OneStep, K2Join, K2JoinLater, K2Keep, K2Peek, K3Join, K3Keep, K3Young, K4View, K4Window, K5Copies,
-    K5Flights, K5Generation, K6Forward, K6Hot, K6Serve, R1InTime, R1Learn, R1Views, R1Wait, R2Learn,
-    R2Unreached, R2Views, R2Wait, R3Confirm, R3InTime, R3Learn, R3Round, R4LateAck, R4Own, R4Restart,
-    R5Deadline, R5Renew,
+    G4RestartWait, G5Cumulative, G5WaitAll, G5WaitMajority, G6Keep, G6Settled, G7Boot, G7End, G7Final,
+    K1Forget, K1Generation, K1OneStep, K2Join, K2JoinLater, K2Keep, K2Peek, K3Join, K3Keep, K3Young, K4View,
+    K4Window, K5Copies, K5Flights, K5Generation, K6Forward, K6Hot, K6Serve, R1InTime, R1Learn, R1Views,
+    R1Wait, R2Learn, R2Unreached, R2Views, R2Wait, R3Confirm, R3InTime, R3Learn, R3Round, R4LateAck, R4Own,
+    R4Restart, R5Deadline, R5Renew,
 };
 use crate::scenario::Scenario;
 
@@ -61,6 +61,9 @@ pub const NEEDED: &[Finding] = &[
     breaks(&[G5WaitMajority], LEAVE, 5),
     breaks(&[G6Keep], JOIN_FOUR, 9),
     breaks(&[G6Settled], JOIN_FOUR, 9),
+    breaks(&[G7End], RELEASE, 14),
+    breaks(&[G7Final], RELEASE, 19),
+    breaks(&[G7Boot], RELEASE, 18),
     breaks(&[R1Views], LEAVE, 4),
     breaks(&[R1Learn], JOIN_ONE_VOTER, 10),
     breaks(&[R1InTime], ONE_VIEW, 7),

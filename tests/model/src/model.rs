@@ -33,6 +33,10 @@ pub enum Transition {
     Adopt(usize, u8),
     /// A node restarts, with this view.
     Restart(usize, u8),
+    /// A node's process stops gracefully, and sends a release to the other nodes.
+    Stop(usize),
+    /// The release of the first node reaches the second.
+    ReleaseArrives(usize, usize),
     /// A Get misses and starts this flight.
     Start(Flight),
     /// The request of a flight reaches its target.
@@ -80,6 +84,7 @@ impl Model {
             settled: scenario.settled,
             adopted: [0; VIEWS],
             restarts: scenario.restarts,
+            releases: 0,
         };
         for node in 0..scenario.nodes {
             world.nodes[node].view = scenario.start;
@@ -155,6 +160,12 @@ impl Model {
                 let lowest = if self.rules.has(Rule::K4View) { own } else { 0 };
                 (lowest..=own).for_each(|view| take(Transition::Restart(node, view)));
             }
+        }
+        if let Some(node) = self.scenario.stopping {
+            if world.restarts > 0 && world.releases == 0 {
+                take(Transition::Stop(node));
+            }
+            each(world.releases & !bit(node)).for_each(|voter| take(Transition::ReleaseArrives(node, voter)));
         }
     }
 
@@ -236,7 +247,7 @@ impl Model {
             Transition::Heartbeat(requester, voter) => self.grant_lease(world, voter, requester),
             Transition::DelayedHeartbeat(requester, voter) => {
                 world.nodes[requester].delayed_leases[voter] = self.scenario.bound;
-                world.nodes[voter].last_leases[requester] = self.scenario.bound;
+                self.record_renewal(world, voter, requester);
             }
             Transition::LeaseArrives(requester, voter) => {
                 let node = &mut world.nodes[requester];
@@ -251,6 +262,8 @@ impl Model {
             }
             Transition::Adopt(node, view) => self.adopt(world, node, view),
             Transition::Restart(node, view) => self.restart(world, node, view),
+            Transition::Stop(node) => self.stop(world, node),
+            Transition::ReleaseArrives(node, voter) => Self::receive_release(world, voter, node),
             Transition::Start(flight) => {
                 if let Some(free) = world.flights.iter_mut().find(|flight| flight.kind == FlightKind::Empty) {
                     *free = flight;

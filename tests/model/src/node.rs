@@ -1,4 +1,4 @@
-//! A node as a cache: serving, lease expiry, purges, views, restarts and flights (K1 to K5, G1, G2).
+//! A node as a cache: serving, lease expiry, purges, views, restarts and flights (K1 to K5, G1, G2, G7).
 
 use crate::model::Model;
 use crate::rules::Rule;
@@ -72,9 +72,23 @@ impl Model {
         self.coordinator_learns(world, node, view);
     }
 
+    /// G7: the node's process releases its lease. It answers requests until it is replaced.
+    pub(crate) fn stop(&self, world: &mut World, node: usize) {
+        world.releases = (1 << self.scenario.nodes) - 1;
+        if self.rules.has(Rule::G7End) {
+            world.nodes[node].leases = [0; NODES];
+            self.expire(world, node);
+        }
+        if self.rules.has(Rule::G7Final) {
+            world.nodes[node].delayed_leases = [0; NODES];
+        }
+    }
+
     /// K4 and G4: a new process replaces the node's, and starts with `view`.
     pub(crate) fn restart(&self, world: &mut World, node: usize, view: u8) {
         world.restarts -= 1;
+        // A stopped node runs again, and a restarted voter has no renewals that a release could cancel.
+        world.releases &= !bit(node);
         let mut fresh = Node::new(view);
         if self.rules.has(Rule::K4Window) {
             fresh.window = self.scenario.window;

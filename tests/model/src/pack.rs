@@ -60,7 +60,7 @@ impl Register {
 const NODE_BITS: usize = 42;
 const FLIGHT_BITS: usize = 14;
 const REMOVE_BITS: usize = 32;
-const REST_BITS: usize = 10;
+const REST_BITS: usize = 14;
 const _: () = assert!(NODES * NODE_BITS + FLIGHTS * FLIGHT_BITS + REMOVE_BITS + REST_BITS <= 256);
 
 /// Encodes a state.
@@ -76,6 +76,7 @@ pub(crate) fn pack(world: &World) -> Packed {
     let mut rest = Register { value: 0, at: 0 };
     rest.put(world.settled, 2);
     rest.put(world.restarts, 2);
+    rest.put(world.releases, 4);
     // The first view has no predecessor.
     for &ticks in &world.adopted[1..] {
         rest.put(ticks, 2);
@@ -93,11 +94,12 @@ pub(crate) fn unpack(packed: &Packed) -> World {
     let mut rest = Register { value: bits.take(REST_BITS), at: 0 };
     let settled = rest.take(2);
     let restarts = rest.take(2);
+    let releases = rest.take(4);
     let mut adopted = [0; VIEWS];
     for ticks in &mut adopted[1..] {
         *ticks = rest.take(2);
     }
-    World { nodes, flights, remove, settled, adopted, restarts }
+    World { nodes, flights, remove, settled, adopted, restarts, releases }
 }
 
 fn pack_node(number: usize, node: &Node) -> u64 {

@@ -37,6 +37,8 @@ pub struct Scenario {
     pub restarts: u8,
     /// The nodes that may restart.
     pub restarting: u8,
+    /// The node whose process may stop gracefully, once, before a restart.
+    pub stopping: Option<usize>,
     /// Whether a new owner peeks at the previous one.
     pub peeks: bool,
     /// Whether lease renewals for the nodes in `free` may arrive late.
@@ -70,6 +72,7 @@ impl Scenario {
         flights: 1,
         restarts: 0,
         restarting: 0b1111,
+        stopping: None,
         peeks: false,
         late_leases: false,
         early_owners: false,

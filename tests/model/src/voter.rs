@@ -1,4 +1,4 @@
-//! A node as a voter: lease renewals, fences, and the settling of views (G3 to G6, R4).
+//! A node as a voter: lease renewals, fences, and the settling of views (G3 to G7, R4).
 
 use crate::model::Model;
 use crate::rules::Rule;
@@ -8,6 +8,10 @@ impl Model {
     /// G3 and G4: whether the voter would renew the requester's lease now, given both their views.
     pub(crate) fn would_grant(&self, world: &World, voter: usize, requester: usize) -> bool {
         let (giver, taker) = (&world.nodes[voter], &world.nodes[requester]);
+        // A process that has stopped sends no heartbeats.
+        if self.scenario.stopping == Some(requester) && world.releases & bit(requester) != 0 {
+            return false;
+        }
         if taker.view < giver.view && self.rules.has(Rule::G3Older) {
             return false;
         }
@@ -30,7 +34,22 @@ impl Model {
     /// A heartbeat and the voter's renewal, without delay.
     pub(crate) fn grant_lease(&self, world: &mut World, voter: usize, requester: usize) {
         world.nodes[requester].leases[voter] = self.scenario.bound;
+        self.record_renewal(world, voter, requester);
+    }
+
+    /// The voter records a renewal that it has issued.
+    pub(crate) fn record_renewal(&self, world: &mut World, voter: usize, requester: usize) {
         world.nodes[voter].last_leases[requester] = self.scenario.bound;
+        // G7: this renewal is for a successor, so a release that is still in transit will have no effect.
+        if self.scenario.stopping == Some(requester) && self.rules.has(Rule::G7Boot) {
+            world.releases &= !bit(voter);
+        }
+    }
+
+    /// G7: the node's release reaches the voter, which forgets its renewals.
+    pub(crate) fn receive_release(world: &mut World, voter: usize, node: usize) {
+        world.releases &= !bit(voter);
+        world.nodes[voter].last_leases[node] = 0;
     }
 
     /// Performs all possible renewals for the nodes that are not in `free`, and every node's renewal of its own lease.

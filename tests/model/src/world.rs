@@ -217,6 +217,8 @@ pub struct World {
     pub adopted: [u8; VIEWS],
     /// The remaining number of restarts.
     pub restarts: u8,
+    /// The voters that the stopping node's release has not reached yet. Its own bit is set until it restarts.
+    pub releases: u8,
 }
 
 /// The bit of a node in a set of nodes.

@@ -2,7 +2,7 @@
 
 use groupcache_model::catalogue::{
     FENCE_EXPIRY, FIRST, JOIN_EARLY, JOIN_ONE_VOTER, LEAVE, ONE_VIEW, ONE_VIEW_FLIGHTS, ONE_VIEW_WIDE, PEEKS,
-    PEEKS_EXPIRY, PEEKS_RESTART, TWO_NODES, VOTERS_IN,
+    PEEKS_EXPIRY, PEEKS_RESTART, RELEASE, TWO_NODES, VOTERS_IN,
 };
 use groupcache_model::model::Model;
 use groupcache_model::rules::Rules;
@@ -34,6 +34,11 @@ fn a_changed_owner_that_peeks_holds() {
 #[test]
 fn joins_and_leaves_hold() {
     check(&[JOIN_EARLY, JOIN_ONE_VOTER, LEAVE]);
+}
+
+#[test]
+fn a_graceful_restart_holds() {
+    check(&[RELEASE]);
 }
 
 #[test]
