@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::address;
+use crate::ca_bundle;
 use crate::credentials::SecretKey;
 use crate::database_url::DatabaseUrl;
 use crate::loader::is_loader_name;
@@ -93,16 +94,8 @@ pub struct Database {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
-    {
-        "rule": "!has(self.caBundle) || self.caBundle.contains('-----BEGIN CERTIFICATE-----')",
-        "message": "caBundle must be PEM text with at least one certificate (-----BEGIN CERTIFICATE-----)",
-        "fieldPath": ".caBundle",
-    },
-    {
-        "rule": "!has(self.caBundle) || !self.caBundle.contains('PRIVATE KEY-----')",
-        "message": "caBundle must not hold a private key: anyone who can read the object would see it",
-        "fieldPath": ".caBundle",
-    },
+    ca_bundle::HAS_CERTIFICATE,
+    ca_bundle::HAS_NO_PRIVATE_KEY,
     {
         "rule": "!has(self.caBundle) || !has(self.caFrom)",
         "message": "caFrom must not be set together with caBundle",

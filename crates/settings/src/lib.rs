@@ -22,6 +22,7 @@
 
 pub mod access;
 pub mod address;
+mod ca_bundle;
 pub mod change_feed;
 pub mod credentials;
 pub mod database;

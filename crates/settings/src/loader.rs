@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::address;
+use crate::ca_bundle;
 use crate::credentials::Credentials;
 use crate::intended::Intended;
 use crate::secret::SecretUse;
@@ -267,18 +268,7 @@ pub struct SqlLoader {
 /// How nodes verify the certificate of a loader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
-#[schemars(extend("x-kubernetes-validations" = [
-    {
-        "rule": "!has(self.caBundle) || self.caBundle.contains('-----BEGIN CERTIFICATE-----')",
-        "message": "caBundle must be PEM text with at least one certificate (-----BEGIN CERTIFICATE-----)",
-        "fieldPath": ".caBundle",
-    },
-    {
-        "rule": "!has(self.caBundle) || !self.caBundle.contains('PRIVATE KEY-----')",
-        "message": "caBundle must not hold a private key: anyone who can read the object would see it",
-        "fieldPath": ".caBundle",
-    },
-]))]
+#[schemars(extend("x-kubernetes-validations" = [ca_bundle::HAS_CERTIFICATE, ca_bundle::HAS_NO_PRIVATE_KEY]))]
 pub struct LoaderTls {
     /// PEM-encoded CA certificates to trust, up to 16 KiB. They are public, so they are given inline instead of in a
     /// Secret. Defaults to the Mozilla root certificates built into the node.
