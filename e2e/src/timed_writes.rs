@@ -1,5 +1,6 @@
 //! Sets and removes keys at every ready node, and measures the longest call.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +24,8 @@ const LIMIT: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct TimedWrites {
     is_done: Arc<AtomicBool>,
-    writers: Vec<JoinHandle<Totals>>,
+    /// Each with its group.
+    writers: Vec<(&'static str, JoinHandle<Totals>)>,
 }
 
 #[derive(Debug, Default)]
@@ -41,7 +43,7 @@ impl TimedWrites {
         let is_done = Arc::new(AtomicBool::new(false));
         let start = |(node, &group): (&Address, &&'static str)| {
             let (node, is_done) = (node.clone(), Arc::clone(&is_done));
-            thread::spawn(move || write(&node, admin_port, group, &is_done))
+            (group, thread::spawn(move || write(&node, admin_port, group, &is_done)))
         };
         let writers = nodes.iter().flat_map(|node| groups.iter().map(move |group| (node, group))).map(start);
         Self { writers: writers.collect(), is_done }
@@ -53,20 +55,24 @@ impl TimedWrites {
     /// When a write failed or took longer than half a second, or a writer wrote nothing.
     pub fn ensure_none_stalled(mut self) -> Result<String> {
         self.is_done.store(true, Ordering::Relaxed);
-        let mut all = Totals::default();
-        for writer in self.writers.drain(..) {
+        let (mut all, mut by_group) = (Totals::default(), BTreeMap::<_, Duration>::new());
+        for (group, writer) in self.writers.drain(..) {
             let totals = writer.join().map_err(|_| anyhow!("a writer panicked"))?;
             ensure!(totals.acknowledged > 0, "a writer wrote nothing: {totals:?}");
             all.acknowledged += totals.acknowledged;
             all.failures.extend(totals.failures);
+            let longest = by_group.entry(group).or_default();
+            *longest = totals.longest.0.max(*longest);
             all.longest = all.longest.max(totals.longest);
         }
         let Totals { acknowledged, failures, longest: (took, call) } = all;
+        let longest: Vec<_> =
+            by_group.iter().map(|(group, time)| format!("{} in {group}", format_time(*time))).collect();
         let summary = format!(
             "{} Sets and Removes, {} failed, the longest took {}",
             format_count(acknowledged),
             failures.len(),
-            format_time(took)
+            longest.join(", ")
         );
         ensure!(took <= LIMIT && failures.is_empty(), "{summary} ({call}): {failures:#?}");
         Ok(summary)

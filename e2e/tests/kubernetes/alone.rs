@@ -9,6 +9,7 @@ mod machine_lost;
 mod node_killed;
 mod operator_down;
 mod operator_killed;
+mod resized;
 mod rolling_restart;
 mod rolling_writes;
 mod scale;

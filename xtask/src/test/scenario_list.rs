@@ -212,6 +212,11 @@ const KUBERNETES: &[Entry] = &[
         Guarantee,
         "P1, and no failed Get during a rolling restart while the operator is killed twice; versions only increase",
     ),
+    with_all(
+        "alone::resized",
+        Guarantee,
+        "P3: a single copy survives a scale-down that is undone, and a resize in place",
+    ),
     with_all("alone::rolling_restart", Guarantee, "P1, and a rolling restart of five nodes causes few loads"),
     with_all(
         "alone::rolling_writes",
