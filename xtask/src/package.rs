@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::Args;
 use groupcache_local_kubernetes::images::archive::{self, Content, append};
-use groupcache_local_kubernetes::images::build::IMAGES;
+use groupcache_local_kubernetes::images::build::{IMAGES, MAX_BYTES, check_size};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, cargo, host};
 use tar::Builder;
@@ -84,7 +84,7 @@ pub(crate) fn write(
             downloads.push((binaries.architecture, output.add_compressed(&name, &programs(binaries)?)?));
         }
         output.add("groupcache.yaml", krew::manifest(location, &downloads).as_bytes())?;
-        add_images(&mut output, location, &built)?;
+        add_images(&mut output, location, &built, build.is_release())?;
         output.add_compressed(&output::chart_file(), &manifests::chart(location)?)?;
         output.add(INSTALL, manifests::install(&helm, &folder.join(output::chart_file()))?.as_bytes())?;
         output.add(QUICKSTART, manifests::quickstart(location)?.as_bytes())?;
@@ -106,7 +106,8 @@ fn programs(binaries: &Binaries) -> Result<Vec<u8>> {
     Ok(tar.into_inner()?)
 }
 
-fn add_images(output: &mut Output, location: &Location, built: &[Binaries]) -> Result<()> {
+/// The size limit applies only to the binaries of a release: debug binaries are several times larger.
+fn add_images(output: &mut Output, location: &Location, built: &[Binaries], is_release: bool) -> Result<()> {
     let mut list = Vec::new();
     for definition in IMAGES {
         let path = format!("/{}", definition.program);
@@ -117,6 +118,9 @@ fn add_images(output: &mut Output, location: &Location, built: &[Binaries]) -> R
             contents.push((binaries.architecture.name(), content));
         }
         let image = archive::pack_index(location.image(definition.image), &contents)?;
+        if is_release {
+            check_size(&image, MAX_BYTES)?;
+        }
         output.add(&output::image_file(definition.image), &image.bytes)?;
         list.push(format!("{}@{}\n", image.reference, image.digest));
     }

@@ -14,6 +14,7 @@ mod methods;
 mod missing_paths;
 mod modules;
 mod names;
+mod published;
 pub(crate) mod quotes;
 pub(crate) mod tree;
 mod violation;
@@ -64,6 +65,7 @@ fn violations(workspace: &Path) -> Result<Vec<Violation>> {
     let (allowed, unreadable) = allowed_dependencies::read(&tree);
     violations.extend(unreadable);
     violations.extend(crates::check(workspace, &allowed)?);
+    violations.extend(published::check(workspace)?);
     violations.sort();
     Ok(violations)
 }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use cargo_metadata::{DependencyKind, MetadataCommand};
 use groupcache_local_kubernetes::tools::{self, cargo, host, previous_release};
 
 use crate::test::world::World;
@@ -18,8 +19,8 @@ const BUF: &str = "@bufbuild/buf@1.76.0";
 const CRATES: [&str; 5] =
     ["groupcache-client", "groupcache-embedded", "groupcache-group", "groupcache-ring", "groupcache-store"];
 
-/// A public crate, and the internal crates whose items it re-exports. Each comes before those that it depends on.
-const FACADE: (&str, [&str; 2]) = ("groupcache-group", ["groupcache-read-through", "groupcache-cluster"]);
+/// The public crate that re-exports items of the internal crates that it depends on.
+const FACADE: &str = "groupcache-group";
 
 /// buf's strictest rules: they also protect code that applications have generated from the files.
 /// The previous release names no packages for C#, Go and Java, and buf reports even naming the default as a change.
@@ -79,11 +80,9 @@ fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<Pa
         .current_dir(workspace)
         .args(["doc", "--locked", "--lib", "--no-deps", "--target-dir"])
         .arg(target);
-    let (facade, parts) = FACADE;
-    // An earlier release may not have them.
-    let lock = std::fs::read_to_string(workspace.join("Cargo.lock"))?;
-    let parts: Vec<&str> = parts.into_iter().filter(|part| lock.contains(&format!("\"{part}\""))).collect();
-    command.args(CRATES.iter().chain(&parts).flat_map(|name| ["--package", name]));
+    let parts = parts_of_facade(workspace)?;
+    let names = CRATES.into_iter().chain(parts.iter().map(String::as_str));
+    command.args(names.flat_map(|name| ["--package", name]));
     // Leaves out the client's internal `cli` module, whose types change with every new flag.
     command.arg("--no-default-features");
     // The JSON format is unstable. This is how cargo-semver-checks gets it from a stable compiler, too.
@@ -100,7 +99,7 @@ fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<Pa
     };
     for name in CRATES {
         let mut api = read(name)?;
-        for part in parts.iter().filter(|_| name == facade) {
+        for part in parts.iter().filter(|_| name == FACADE) {
             reexports::inline(&mut api, read(part)?).context("unknown format of rustdoc's JSON")?;
         }
         std::fs::write(merged.join(json_file(name)), serde_json::to_vec(&api)?)?;
@@ -108,6 +107,38 @@ fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<Pa
     Ok(merged)
 }
 
+/// The internal crates that [`FACADE`] depends on. Each comes before those that it depends on, and may re-export.
+fn parts_of_facade(workspace: &Path) -> Result<Vec<String>> {
+    let packages = MetadataCommand::new().no_deps().current_dir(workspace).exec()?.packages;
+    let mut parts = vec![FACADE.to_owned()];
+    let mut visited = 0;
+    while let Some(name) = parts.get(visited) {
+        let package = packages.iter().find(|package| package.name.as_str() == name);
+        let dependencies = package.into_iter().flat_map(|package| &package.dependencies);
+        let own = dependencies.filter(|it| it.path.is_some() && it.kind == DependencyKind::Normal);
+        parts.extend(own.map(|dependency| dependency.name.clone()));
+        visited += 1;
+    }
+    // The last mention of a crate follows all crates that depend on it.
+    let is_last = |at: usize| !parts[at + 1..].contains(&parts[at]);
+    let ordered = (0..parts.len()).filter(|at| is_last(*at)).map(|at| parts[at].clone());
+    Ok(ordered.filter(|name| !CRATES.contains(&name.as_str())).collect())
+}
+
 fn json_file(name: &str) -> String {
     format!("{}.json", name.replace('-', "_"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parts_of_the_facade_come_before_the_crate_that_they_share() {
+        let parts = parts_of_facade(host::workspace()).unwrap();
+
+        let position = |name: &str| parts.iter().position(|part| part == name);
+        assert!(position("groupcache-read-through").unwrap() < position("groupcache-cluster").unwrap());
+        assert_eq!(position("groupcache-store"), None, "it is compared by itself");
+    }
 }

@@ -59,7 +59,7 @@ pub struct Archive {
     pub reference: ImageRef,
     /// The digest of the manifest, beginning with `sha256:`.
     pub digest: String,
-    /// The unpacked size of the files.
+    /// The unpacked size of the files, for the architecture with the largest.
     pub(crate) layer_bytes: usize,
     /// The tar for `ctr images import` or `docker load`.
     pub bytes: Vec<u8>,
@@ -195,7 +195,8 @@ fn write_layout(reference: ImageRef, images: &[Blobs], index: Option<&[u8]>) -> 
         append(&mut tar, &blob(layer_digest), layer, 0o644)?;
     }
     let digest = format!("sha256:{}", sha256(named));
-    Ok(Archive { reference, digest, layer_bytes: first.layer.len(), bytes: tar.into_inner()? })
+    let layer_bytes = images.iter().map(|image| image.layer.len()).max().unwrap_or_default();
+    Ok(Archive { reference, digest, layer_bytes, bytes: tar.into_inner()? })
 }
 
 fn layer(content: &Content) -> Result<Vec<u8>> {

@@ -14,7 +14,7 @@ use crate::tools::cargo;
 use crate::tools::run;
 
 /// The maximum size of an image. It contains one static binary, and pods should start quickly.
-const MAX_BYTES: usize = 32_000_000;
+pub const MAX_BYTES: usize = 32_000_000;
 
 /// An image and its binary.
 #[derive(Clone, Copy, Debug)]
@@ -168,7 +168,7 @@ pub fn pack(
 ///
 /// # Errors
 /// When the image is larger than its limit; the message names likely reasons.
-pub(crate) fn check_size(archive: &Archive, limit: usize) -> Result<()> {
+pub fn check_size(archive: &Archive, limit: usize) -> Result<()> {
     if archive.layer_bytes > limit {
         bail!(
             "image {} has {:.1} MB, its limit is {:.0} MB: look for a new large dependency (`cargo tree`), \
