@@ -27,7 +27,7 @@ pub(crate) fn library(lua: &Lua, meter: &Rc<Meter>) -> Result<Table> {
         };
         decode_meter.allow_buffer(text.as_bytes().iter().map(bytes_of).sum())?;
         let json = serde_json::from_slice(&text.as_bytes());
-        to_lua(lua, json.map_err(|error| Error::runtime(format!("invalid JSON: {error}")))?)
+        to_lua(lua, &decode_meter, json.map_err(|error| Error::runtime(format!("invalid JSON: {error}")))?)
     })?;
     library.raw_set("encode", encode)?;
     library.raw_set("decode", decode)?;
@@ -35,7 +35,8 @@ pub(crate) fn library(lua: &Lua, meter: &Rc<Meter>) -> Result<Table> {
     Ok(library)
 }
 
-fn to_lua(lua: &Lua, json: Json) -> Result<Value> {
+fn to_lua(lua: &Lua, meter: &Meter, json: Json) -> Result<Value> {
+    meter.charge(1)?;
     Ok(match json {
         Json::Null => Value::NULL,
         Json::Bool(value) => Value::Boolean(value),
@@ -43,12 +44,14 @@ fn to_lua(lua: &Lua, json: Json) -> Result<Value> {
         Json::String(text) => Value::String(lua.create_string(text)?),
         Json::Array(items) => {
             let table = lua.create_table()?;
-            items.into_iter().try_for_each(|item| table.raw_push(to_lua(lua, item)?))?;
+            items.into_iter().try_for_each(|item| table.raw_push(to_lua(lua, meter, item)?))?;
             Value::Table(table)
         }
         Json::Object(fields) => {
             let table = lua.create_table()?;
-            fields.into_iter().try_for_each(|(name, value)| table.raw_set(name, to_lua(lua, value)?))?;
+            fields
+                .into_iter()
+                .try_for_each(|(name, value)| table.raw_set(name, to_lua(lua, meter, value)?))?;
             Value::Table(table)
         }
     })

@@ -4,8 +4,12 @@
 //! function that serves `redis.call`.
 //!
 //! * `sandbox`: the interpreter and its libraries. `meter`: the limits. `value`: conversions to and from Lua.
-//! * `strings` and `pattern`: Lua's pattern matching, in a form that can be interrupted. `json`: `cjson`.
+//! * `strings` and `pattern`: Lua's pattern matching, in a form that can be interrupted. `bulk`: the same for the
+//!   functions that build strings.
+//! * `json`: `cjson`. `bit`: bit operations.
 
+mod bit;
+mod bulk;
 mod json;
 mod meter;
 mod pattern;

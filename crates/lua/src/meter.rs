@@ -35,7 +35,7 @@ pub enum Abort {
     /// Calls, tables or a pattern are nested too deeply.
     #[error("the script exceeded its limit of nesting (stack overflow)")]
     Depth,
-    /// The script called a command that it may not use.
+    /// The script used a command, a key or a library that it may not use.
     #[error("{0}")]
     Refused(String),
 }

@@ -9,10 +9,14 @@ use ring::digest::SHA1_FOR_LEGACY_USE_ONLY;
 
 use crate::meter::{Abort, Limits, Meter};
 use crate::value::{Exporter, Value, describe, message, to_lua};
-use crate::{json, strings};
+use crate::{bit, bulk, json, strings};
 
-/// The limits are checked after this many instructions. It is small, because each may take a millisecond.
-const CHECK_INTERVAL: u32 = 16;
+/// The limits are checked after this many instructions. It is small, because each may take milliseconds.
+const CHECK_INTERVAL: u32 = 4;
+
+/// What scripts have in Redis, but not here.
+const UNSUPPORTED: [&str; 8] =
+    ["cmsgpack", "collectgarbage", "coroutine", "gcinfo", "load", "loadstring", "os", "struct"];
 
 /// Functions that load code, reach files or other environments, or run code where the limits are not checked.
 const REMOVED: [(&str, &[&str]); 3] = [
@@ -43,9 +47,9 @@ const REMOVED: [(&str, &[&str]); 3] = [
 /// * `pcall` passes an [`Abort`] on. `xpcall` calls its handler afterwards, because Lua would call it with the limit
 ///   checks turned off.
 const PRELUDE: &str = r#"
-local command, caught, search = ...
+local command, caught, search, library = ...
 local error, select, tonumber, tostring, type = error, select, tonumber, tostring, type
-local pcall, unpack, rep, insert, remove, sort = pcall, unpack, string.rep, table.insert, table.remove, table.sort
+local pcall, unpack, insert, remove, sort = pcall, unpack, table.insert, table.remove, table.sort
 local function small(n)
   n = tonumber(n)
   if n and not (n >= -2^20 and n <= 2^20) then error("position out of range", 3) end
@@ -59,7 +63,6 @@ local function handled(handler, ok, ...) if ok then return true, ... end return 
 function _G.pcall(...) return checked(pcall(...)) end
 function _G.xpcall(f, handler) return handled(handler, checked(pcall(f))) end
 function _G.unpack(t, i, j) small(i) small(j) return unpack(t, i, j) end
-function string.rep(s, n) return s == "" and s or rep(s, n) end
 function table.insert(t, ...) small(#t) if select('#', ...) > 1 then small((...)) end return insert(t, ...) end
 function table.remove(t, i) small(#t) return remove(t, i) end
 function table.sort(t, less) sort(t, function(a, b) if less then return less(a, b) end return a < b end) end
@@ -79,10 +82,13 @@ function redis.error_reply(text) return {err = text} end
 function redis.status_reply(text) return {ok = text} end
 function redis.log() end
 function redis.replicate_commands() return true end
+redis.REPL_NONE, redis.REPL_AOF, redis.REPL_REPLICA, redis.REPL_SLAVE, redis.REPL_ALL = 0, 1, 2, 2, 3
+function redis.set_repl(mode) if mode ~= 3 then error("the writes of a script are always replicated here", 2) end end
 function redis.setresp(version) if version ~= 2 then error("scripts can use only RESP2 here", 2) end end
 setmetatable(_G, {
   __index = function(_, name)
-    error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+    name = tostring(name)
+    return library(name) or error("Script attempted to access nonexistent global variable '" .. name .. "'", 2)
   end,
   __newindex = function() error("Attempt to modify a readonly table", 2) end,
 })
@@ -165,8 +171,9 @@ fn install_libraries(
         names.iter().try_for_each(|name| library.raw_set(*name, LuaValue::Nil))?;
     }
     let search = strings::install(lua, meter)?;
+    bulk::install(lua, meter)?;
     globals.raw_set("cjson", json::library(lua, meter)?)?;
-    let (command_meter, caught_meter) = (Rc::clone(meter), Rc::clone(meter));
+    let [command_meter, caught_meter, library_meter] = [(); 3].map(|()| Rc::clone(meter));
     let command = lua.create_function(move |lua, (words, count): (Table, usize)| {
         command_meter.charge(1)?;
         let mut exporter = Exporter::new(&command_meter);
@@ -183,10 +190,22 @@ fn install_libraries(
         to_lua(lua, reply)
     })?;
     let caught = lua.create_function(move |lua, error| caught(lua, &caught_meter, error))?;
-    let pcall = lua.load(PRELUDE).set_name("@sandbox").call((command, caught, search))?;
+    let library = lua.create_function(move |lua, name| rare_library(lua, &library_meter, &name))?;
+    let pcall = lua.load(PRELUDE).set_name("@sandbox").call((command, caught, search, library))?;
     let sha1hex = lua.create_function(|_, text: LuaString| Ok(digest(&text.as_bytes())))?;
     globals.raw_get::<Table>("redis")?.raw_set("sha1hex", sha1hex)?;
     Ok(pcall)
+}
+
+/// Serves a global name that is not set. Few scripts use `bit`, so the others do not pay for creating it.
+fn rare_library(lua: &Lua, meter: &Meter, name: &LuaString) -> mlua::Result<Option<Table>> {
+    if let Some(name) = UNSUPPORTED.into_iter().find(|unsupported| *name == *unsupported) {
+        let reason = format!("the script uses '{name}', which this server does not support");
+        return Err(meter.stop(Abort::Refused(reason)));
+    }
+    let library = (*name == "bit").then(|| bit::library(lua)).transpose()?;
+    library.as_ref().map_or(Ok(()), |library| lua.globals().raw_set(name, library))?;
+    Ok(library)
 }
 
 /// The value that a script gets for an error that it has caught. Fails if the error may not be caught.

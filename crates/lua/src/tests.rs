@@ -73,6 +73,39 @@ fn values_are_converted_as_in_redis() {
     assert_eq!(digest(b"return 1"), "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
 }
 
+#[test]
+fn functions_that_build_strings_give_the_results_of_lua() {
+    for call in [
+        "('ab'):rep(2.9)",
+        "('ab'):rep(-1)",
+        "string.rep(12, '2')",
+        "('aZ1\\0ä'):upper()",
+        "('aZ1\\0Ä'):lower()",
+        "('abc'):reverse()",
+        "table.concat({})",
+        "table.concat({1, 0.1, 1e15, 'a'}, 0)",
+        "table.concat({[0] = 'z', 'a', 'b', 'c'}, ', ', 0, 2)",
+        "table.concat({'a', 'b', 'c'}, nil, 2)",
+        "tostring(pcall(table.concat, {'a', {}}))",
+        "tostring(pcall(table.concat, {'a'}, '', 1, 2))",
+    ] {
+        let script = format!("return {call}");
+        let expected: String = Lua::new().load(&script).eval().unwrap();
+        assert_eq!(run_with(&script, LIMITS), Ok(text(&expected)), "{call}");
+    }
+}
+
+#[test]
+fn bit_operations_give_the_results_of_redis() {
+    let script = "return table.concat({
+        bit.tobit(2^32 + 5), bit.tobit(0xffffffff), bit.tobit(2.5), bit.bnot(0), bit.bswap(1),
+        bit.band(0xff, 0x3c, '15'), bit.bor(1, 2, 4), bit.bxor(5, 1), bit.bor(2^31),
+        bit.lshift(1, 33), bit.rshift(-256, 8), bit.arshift(-256, 8), bit.rol(2^31, 1), bit.ror(3, 1),
+        bit.tohex(255), bit.tohex(-1, -4), bit.tohex(0x1234, 2)}, ' ')";
+    let expected = "5 -1 2 -1 16777216 12 7 4 -2147483648 2 16777215 -1 1 -2147483647 000000ff FFFF 34";
+    assert_eq!(run_with(script, LIMITS), Ok(text(expected)));
+}
+
 /// Catches: a function of a new version of Lua or mlua that nobody has reviewed.
 #[test]
 fn scripts_see_only_these_globals_and_cannot_be_bytecode() {
@@ -88,6 +121,8 @@ fn scripts_see_only_these_globals_and_cannot_be_bytecode() {
 #[test]
 fn a_script_that_exceeds_a_limit_is_stopped_even_if_it_catches_errors() {
     let (instructions, memory) = (Abort::Instructions(LIMITS.instructions), Abort::Memory(LIMITS.memory));
+    let unsupported =
+        |name| Abort::Refused(format!("the script uses '{name}', which this server does not support"));
     let large = "local s, t = ('x'):rep(1e5), {} for i = 1, 1000 do t[i] = s end";
     for (script, expected) in [
         ("while true do end", &instructions),
@@ -105,6 +140,12 @@ fn a_script_that_exceeds_a_limit_is_stopped_even_if_it_catches_errors() {
         ("local function f() pcall(f) end f()", &Abort::Depth),
         ("('a'):rep(1e5):find(('a?'):rep(1e5))", &Abort::Depth),
         ("local t = {} t[1] = t cjson.encode(t)", &Abort::Depth),
+        (&format!("{large} table.concat(t)"), &memory),
+        ("table.concat({1, 2, 3}, ('x'):rep(3e6))", &memory),
+        ("local text = '[' .. ('1,'):rep(5e4) .. '1]' cjson.decode(text) cjson.decode(text)", &instructions),
+        ("local t = {('x'):rep(7e3):byte(1, -1)} for i = 1, 20 do table.concat(t) end", &instructions),
+        ("struct.pack('b', 1)", &unsupported("struct")),
+        ("cmsgpack.pack(1)", &unsupported("cmsgpack")),
         ("redis.pcall('refuse')", &Abort::Refused("refused".to_owned())),
     ] {
         for wrapped in [
