@@ -11,6 +11,7 @@ use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
 use groupcache_member::ports::poll_on_wake::poll_on_wake;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, WriteHalf};
+use tokio::task::coop::consume_budget;
 use tokio_util::sync::CancellationToken;
 
 use crate::redis::RedisServer;
@@ -173,13 +174,16 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             tracking.note_reads(command.keys.of(&call.words));
         }
         let mut running = run(&call);
-        // A read of cached keys is ready immediately. In the queue it would pay for the hash of each key.
+        // A read of cached keys, and a write that needs no other node, are ready immediately. In the queue they would
+        // pay for the hash of each key, and a write for sending its reply alone. Scripts take too long to run in a row.
         if let Either::Right(result) = &mut running
-            && !is_write
-            && queue.is_empty()
+            && command.keys != Keys::Script
+            && (if is_write { self.work.may_write() } else { queue.is_empty() })
             && let Some(result) = result.now_or_never()
         {
             running = Either::Left(result);
+            // A long pipeline must not delay other clients.
+            consume_budget().await;
         }
         match running {
             Either::Left(result) => self.finish(result).await,

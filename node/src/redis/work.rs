@@ -41,6 +41,11 @@ impl<I: AsyncRead> Work<I> {
         self.queue.running_bytes + self.transaction_bytes
     }
 
+    /// False if the client may have given up. Its writes must then go through the queue, where they can be dropped.
+    pub(super) fn may_write(&self) -> bool {
+        self.closed_without_waiting != Some(false) && !self.disconnect_check.needs_check()
+    }
+
     /// Awaits a future while driving the running commands and the input.
     pub(super) async fn meanwhile<T>(&mut self, waited: impl Future<Output = T>) -> io::Result<T> {
         let mut waited = pin!(waited);
