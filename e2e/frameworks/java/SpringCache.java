@@ -3,6 +3,8 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import org.springframework.cache.Cache;
 import org.springframework.data.redis.cache.RedisCacheConfiguration;
 import org.springframework.data.redis.cache.RedisCacheManager;
@@ -43,6 +45,8 @@ public class SpringCache {
     expect(false, cache.evictIfPresent("b"));
     cache.put("c", null);
     expect(null, cache.get("c").get());
+    var many = IntStream.range(0, 5_000).boxed().collect(Collectors.toMap(id -> "users::" + id, id -> "x"));
+    new StringRedisTemplate(factory).opsForValue().multiSet(many);
     cache.clear();
     expect(null, cache.get("a"));
     expect(false, cache.invalidate());

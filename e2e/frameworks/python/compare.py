@@ -5,12 +5,15 @@ Arguments: the addresses of both, and a seed.
 
 import random
 import sys
+import time
 
 import redis
 
 KEYS = ["a", "b", "c"]
 WORDS = ["", "0", "1", "-7", "2.5", "9223372036854775807", "text", "EX", " 1", "\r\n"]
 TTL_OPTIONS = [["EX", "100"], ["PX", "100000"], ["KEEPTTL"], ["EX", "0"], ["EX", "x"], ["PX"]]
+# In milliseconds. The cache would shorten a time that is more than ten years away.
+NEXT_YEAR = str((int(time.time()) + 365 * 86_400) * 1_000)
 
 
 def command(choose: random.Random) -> list[str]:
@@ -34,9 +37,15 @@ def command(choose: random.Random) -> list[str]:
             ["EXISTS", *choose.choices(KEYS, k=3)],
             [choose.choice(["INCR", "DECR", "STRLEN", "TYPE", "TTL", "PERSIST", "TOUCH"]), key],
             [choose.choice(["INCRBY", "DECRBY", "APPEND"]), key, word],
+            ["GETRANGE", key, str(choose.randint(-6, 6)), str(choose.randint(-6, 6))],
             ["INCRBYFLOAT", "sum", choose.choice(["0.5", "-7", "2.5", "1e3", "x"])],
-            ["EXPIRE", key, choose.choice([str(choose.randint(200, 1_000_000)), "0", "x"]), *choose.choice([[], ["NX"], ["XX"], ["GT"], ["LT"], ["XX", "LT"], ["NX", "GT"]])],
-            ["PEXPIREAT", key, choose.choice(["1", "4102444800000"])],
+            [
+                "EXPIRE",
+                key,
+                choose.choice([str(choose.randint(200, 1_000_000)), "0", "x"]),
+                *choose.choice([[], ["NX"], ["XX"], ["GT"], ["LT"], ["XX", "LT"], ["NX", "GT"]]),
+            ],
+            ["PEXPIREAT", key, choose.choice(["1", NEXT_YEAR])],
             ["FLUSHDB"] if choose.random() < 0.1 else ["DBSIZE"],
             ["GET"],
             ["SET", key, word, "NOOPTION"],

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/bsm/redislock"
 	"github.com/go-redis/cache/v9"
+	"github.com/go-redis/redis_rate/v10"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
 )
 
-// checkCaches uses the caches that applications put on top of Redis, in a key-value group.
+// checkCaches uses the caches, locks and rate limiters that applications put on top of Redis, in a key-value group.
 func checkCaches(address string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -20,6 +22,14 @@ func checkCaches(address string) error {
 	}
 	if err := checkGoRedisCache(ctx, address); err != nil {
 		return fmt.Errorf("go-redis/cache: %w", err)
+	}
+	client := redis.NewClient(&redis.Options{Addr: address})
+	defer func() { _ = client.Close() }()
+	if err := checkRedislock(ctx, client); err != nil {
+		return fmt.Errorf("redislock: %w", err)
+	}
+	if err := checkRedisRate(ctx, client); err != nil {
+		return fmt.Errorf("redis_rate: %w", err)
 	}
 	return nil
 }
@@ -84,6 +94,43 @@ func checkGoRedisCache(ctx context.Context, address string) error {
 	}
 	if err := values.Get(ctx, "new", nil); !errors.Is(err, cache.ErrCacheMiss) {
 		return fmt.Errorf("Get of a deleted key: %w", err)
+	}
+	return nil
+}
+
+func checkRedislock(ctx context.Context, client *redis.Client) error {
+	for range 2 {
+		lock, err := redislock.Obtain(ctx, client, "job", time.Minute, nil)
+		if err != nil {
+			return err
+		}
+		if _, err := redislock.Obtain(ctx, client, "job", time.Minute, nil); !errors.Is(err, redislock.ErrNotObtained) {
+			return fmt.Errorf("a second holder: %w", err)
+		}
+		if err := lock.Refresh(ctx, time.Hour, nil); err != nil {
+			return err
+		}
+		if ttl, err := lock.TTL(ctx); err != nil || ttl <= time.Minute {
+			return fmt.Errorf("TTL after Refresh: %v, %w", ttl, err)
+		}
+		if err := lock.Release(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkRedisRate(ctx context.Context, client *redis.Client) error {
+	limiter, allowed := redis_rate.NewLimiter(client), 0
+	for range 10 {
+		result, err := limiter.Allow(ctx, "user", redis_rate.PerHour(4))
+		if err != nil {
+			return err
+		}
+		allowed += result.Allowed
+	}
+	if allowed != 4 {
+		return fmt.Errorf("%d calls were allowed instead of 4", allowed)
 	}
 	return nil
 }

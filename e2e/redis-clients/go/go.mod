@@ -3,7 +3,9 @@ module groupcache.dev/e2e/redis-clients
 go 1.26.0
 
 require (
+	github.com/bsm/redislock v0.10.0
 	github.com/go-redis/cache/v9 v9.0.0
+	github.com/go-redis/redis_rate/v10 v10.0.1
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80
 )

@@ -80,6 +80,6 @@ fn redis_clients_work_with_the_cache() {
     let line = run().unwrap();
     run_caches().unwrap();
     scenario.end(&format!(
-        "{line}; django-redis, Flask-Caching, aiocache, cashews, limits, rueidis and go-redis/cache work as with Redis"
+        "{line}; django-redis, Flask-Caching, aiocache, cashews, limits, rueidis, go-redis/cache, redislock and redis_rate work as with Redis"
     ));
 }

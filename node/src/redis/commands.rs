@@ -8,6 +8,7 @@ mod keys;
 mod keyspace;
 mod scripts;
 mod server;
+mod shebang;
 mod transactions;
 mod updates;
 mod values;

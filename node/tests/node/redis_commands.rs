@@ -32,7 +32,7 @@ pub(crate) async fn start_with(count: usize, settings: &str) -> Cluster {
 }
 
 /// Commands in this order, with the beginning of each reply.
-const REPLIES: [(&str, &str); 57] = [
+const REPLIES: [(&str, &str); 66] = [
     ("SET lock a NX PX 50000", "+OK"),
     ("SET lock b PX 50000 NX", "$-1"),
     ("SET lock b XX GET", "$1\r\na"),
@@ -43,6 +43,9 @@ const REPLIES: [(&str, &str); 57] = [
     ("GETDEL lock", "$-1"),
     ("SET lock x XX", "$-1"),
     ("SETNX lock x", ":1"),
+    ("MSETNX lock y", ":0"),
+    ("MSETNX n 0 lock y", "-ERR MSETNX may have only one key here, because keys have different owners"),
+    ("MSETNX n 0", ":1"),
     ("INCR n", ":1"),
     ("INCRBY n 41", ":42"),
     ("DECR n", ":41"),
@@ -57,6 +60,12 @@ const REPLIES: [(&str, &str); 57] = [
     ("APPEND text ab", ":2"),
     ("APPEND text cd", ":4"),
     ("STRLEN text", ":4"),
+    ("GETRANGE text 1 -2", "$2\r\nbc"),
+    ("GETRANGE text -9 9223372036854775807", "$4\r\nabcd"),
+    ("GETRANGE text 0 -9", "$1\r\na"),
+    ("GETRANGE text -8 -9", "$0\r\n"),
+    ("GETRANGE text 4 5", "$0\r\n"),
+    ("GETRANGE none 0 -1", "$0\r\n"),
     ("TYPE text", "+string"),
     ("TYPE none", "+none"),
     ("EXPIRE text 100", ":1"),

@@ -48,6 +48,45 @@ async fn scripts_are_cached_and_reply_as_in_redis() {
 }
 
 #[tokio::test]
+async fn read_only_scripts_cannot_write() {
+    let cluster = start_key_value(1).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    client.call("SET k 1", "+OK\r\n").await;
+    let refused = "-ERR Write commands are not allowed from read-only scripts.";
+    for (command, first_line, called, reply) in [
+        ("EVAL_RO", "", "STRLEN", ":1"),
+        ("EVAL_RO", "", "INCR", refused),
+        ("EVAL_RO", "#!lua flags=no-writes", "STRLEN", ":1"),
+        ("EVAL_RO", "#!lua", "STRLEN", "-ERR Can not execute a script with write flag using *_ro command."),
+        ("EVAL", "#!lua flags=allow-stale,no-writes", "DEL", refused),
+        ("EVAL", "#!lua flags=allow-oom", "INCR", ":2"),
+        ("EVAL", "#!js", "INCR", "-ERR Unexpected engine in script shebang: #!js"),
+        ("EVAL", "#!lua name=x", "INCR", "-ERR Unknown lua shebang option: name=x"),
+        ("EVAL", "#!lua flags=fast", "INCR", "-ERR Unexpected flag in script shebang: fast"),
+    ] {
+        let script = format!("{first_line}\nreturn redis.call(ARGV[1], KEYS[1])");
+        client.send(&[command, &script, "1", "k", called]).await;
+        assert_eq!(client.read_line().await.trim_end(), reply, "{command} {script}");
+    }
+    // Long enough to be compiled on another thread, which the next command must wait for.
+    let script = format!("#!lua flags=no-writes\n{}error('here')", " ".repeat(10_000));
+    let hash = groupcache_lua::digest(script.as_bytes());
+    client
+        .send_lines(&format!("SCRIPT LOAD \"{}\"\r\nEVALSHA_RO {hash} 0", script.replace('\n', "\\n")))
+        .await;
+    client.expect(&format!("$40\r\n{hash}\r\n-ERR user_script:2: here\r\n")).await;
+}
+
+#[tokio::test]
+async fn a_client_that_caches_the_reply_of_a_read_only_script_learns_when_its_key_expires() {
+    let cluster = start_key_value(1).await;
+    let mut client = Client::connect_tracking(&cluster, 0).await;
+    client.call("SET k x PX 4000", "+OK\r\n").await;
+    client.call("EVAL_RO 'return 1' 1 k", ":1\r\n").await;
+    client.expect(">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n").await;
+}
+
+#[tokio::test]
 async fn a_script_that_is_stopped_changes_nothing() {
     let cluster = start_key_value(1).await;
     let mut client = Client::connect(&cluster, 0).await;
@@ -56,14 +95,18 @@ async fn a_script_that_is_stopped_changes_nothing() {
         ("local s = 'x' while true do s = s .. s end", "exceeded its limit"),
         ("local function f() f() end f()", "exceeded its limit"),
         ("redis.pcall('set', 'other', 1)", "only its declared key"),
-        ("redis.pcall('flushall')", "only its declared key"),
-        ("redis.pcall('eval', 'return 1', 0)", "only its declared key"),
-        ("redis.pcall('hset', KEYS[1], 1, 1)", "unknown command 'hset'"),
+        ("redis.pcall('flushall')", "'flushall', which is not allowed in scripts"),
+        ("redis.pcall('info')", "'info', which is not allowed in scripts"),
+        ("redis.pcall('watch', KEYS[1])", "'watch', which is not allowed in scripts"),
+        ("redis.pcall('eval', 'return 1', 0)", "'eval', which is not allowed in scripts"),
+        ("redis.pcall('hset', KEYS[1], 1, 1)", "'hset', which this server does not support"),
+        ("cmsgpack.pack(1)", "'cmsgpack', which this server does not support"),
     ] {
         let eval = format!("EVAL \"redis.call('set', KEYS[1], 100) {rest}\" 1 k");
         client.call(&eval, "-ERR ").await;
         let reply = client.read_line().await;
         assert!(reply.contains(reason), "{rest}: {reply}");
+        assert!(!reply.contains("unknown command"), "Redisson would retry forever: {reply}");
         client.call("DBSIZE", ":0\r\n").await;
         let replies = format!("+OK\r\n{}*3\r\n:1\r\n-ERR ", "+QUEUED\r\n".repeat(3));
         client.call(&format!("MULTI\r\nINCR k\r\n{eval}\r\nGETDEL k\r\nEXEC"), &replies).await;

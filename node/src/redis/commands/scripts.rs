@@ -1,4 +1,4 @@
-//! Lua scripts on at most one key: EVAL, EVALSHA and SCRIPT.
+//! Lua scripts on at most one key: EVAL, EVALSHA, their read-only forms, and SCRIPT.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,23 +12,26 @@ use crate::calls::incoming::BudgetExhausted;
 use crate::redis::atomic;
 use crate::redis::call::{Call, CallResult, CommandResult, Failure, Running, later};
 use crate::redis::commands::expiry::parse_integer;
-use crate::redis::commands::{Command, MANY};
+use crate::redis::commands::{Action, Command, MANY, shebang};
 use crate::redis::keys::Keys;
 use crate::redis::reply::{Reply, excerpt};
 use crate::redis::watch::GroupKey;
 
 pub(super) const COMMANDS: &[Command] = &[
-    Command::write("evalsha", 3..=MANY, Keys::Script, |call| {
-        let script = call.connection.server.scripts.get(&call.words[1]);
-        evaluate(call, script.ok_or_else(|| Reply::error("NOSCRIPT No matching script. Please use EVAL.")))
-    }),
-    Command::write("eval", 3..=MANY, Keys::Script, |call| {
-        let script = check_length(&call.words[1]);
-        evaluate(call, script.inspect(|script| drop(call.connection.server.scripts.insert(script))))
-    }),
-    // A write, so that a later EVALSHA waits for it.
-    Command::write("script", 2..=MANY, Keys::None, |call| later(manage(call.clone()))),
+    Command::write("evalsha", 3..=MANY, Keys::Script, |call| evaluate(call, cached(call), Mode::ReadWrite)),
+    Command::write("eval", 3..=MANY, Keys::Script, |call| evaluate(call, sent(call), Mode::ReadWrite)),
+    Command::read("evalsha_ro", 3..=MANY, Keys::Script, |call| evaluate(call, cached(call), Mode::ReadOnly)),
+    Command::read("eval_ro", 3..=MANY, Keys::Script, |call| evaluate(call, sent(call), Mode::ReadOnly)),
+    // Runs alone, so that a later EVALSHA or EVALSHA_RO waits for it.
+    Command::write("script", 2..=MANY, Keys::Everything, |call| later(manage(call.clone()))),
 ];
+
+/// Whether a script may write its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    ReadWrite,
+    ReadOnly,
+}
 
 /// Compiling cannot be interrupted, and takes quadratic time at worst.
 const MAX_SCRIPT_BYTES: usize = 32 << 10;
@@ -56,6 +59,17 @@ fn check_length(script: &Bytes) -> Result<Bytes, Reply> {
     Ok(script.clone())
 }
 
+/// The script that the command names by its hash.
+fn cached(call: &Call) -> Result<Bytes, Reply> {
+    let script = call.connection.server.scripts.get(&call.words[1]);
+    script.ok_or_else(|| Reply::error("NOSCRIPT No matching script. Please use EVAL."))
+}
+
+/// The script in the command. It is cached for later ones.
+fn sent(call: &Call) -> Result<Bytes, Reply> {
+    check_length(&call.words[1]).inspect(|script| drop(call.connection.server.scripts.insert(script)))
+}
+
 /// SCRIPT.
 async fn manage(call: Call) -> CallResult {
     let (server, is) =
@@ -65,7 +79,7 @@ async fn manage(call: Call) -> CallResult {
             let (script, scripts) = (check_length(script)?, Arc::clone(&server.scripts));
             let is_quick = script.len() <= MAX_QUICK_SCRIPT_BYTES;
             let load = move || {
-                groupcache_lua::check_syntax(&script)
+                groupcache_lua::check_syntax(shebang::parse(&script)?.code)
                     .map_err(|abort| Reply::error(format!("ERR {abort}")))?;
                 Ok(Reply::Bulk(scripts.insert(&script)).into())
             };
@@ -86,28 +100,40 @@ async fn manage(call: Call) -> CallResult {
         }
         [kill] if is(kill, "kill") => Reply::error("NOTBUSY No scripts in execution right now."),
         _ => Reply::error(format!(
-            "ERR unknown subcommand or wrong number of arguments for '{}'. Try SCRIPT HELP.",
+            "ERR unknown subcommand or wrong number of arguments for '{}'. Use LOAD, EXISTS or FLUSH.",
             excerpt(&call.words[1])
         )),
     };
     Ok(reply.into())
 }
 
-fn evaluate(call: &Call, script: Result<Bytes, Reply>) -> Running {
+fn evaluate(call: &Call, script: Result<Bytes, Reply>, mode: Mode) -> Running {
     let key = Keys::Script.of(&call.words).next().map(|name| call.group_key(name)).transpose();
     match (script, key, &call.draft) {
         (Err(refused), ..) => Either::Left(Err(refused.into())),
         (_, Err(error), _) => Either::Left(Err(error.into())),
         // The rest of the transaction goes on if the script is stopped.
-        (Ok(script), Ok(key), Some(draft)) => Either::Left(draft.undo_on_error(|| run(call, &script, key))),
+        (Ok(script), Ok(key), Some(draft)) => {
+            Either::Left(draft.undo_on_error(|| run(call, &script, key, mode)))
+        }
         (Ok(script), Ok(key), None) => {
-            later(atomic::run(call.clone(), key.clone(), move |call| run(call, &script, key.clone())))
+            later(atomic::run(call.clone(), key.clone(), move |call| run(call, &script, key.clone(), mode)))
         }
     }
 }
 
 /// Runs a script on the draft of its key.
-fn run(call: &Call, script: &[u8], key: Option<GroupKey>) -> CallResult {
+fn run(call: &Call, script: &[u8], key: Option<GroupKey>, mode: Mode) -> CallResult {
+    let shebang::Body { code: script, writes } = shebang::parse(script)?;
+    let mode = match (mode, writes) {
+        (Mode::ReadOnly, Some(true)) => {
+            return Err(
+                Reply::error("ERR Can not execute a script with write flag using *_ro command.").into()
+            );
+        }
+        (_, Some(false)) => Mode::ReadOnly,
+        _ => mode,
+    };
     let memory = call.connection.server.slow_runs.script_memory;
     let limits = match call.may_block {
         true => Limits { instructions: MAX_INSTRUCTIONS, cpu_time: MAX_CPU_TIME, memory },
@@ -118,7 +144,7 @@ fn run(call: &Call, script: &[u8], key: Option<GroupKey>) -> CallResult {
     let group = key.as_ref().map_or("", |(group, _)| group);
     let mut reservation = call.connection.unsent.buffer_reservation(group, usize::MAX);
     let script_call = call.clone();
-    let command = move |words| run_command(&script_call, key.as_ref(), words);
+    let command = move |words| run_command(&script_call, key.as_ref(), mode, words);
     let value =
         groupcache_lua::run(script, keys, arguments, limits, command).map_err(|abort| match abort {
             abort if abort.is_over_limits() && !call.may_block => Failure::TooSlow,
@@ -130,19 +156,36 @@ fn run(call: &Call, script: &[u8], key: Option<GroupKey>) -> CallResult {
     if !reservation.grow(bytes) {
         return Err(BudgetExhausted.into());
     }
-    Ok(CommandResult { bytes, buffers: vec![reservation], ..reply.into() })
+    // A client may cache the reply of a script that only reads.
+    let read = call.draft.as_ref().filter(|_| mode == Mode::ReadOnly).map(|draft| draft.answer());
+    let copies = call.copies(keys.iter().zip(&read));
+    Ok(CommandResult { bytes, buffers: vec![reservation], copies, ..reply.into() })
 }
 
 /// Serves `redis.call`. An `Err` stops the script: it was written for more than this port can do.
-fn run_command(call: &Call, key: Option<&GroupKey>, words: Vec<Bytes>) -> Result<Value, String> {
+fn run_command(call: &Call, key: Option<&GroupKey>, mode: Mode, words: Vec<Bytes>) -> Result<Value, String> {
     let name = || excerpt(&words[0]).to_ascii_lowercase();
     let command = match Command::find(&words) {
         Ok(command) => command,
         Err(refused) if Command::named(&words[0]).is_some() => return Ok(to_value(refused)),
-        Err(_) => return Err(format!("unknown command '{}' called from script", name())),
+        // After "ERR unknown command", Redisson takes the EVAL itself for unknown, and retries forever.
+        Err(_) => return Err(format!("the script calls '{}', which this server does not support", name())),
     };
-    if matches!(command.keys, Keys::Script) || !command.stays_within(call, key, &words) {
-        return Err(format!("a script may use only its declared key, unlike this '{}'", name()));
+    match (command.action, command.keys) {
+        (Action::Plain(_), _) => {}
+        (Action::Transaction(_), _) | (_, Keys::None | Keys::Everything | Keys::Script) => {
+            return Err(format!("the script calls '{}', which is not allowed in scripts here", name()));
+        }
+        _ if !command.stays_within(call, key, &words) => {
+            return Err(format!(
+                "the script calls '{}' on another key, but may use only its declared key",
+                name()
+            ));
+        }
+        (Action::Write(_), _) if mode == Mode::ReadOnly => {
+            return Ok(Value::Error("ERR Write commands are not allowed from read-only scripts.".to_owned()));
+        }
+        _ => {}
     }
     Ok(to_value(command.run_on_draft(call, words.into()).map_or_else(Reply::from, |result| result.reply)))
 }

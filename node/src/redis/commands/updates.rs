@@ -10,7 +10,7 @@ use crate::access::rules::Verb;
 use crate::calls::CallError;
 use crate::redis::call::{Call, CallResult, CommandResult, Failure, later};
 use crate::redis::commands::expiry::{ExpiryFormat, parse_integer};
-use crate::redis::commands::{Command, decimal};
+use crate::redis::commands::{Command, MANY, decimal};
 use crate::redis::keys::Keys;
 use crate::redis::reply::Reply;
 
@@ -28,6 +28,7 @@ pub(super) const COMMANDS: &[Command] = &[
     Command::write("decrby", 3..=3, Keys::First, |call| {
         later(add(call.clone(), |call| parse_integer(&call.words[2])?.checked_neg().ok_or_else(overflow)))
     }),
+    Command::write("msetnx", 3..=MANY, Keys::EverySecond, |call| later(set_one_if_missing(call.clone()))),
     Command::write("incrbyfloat", 3..=3, Keys::First, |call| later(add_float(call.clone()))),
 ];
 
@@ -78,6 +79,16 @@ pub(super) async fn after_failed_set(call: &Call, name: &Bytes, error: CallError
 async fn set_if_missing(call: Call) -> CallResult {
     let result = set_if(&call, Some(Condition::Missing), Expiry::After(None), false).await?;
     Ok(Reply::Integer(i64::from(result.reply == Reply::OK)).into())
+}
+
+/// MSETNX, with which some lock libraries take even a single key.
+async fn set_one_if_missing(call: Call) -> CallResult {
+    let refusal = match call.words.len() {
+        3 => return set_if_missing(call).await,
+        words if words.is_multiple_of(2) => "ERR wrong number of arguments for 'msetnx' command",
+        _ => "ERR MSETNX may have only one key here, because keys have different owners",
+    };
+    Err(Reply::error(refusal).into())
 }
 
 async fn get_and_set(call: Call) -> CallResult {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use futures::stream::{self, StreamExt, TryStreamExt};
 use groupcache_group::group::{Expiry, Served, Update};
-use groupcache_group::operation::Condition;
+use groupcache_group::operation::{Condition, value_of};
 use groupcache_group::value::Outcome;
 use groupcache_member::ports::deadlines;
 use groupcache_member::ports::outgoing::{SMALL_BYTES, SendPermit};
@@ -17,7 +17,7 @@ use crate::access::rules::Verb;
 use crate::calls::incoming::BudgetExhausted;
 use crate::calls::{LargeHit, NewValue};
 use crate::redis::call::{Call, CallResult, CommandResult, Running, later};
-use crate::redis::commands::expiry::ExpiryFormat;
+use crate::redis::commands::expiry::{ExpiryFormat, parse_integer};
 use crate::redis::commands::updates::{after_failed_set, set_if};
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
@@ -30,15 +30,12 @@ const CONCURRENT_SETS: usize = 64;
 pub(super) const COMMANDS: &[Command] = &[
     Command::read("get", 2..=2, Keys::First, get),
     Command::read("mget", 2..=MANY, Keys::All, |call| later(get_many(call.clone()))),
-    Command::write("set", 3..=MANY, Keys::First, |call| later(set(call.clone()))),
-    Command::write("setex", 4..=4, Keys::First, |call| {
-        later(set_for(call.clone(), "setex", ExpiryFormat::Seconds))
-    }),
+    Command::write("set", 3..=MANY, Keys::First, |call| set(call).unwrap_or_else(refuse)),
+    Command::write("setex", 4..=4, Keys::First, |call| set_for(call, "setex", ExpiryFormat::Seconds)),
     Command::write("mset", 3..=MANY, Keys::EverySecond, |call| later(set_many(call.clone()))),
     Command::read("strlen", 2..=2, Keys::First, |call| later(length(call.clone()))),
-    Command::write("psetex", 4..=4, Keys::First, |call| {
-        later(set_for(call.clone(), "psetex", ExpiryFormat::Milliseconds))
-    }),
+    Command::write("psetex", 4..=4, Keys::First, |call| set_for(call, "psetex", ExpiryFormat::Milliseconds)),
+    Command::read("getrange", 4..=4, Keys::First, |call| later(get_range(call.clone()))),
 ];
 
 fn get(call: &Call) -> Running {
@@ -105,6 +102,19 @@ async fn get_many(call: Call) -> CallResult {
     Ok(CommandResult { reply, bytes, buffers, permit: None, copies })
 }
 
+/// GETRANGE. Both ends are included, and negative ones count from the end of the value.
+async fn get_range(call: Call) -> CallResult {
+    let (first, last) = (parse_integer(&call.words[2])?, parse_integer(&call.words[3])?);
+    let (answers, bytes, buffers) = call.answers(&call.words[1..2]).await?;
+    let value = value_of(Some(&answers[0].entry)).cloned().unwrap_or_default();
+    let index = |end: i64| (if end < 0 { end + value.len() as i64 } else { end }).max(0) as usize;
+    let range = index(first)..value.len().min(index(last).saturating_add(1));
+    let part =
+        if range.is_empty() || (last < first && first < 0) { Bytes::new() } else { value.slice(range) };
+    let copies = call.copies([(&call.words[1], &answers[0])]);
+    Ok(CommandResult { reply: Reply::Bulk(part), bytes, buffers, permit: None, copies })
+}
+
 fn value(answer: Served) -> Reply {
     match answer.entry.outcome {
         Outcome::Value(value) => Reply::Bulk(value),
@@ -113,7 +123,7 @@ fn value(answer: Served) -> Reply {
 }
 
 /// SET, with its options in any order.
-async fn set(call: Call) -> CallResult {
+fn set(call: &Call) -> Result<Running, Reply> {
     let (mut condition, mut keeps_ttl, mut returns_former) = (None, false, false);
     // Redis uses the last of several expiry options of one kind, and rejects mixed kinds.
     let mut ttl: Option<(ExpiryFormat, &Bytes)> = None;
@@ -141,24 +151,32 @@ async fn set(call: Call) -> CallResult {
                 returns_former = true;
                 rest
             }
-            _ => return Err(Reply::error("ERR syntax error").into()),
+            _ => return Err(Reply::error("ERR syntax error")),
         };
     }
     // As in Redis, an invalid time is reported only if the options are valid.
     let ttl = ttl.map(|(time, number)| time.parse_ttl(number, "set")).transpose()?;
     let expiry = if keeps_ttl { Expiry::Keep } else { Expiry::After(ttl) };
-    match expiry {
+    let call = call.clone();
+    // Separate futures, so that a plain SET does not allocate and move the larger one.
+    Ok(match expiry {
         Expiry::After(ttl) if condition.is_none() && !returns_former => {
-            store(&call, &call.words[1], &call.words[2], ttl).await
+            later(async move { store(&call, &call.words[1], &call.words[2], ttl).await })
         }
-        expiry => set_if(&call, condition, expiry, returns_former).await,
-    }
+        expiry => later(async move { set_if(&call, condition, expiry, returns_former).await }),
+    })
 }
 
 /// SETEX and PSETEX.
-async fn set_for(call: Call, name: &str, time: ExpiryFormat) -> CallResult {
-    let ttl = time.parse_ttl(&call.words[2], name)?;
-    store(&call, &call.words[1], &call.words[3], Some(ttl)).await
+fn set_for(call: &Call, name: &str, time: ExpiryFormat) -> Running {
+    time.parse_ttl(&call.words[2], name).map_or_else(refuse, |ttl| {
+        let call = call.clone();
+        later(async move { store(&call, &call.words[1], &call.words[3], Some(ttl)).await })
+    })
+}
+
+fn refuse(reply: Reply) -> Running {
+    Either::Left(Err(reply.into()))
 }
 
 /// MSET. The keys are Set concurrently and not atomically.
@@ -180,13 +198,11 @@ async fn store(call: &Call, name: &Bytes, value: &Bytes, ttl: Option<Duration>) 
     let stored = match call.draft_for(&[Verb::Set])? {
         Some(draft) => draft.update(|_| (Update::Store(detach(value), Expiry::After(ttl)), ())),
         None => {
-            let (group, key) = call.split_key(name)?;
+            let (group, key) = call.split_name(name)?;
+            let key = Bytes::copy_from_slice(key);
             let own = call.announce_writes(&group, std::slice::from_ref(&key));
             let value = NewValue { ttl, ..detach(value).into() };
-            call.calls()
-                .set(&group, detach(&key), value, deadlines::deadline(None))
-                .await
-                .map(|()| own.confirm())
+            call.calls().set(&group, key, value, deadlines::deadline(None)).await.map(|()| own.confirm())
         }
     };
     match stored {
