@@ -72,6 +72,10 @@ pub struct DevArgs {
     #[arg(long, value_name = "PORT", default_value_t = 9090)]
     admin_port: u16,
 
+    /// The first node's Redis port, if the file has `redis`; the other nodes use the following ports.
+    #[arg(long, value_name = "PORT", default_value_t = 6379)]
+    redis_port: u16,
+
     /// Override an in-cluster address with a local one, for example `users=127.0.0.1:9000`. NAME is a loader (for a SQL
     /// loader, this sets the address of its database) or a database. May be repeated.
     #[arg(long = "loader", value_name = "NAME=HOST:PORT", value_parser = loader_address)]
@@ -142,7 +146,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<()> {
     {
         output.message(&format!("no loader of {} calls http://{names}/names/{{key}}", file.name()))?;
     }
-    let ports = Ports { host: args.listen, data: args.port, admin: args.admin_port };
+    let ports = Ports { host: args.listen, data: args.port, admin: args.admin_port, redis: args.redis_port };
     let mut ring = Ring::new(spec, ports, log)?;
     let result = tokio::select! {
         result = serve(&mut ring, &mut file, &loaders, &mut output) => result,
@@ -186,7 +190,7 @@ async fn serve(
 fn with_port_flags(error: anyhow::Error) -> anyhow::Error {
     let causes = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
     if causes.map(std::io::Error::kind).any(|kind| kind == ErrorKind::AddrInUse) {
-        error.context("a port is in use: choose others with --port and --admin-port")
+        error.context("a port is in use: choose others with --port, --admin-port and --redis-port")
     } else {
         error
     }

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use clap::ValueEnum;
+use groupcache_control::configuration::settings;
 use serde_json::{Value, json};
 
 use crate::dev::cluster_spec::ClusterSpec;
@@ -78,7 +79,7 @@ impl Output {
 
     fn ready_event(&self, nodes: &[NodeStatus]) -> Value {
         let nodes = nodes.iter().map(
-            |node| json!({"name": node.name, "data": node.data.to_string(), "admin": node.admin.to_string()}),
+            |node| json!({"name": node.name, "data": node.data, "admin": node.admin, "redis": node.redis}),
         );
         let nodes: Vec<Value> = nodes.collect();
         json!({"event": "ready", "nodes": nodes, "names": self.names.map(|names| names.to_string())})
@@ -131,18 +132,28 @@ impl Output {
 
     /// Example commands that can be copied and pasted.
     fn help(&self, spec: &ClusterSpec, nodes: &[NodeStatus]) -> String {
-        let (Some(first), Some(group)) = (nodes.first(), spec.configuration.groups.first()) else {
+        let groups = settings(&spec.configuration).unwrap_or_default().groups;
+        let (Some(first), Some(group)) = (nodes.first(), groups.first()) else {
             return "There are no groups or no nodes yet.".to_owned();
         };
         let scheme = if spec.certificate.is_some() { "https" } else { "http" };
         let key = if self.names.is_some() { "U+1F980" } else { "KEY" };
         let path = format!("/v1/groups/{}/keys/{key}", group.name);
         let last = nodes.last().unwrap_or(first);
-        let mut text = format!(
-            "\nTry:\n  curl {scheme}://{}{path}\n  curl -i {scheme}://{}{path}    # from another node, without another load\n",
-            local(first.data),
-            local(last.data)
-        );
+        let [here, there] = [first, last].map(|node| format!("{scheme}://{}{path}", local(node.data)));
+        let mut text = "\nTry:\n".to_owned();
+        if let (Some(first), Some(last)) = (first.redis, last.redis) {
+            let tls = if spec.certificate.is_some() { " --tls" } else { "" };
+            let [set, get] =
+                [first, last].map(local).map(|at| format!("redis-cli{tls} -h {} -p {}", at.ip(), at.port()));
+            text += &format!("  {set} SET {0}:{key} hello\n  {get} GET {0}:{key}\n", group.name);
+        }
+        text += &match group.is_key_value() {
+            true => format!("  curl -X PUT -d hello {here}\n  curl -i {there}    # from another node\n"),
+            false => {
+                format!("  curl {here}\n  curl -i {there}    # from another node, without another load\n")
+            }
+        };
         if let Some(names) = self.names {
             text += &format!(
                 "  curl http://{names}/loads?key={key}    # the number of loader calls\n  \
@@ -150,12 +161,11 @@ impl Output {
             );
         }
         text += &format!(
-            "  curl -X DELETE {scheme}://{}{path}    # remove it from every node\n  \
+            "  curl -X DELETE {here}    # remove it from every node\n  \
                curl http://{admin}/metrics\n  \
                groupcachectl --address {} status    # or top, hot, explain\n\n\
              Open http://{admin}/ to see the ring, the rates and the hot keys.\n\
              Type `kill {}` here (not in a shell) to simulate a node crash. Ctrl-C stops everything.",
-            local(first.data),
             nodes.iter().map(|node| local(node.data).to_string()).collect::<Vec<_>>().join(","),
             nodes.len() - 1,
             admin = local(first.admin)
@@ -178,6 +188,7 @@ fn table(nodes: &[NodeStatus]) -> String {
     let mut text = format!("{} nodes are serving:", nodes.len());
     for node in nodes {
         text += &format!("\n  {:<12} applications {}    metrics {}", node.name, node.data, node.admin);
+        text.extend(node.redis.map(|redis| format!("    Redis {redis}")));
     }
     text
 }

@@ -55,6 +55,7 @@ pub(super) struct NodeStatus {
     pub(super) name: String,
     pub(super) data: SocketAddr,
     pub(super) admin: SocketAddr,
+    pub(super) redis: Option<SocketAddr>,
     /// It owns keys and holds a read lease.
     pub(super) ready: bool,
 }
@@ -102,6 +103,7 @@ impl Ring {
             name: node.name.clone(),
             data: node.data,
             admin: node.admin,
+            redis: node.redis,
             ready: node.is_ready() && owns(&node.name),
         };
         self.nodes.values().map(status).collect()

@@ -30,10 +30,8 @@ pub(super) struct Ports {
     pub(super) host: IpAddr,
     pub(super) data: u16,
     pub(super) admin: u16,
+    pub(super) redis: u16,
 }
-
-/// The port of the first node for Redis clients.
-const REDIS_PORT: u16 = 6379;
 
 /// Settings that require a new node when they change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,7 +50,7 @@ pub(super) struct Slot {
     pub(super) uid: String,
     pub(super) data: SocketAddr,
     pub(super) admin: SocketAddr,
-    redis: Option<SocketAddr>,
+    pub(super) redis: Option<SocketAddr>,
     /// The address of the cluster port, once it is known. A restarted node keeps it, as in a pod.
     cluster: Option<SocketAddr>,
     settings: StartSettings,
@@ -88,7 +86,7 @@ impl Slot {
             uid: uid.to_owned(),
             data: address(ports.data)?,
             admin: address(ports.admin)?,
-            redis: settings.redis.then(|| address(REDIS_PORT)).transpose()?,
+            redis: settings.redis.then(|| address(ports.redis)).transpose()?,
             cluster: None,
             memory: Memory::detect(settings.memory_limit, settings.cache_percent),
             settings,

@@ -108,6 +108,27 @@ async fn it_listens_on_the_given_address_and_needs_no_tmp_directory() {
     dev.stop().await;
 }
 
+#[test]
+fn it_prints_its_redis_port_and_commands_for_a_key_value_group() {
+    let [data, redis] = [(); 2].map(|()| free_port().port());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_groupcache-node"));
+    command.args(["dev", "-", "--admin-port=0", &format!("--port={data}"), &format!("--redis-port={redis}")]);
+    let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+    let spec = "{replicas: 1, redis: {}, resources: {limits: {memory: 256Mi}}, groups: [{name: app, loader: None, maxBytes: 8Mi}]}";
+    process.0.stdin.take().unwrap().write_all(spec.as_bytes()).unwrap();
+    let lines = BufReader::new(process.0.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
+    let printed: String =
+        lines.take_while(|line| !line.contains("Ctrl-C") && !line.contains("no groups")).collect();
+    for expected in [
+        format!("Redis 127.0.0.1:{redis}"),
+        format!("redis-cli -h 127.0.0.1 -p {redis} SET app:KEY hello"),
+        format!("curl -X PUT -d hello http://127.0.0.1:{data}/v1/groups/app/keys/KEY"),
+    ] {
+        assert!(printed.contains(&expected), "{expected} is missing in {printed}");
+    }
+    std::net::TcpStream::connect(("127.0.0.1", redis)).unwrap();
+}
+
 #[tokio::test]
 async fn the_standard_variables_switch_the_export_off() {
     let run = async |variable, passed_on: &str| {
