@@ -1,4 +1,5 @@
-//! The tier `clients`: lints and runs what applications in other languages start from.
+//! The tier `clients`: lints and runs what applications in other languages start from, and lints the tests of Redis
+//! clients.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -19,6 +20,8 @@ const COMPOSE: &str = "docker-compose=5.5.1";
 const SHELLCHECK: &str = "shellcheck=0.11";
 const LANGUAGES: [&str; 3] = ["go", "python", "node"];
 const OPENAPI_CHECK: &str = "e2e/openapi/check.py";
+/// The test programs that use Redis clients, with a directory for each language.
+const REDIS_TESTS: [&str; 2] = ["e2e/redis-clients", "e2e/frameworks"];
 
 /// Runs all checks.
 ///
@@ -38,7 +41,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     progress.step("the OpenAPI description", || check_openapi(&examples, &node))?;
     progress.step("the Compose file", || check_compose(&node, progress))?;
-    progress.step("linting the examples and checking their types", || examples.lint(progress))
+    progress.step("linting the examples and checking their types", || examples.lint(progress))?;
+    progress.step("linting the tests of Redis clients", || examples.lint_redis_tests())
 }
 
 /// The built copy of the examples.
@@ -75,28 +79,53 @@ impl Examples {
     }
 
     fn lint(&self, progress: &Progress) -> Result<()> {
-        let go = || go::command(&self.folder("go"));
-        let gofmt = Path::new(run::output(go()?.args(["env", "GOROOT"]))?.trim()).join("bin/gofmt");
-        let differences =
-            run::output(Command::new(gofmt).args(["-d", "client", "loader"]).current_dir(self.folder("go")))?;
-        ensure!(differences.is_empty(), "gofmt would change:\n{differences}");
-        run::output(go()?.args(["vet", "./client", "./loader"]))?;
+        lint_go(&self.folder("go"), &["./client", "./loader"])?;
 
         let files = ["client.py".into(), "loader.py".into(), host::workspace().join(OPENAPI_CHECK)];
-        for tool in [["ruff", "check"].as_slice(), &["ruff", "format", "--diff"]] {
-            run::output(self.python().arg("-m").args(tool).arg("--config=pyproject.toml").args(&files))?;
-        }
+        self.lint_python(&files)?;
         run::output(self.python().args(["-m", "mypy"]).args(&files))?;
 
-        let node = self.folder("node");
-        run::output(
-            Command::new(node.join("node_modules/.bin/eslint")).arg("--max-warnings=0").current_dir(&node),
-        )?;
+        run::output(&mut self.eslint(&self.folder("node")))?;
 
         let scripts = LANGUAGES.map(|language| self.folder(language).join("generate.sh"));
         run::output(Command::new(conda::ensure(SHELLCHECK, progress)?.join("shellcheck")).args(scripts))
             .map(drop)
     }
+
+    /// Uses the linters of the examples, with their rules.
+    fn lint_redis_tests(&self) -> Result<()> {
+        let folders = |language| REDIS_TESTS.map(|tests| host::workspace().join(tests).join(language));
+        for folder in folders("go").iter().filter(|folder| folder.exists()) {
+            lint_go(folder, &["."])?;
+        }
+        self.lint_python(&folders("python"))?;
+        // Only `require` finds libraries through NODE_PATH.
+        let flags = ["--global=console,process,require", "--rule=@typescript-eslint/no-require-imports: off"];
+        folders("node").iter().try_for_each(|folder| run::output(self.eslint(folder).args(flags)).map(drop))
+    }
+
+    fn lint_python(&self, paths: &[PathBuf]) -> Result<()> {
+        for tool in [["ruff", "check"].as_slice(), &["ruff", "format", "--diff"]] {
+            run::output(self.python().arg("-m").args(tool).arg("--config=pyproject.toml").args(paths))?;
+        }
+        Ok(())
+    }
+
+    /// The command that lints all files in a directory.
+    fn eslint(&self, folder: &Path) -> Command {
+        let tools = self.folder("node");
+        let mut eslint = Command::new(tools.join("node_modules/.bin/eslint"));
+        eslint.args(["--max-warnings=0", "--config"]).arg(tools.join("eslint.config.js")).current_dir(folder);
+        eslint
+    }
+}
+
+fn lint_go(folder: &Path, packages: &[&str]) -> Result<()> {
+    let go = || go::command(folder);
+    let gofmt = Path::new(run::output(go()?.args(["env", "GOROOT"]))?.trim()).join("bin/gofmt");
+    let differences = run::output(Command::new(gofmt).arg("-d").args(packages).current_dir(folder))?;
+    ensure!(differences.is_empty(), "gofmt would change:\n{differences}");
+    run::output(go()?.arg("vet").args(packages)).map(drop)
 }
 
 /// Starts a ring of one node with this configuration, and returns its data port when it is ready.
