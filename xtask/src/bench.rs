@@ -19,11 +19,11 @@ const PLOT: &str = "docs/goodput.svg";
 /// The benchmark that has a plot instead of rows in the table.
 const GOODPUT: &str = "goodput";
 
-/// The row that measures node processes, and needs no Go.
-const COSTS: &str = "costs";
+/// The rows that measure node processes, and need no Go.
+const NODE_ROWS: [&str; 2] = ["costs", "scripts"];
 
 /// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
-const ROWS: [&str; 13] = [
+const ROWS: [&str; 14] = [
     "hit",
     "memory",
     "wire",
@@ -35,7 +35,8 @@ const ROWS: [&str; 13] = [
     "owner",
     "cluster",
     "changes",
-    COSTS,
+    "costs",
+    "scripts",
     GOODPUT,
 ];
 
@@ -49,10 +50,10 @@ pub(crate) struct BenchCommand {
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
     /// Get rough results within a minute: at most 2 short rounds;
-    /// skips `cluster`, `costs`, `languages` and `goodput` unless named
+    /// skips `cluster`, `costs`, `scripts`, `languages` and `goodput` unless named
     #[arg(long)]
     quick: bool,
-    /// Measure this node binary in the `costs` row, instead of building one
+    /// Measure this node binary in the rows `costs` and `scripts`, instead of building one
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     node: Option<PathBuf>,
     /// Output format
@@ -112,11 +113,11 @@ fn comparison(program: &Path, command: &BenchCommand, rows: &[&str], progress: &
     tools::ensure_stores(progress)?;
     let mut bench = Command::new(program);
     bench.args(["compare", "--rounds", &command.rounds.to_string()]);
-    if rows != [COSTS] {
+    if rows.is_empty() || rows.iter().any(|row| !NODE_ROWS.contains(row)) {
         bench.arg("--go").arg(go_bench::ensure_built(progress)?);
     }
     let includes = |row| rows.contains(&row) || (rows.is_empty() && !command.quick);
-    if includes(COSTS) {
+    if NODE_ROWS.into_iter().any(includes) {
         bench.arg("--node").arg(command.node.clone().map_or_else(|| build_node(progress), Ok)?);
     }
     if includes("languages") {

@@ -52,6 +52,8 @@ pub enum Row {
     Changes,
     /// The CPU time of all servers for reads and writes, relative to Redis Cluster.
     Costs,
+    /// The time until a Lua script that breaks a limit is stopped.
+    Scripts,
 }
 
 /// The settings of a comparison.
@@ -69,7 +71,7 @@ pub struct Settings {
     pub go: Option<PathBuf>,
     /// The directory with the binary and the libraries of `e2e/languages/`.
     pub languages: Option<PathBuf>,
-    /// The node binary for [`Row::Costs`].
+    /// The node binary for [`Row::Costs`] and [`Row::Scripts`].
     pub node: Option<PathBuf>,
     /// The numbers of servers for [`Row::Costs`].
     pub cluster_sizes: Vec<usize>,

@@ -25,7 +25,7 @@ pub struct Compare {
     /// Measure only these rows
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Row>,
-    /// Get rough results: at most 2 short rounds, and the rows `cluster` and `costs` only if `--only` names them
+    /// Get rough results: at most 2 short rounds, and the rows `cluster`, `costs` and `scripts` only if they are named
     #[arg(long)]
     quick: bool,
     /// Number of rounds. The systems are interleaved, and the table shows the median of each
@@ -40,7 +40,7 @@ pub struct Compare {
     /// The directory with the binary and the libraries of e2e/languages. Without it, the `languages` row is skipped
     #[arg(long, value_name = "FOLDER")]
     languages: Option<PathBuf>,
-    /// The node binary for the `costs` row, which also needs redis-server 7 or later. Without it, the row is skipped
+    /// The node binary for the rows `scripts` and `costs` (which needs redis-server 7). Without it, both are skipped
     #[arg(long, value_name = "PROGRAM")]
     node: Option<PathBuf>,
     /// The numbers of servers in the `costs` row
@@ -64,7 +64,7 @@ impl Compare {
             // Its fifty nodes need half a minute to start and to connect.
             Row::Cluster => self.quick,
             Row::Languages => self.languages.is_none(),
-            Row::Costs => self.quick || self.node.is_none(),
+            Row::Costs | Row::Scripts => self.quick || self.node.is_none(),
             _ => false,
         };
         let only = match self.only.as_slice() {

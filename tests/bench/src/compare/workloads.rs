@@ -60,6 +60,7 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Cluster => owner::clusters(bench).map(done),
         Row::Changes => writes::measure(bench, done),
         Row::Costs => costs::measure(bench, done),
+        Row::Scripts => costs::scripts::measure(bench).map(done),
     }
 }
 

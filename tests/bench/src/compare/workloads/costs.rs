@@ -15,6 +15,7 @@ use crate::keys;
 
 mod nodes;
 mod redis_cluster;
+pub(super) mod scripts;
 mod servers;
 
 const REDIS_CLUSTER: &str = "Redis Cluster";

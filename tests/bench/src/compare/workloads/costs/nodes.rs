@@ -17,7 +17,8 @@ pub(super) fn start(program: &Path, count: usize, folder: &Path) -> anyhow::Resu
     let ports = free_ports(count * PORT_FLAGS.len() + 1)?;
     let of_nodes = || ports.chunks_exact(PORT_FLAGS.len()).enumerate();
     let settings = json!({
-        "resources": {"limits": {"memory": "512Mi"}},
+        // From this size on, scripts get the most memory.
+        "resources": {"limits": {"memory": "1Gi"}},
         "groups": [
             // Without hot copies, every Get of another node's key is forwarded.
             {"name": ONE_COPY, "loader": "None", "maxBytes": "32Mi", "hotCachePercent": 0},
