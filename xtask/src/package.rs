@@ -14,8 +14,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::Args;
-use groupcache_local_kubernetes::images::archive::{self, Content, append};
-use groupcache_local_kubernetes::images::build::{IMAGES, MAX_BYTES, check_size};
+use groupcache_local_kubernetes::images::archive::{self, Archive, Content, append};
+use groupcache_local_kubernetes::images::build::IMAGES;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, cargo, host};
 use tar::Builder;
@@ -64,7 +64,7 @@ pub(crate) fn folder_or_default(folder: Option<&Path>) -> Result<PathBuf> {
     folder.map_or_else(|| Ok(cargo::target_folder()?.join("package")), |folder| Ok(folder.to_owned()))
 }
 
-/// Builds and writes all files of the package.
+/// Builds and writes all files of the package. Returns its images.
 ///
 /// # Errors
 /// When a build fails or the directory cannot be written.
@@ -73,7 +73,7 @@ pub(crate) fn write(
     location: &Location,
     build: &BuildOptions,
     progress: &Progress,
-) -> Result<()> {
+) -> Result<Vec<Archive>> {
     let helm = tools::ensure_clients(progress)?.helm;
     let built = build.binaries(progress)?;
     progress.step(&format!("writing {}", folder.display()), || {
@@ -84,13 +84,13 @@ pub(crate) fn write(
             downloads.push((binaries.architecture, output.add_compressed(&name, &programs(binaries)?)?));
         }
         output.add("groupcache.yaml", krew::manifest(location, &downloads).as_bytes())?;
-        add_images(&mut output, location, &built, build.is_release())?;
+        let images = add_images(&mut output, location, &built)?;
         output.add_compressed(&output::chart_file(), &manifests::chart(location)?)?;
         output.add(INSTALL, manifests::install(&helm, &folder.join(output::chart_file()))?.as_bytes())?;
         output.add(QUICKSTART, manifests::quickstart(location)?.as_bytes())?;
         let architectures: Vec<_> = built.iter().map(|binaries| binaries.architecture).collect();
         output.add(&format!("groupcache-{VERSION}.cdx.json"), &sbom::write(&architectures)?)?;
-        output.finish()
+        output.finish().map(|()| images)
     })
 }
 
@@ -106,9 +106,8 @@ fn programs(binaries: &Binaries) -> Result<Vec<u8>> {
     Ok(tar.into_inner()?)
 }
 
-/// The size limit applies only to the binaries of a release: debug binaries are several times larger.
-fn add_images(output: &mut Output, location: &Location, built: &[Binaries], is_release: bool) -> Result<()> {
-    let mut list = Vec::new();
+fn add_images(output: &mut Output, location: &Location, built: &[Binaries]) -> Result<Vec<Archive>> {
+    let mut images = Vec::new();
     for definition in IMAGES {
         let path = format!("/{}", definition.program);
         let mut contents = Vec::new();
@@ -118,11 +117,10 @@ fn add_images(output: &mut Output, location: &Location, built: &[Binaries], is_r
             contents.push((binaries.architecture.name(), content));
         }
         let image = archive::pack_index(location.image(definition.image), &contents)?;
-        if is_release {
-            check_size(&image, MAX_BYTES)?;
-        }
         output.add(&output::image_file(definition.image), &image.bytes)?;
-        list.push(format!("{}@{}\n", image.reference, image.digest));
+        images.push(image);
     }
-    output.add(IMAGE_LIST, list.concat().as_bytes()).map(drop)
+    let list: Vec<_> = images.iter().map(|image| format!("{}@{}\n", image.reference, image.digest)).collect();
+    output.add(IMAGE_LIST, list.concat().as_bytes())?;
+    Ok(images)
 }

@@ -77,11 +77,6 @@ pub(super) struct Binaries {
 }
 
 impl BuildOptions {
-    /// True if the binaries are built here, with the profile of a release.
-    pub(super) fn is_release(&self) -> bool {
-        self.binaries.is_none() && self.profile == "release"
-    }
-
     pub(super) fn binaries(&self, progress: &Progress) -> Result<Vec<Binaries>> {
         let selected = Architecture::value_variants().iter().filter(|one| self.architectures.contains(one));
         let mut all = Vec::new();

@@ -6,6 +6,7 @@ mod cluster;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
+use groupcache_local_kubernetes::images::build::{MAX_BYTES, check_size};
 use groupcache_local_kubernetes::images::push;
 use groupcache_local_kubernetes::tools::{self, cargo, run, rust};
 
@@ -47,7 +48,11 @@ pub(crate) fn run(world: &World<'_>) -> Result<()> {
         profile: "release".to_owned(),
         binaries: world.binaries.clone(),
     };
-    package::write(folder.path(), &location, &build, progress)?;
+    let images = package::write(folder.path(), &location, &build, progress)?;
+    // Binaries from elsewhere may be debug builds, which are several times larger.
+    if build.binaries.is_none() {
+        images.iter().try_for_each(|image| check_size(image, MAX_BYTES))?;
+    }
     if is_selected("binaries") {
         progress.step("an arm64 node serves in a ring of amd64 nodes", || {
             binaries::check(folder.path(), progress)

@@ -13,7 +13,8 @@ use crate::progress::Progress;
 use crate::tools::cargo;
 use crate::tools::run;
 
-/// The maximum size of an image. It contains one static binary, and pods should start quickly.
+/// The maximum size of an image. It contains one static binary, and pods should start quickly. Only tests
+/// enforce it, because the size also depends on the user's compiler and architecture.
 pub const MAX_BYTES: usize = 32_000_000;
 
 /// An image and its binary.
@@ -62,7 +63,7 @@ pub struct Images {
 /// Builds all images and imports them into every node of a cluster.
 ///
 /// # Errors
-/// When a build fails, an image is too large, or a node rejects an image.
+/// When a build fails, or a node rejects an image.
 pub fn build_and_import(cluster: &Cluster, progress: &Progress) -> Result<Images> {
     import(cluster, &archives(&IMAGES, progress)?, progress)
 }
@@ -129,14 +130,12 @@ pub fn images(archives: &BTreeMap<&'static str, Archive>) -> Result<Images> {
 /// Builds images with release binaries, keyed by image name.
 ///
 /// # Errors
-/// When a build fails or an image is too large.
+/// When a build fails.
 pub fn archives(
     definitions: &[ImageDefinition],
     progress: &Progress,
 ) -> Result<BTreeMap<&'static str, Archive>> {
-    let archives = pack(definitions, &programs(definitions, progress)?, progress)?;
-    archives.values().try_for_each(|archive| check_size(archive, MAX_BYTES))?;
-    Ok(archives)
+    pack(definitions, &programs(definitions, progress)?, progress)
 }
 
 /// Packs images from existing binaries, given by their paths. The shared libraries of a binary are added to its image.
