@@ -130,6 +130,15 @@ impl Lan {
         self.filter(node, &drops)
     }
 
+    /// Drops all packets between two nodes, until [`Lan::restore`] is called for the first.
+    ///
+    /// # Errors
+    /// When iptables fails.
+    pub fn cut_link(&self, node: usize, other: usize) -> Result<()> {
+        let address = self.nodes[other].address;
+        self.filter(node, &format!("-A INPUT -s {address} -j DROP\n-A OUTPUT -d {address} -j DROP\n"))
+    }
+
     /// Removes the packet filters of a node.
     ///
     /// # Errors

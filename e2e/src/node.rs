@@ -142,12 +142,7 @@ impl Nodes {
         configuration: &Value,
         discovery: Discovery,
     ) -> Result<Self> {
-        let node = |host: &LanHost| {
-            let [data, cluster, admin, redis] = OWN_PORTS.map(|port| SocketAddr::new(host.address, port));
-            let ports = Ports { data, cluster, admin, redis };
-            Node { name: host.name.clone(), proxy: None, host: Some(host.clone()), ports, process: None }
-        };
-        let nodes = hosts.iter().map(node).collect();
+        let nodes = hosts.iter().map(Node::at).collect();
         Self::launch_all(binary, &["--memory-limit", MEMORY_LIMIT], scenario, nodes, configuration, discovery)
     }
 
@@ -278,6 +273,14 @@ fn current_binary() -> Result<PathBuf> {
 }
 
 impl Node {
+    /// A node in a network namespace, which has not been started.
+    #[must_use]
+    pub fn at(host: &LanHost) -> Self {
+        let [data, cluster, admin, redis] = OWN_PORTS.map(|port| SocketAddr::new(host.address, port));
+        let ports = Ports { data, cluster, admin, redis };
+        Node { name: host.name.clone(), proxy: None, host: Some(host.clone()), ports, process: None }
+    }
+
     /// The address that other nodes use.
     fn peer_address(&self) -> SocketAddr {
         self.proxy.as_ref().map_or(self.ports.cluster, |proxy| proxy.address)

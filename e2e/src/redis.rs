@@ -1,21 +1,65 @@
-//! A minimal Redis client for scenarios, with one command per connection.
+//! A minimal Redis client for scenarios.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// Sends a command that must be answered within `limit`. Returns the first line of the reply, without the line ending.
+/// Sends a command that must be answered within `limit`, on a new connection. Returns what [`Connection::reply`] does.
 ///
 /// # Errors
 /// When there is no connection or no reply by then. The connection is closed.
 pub fn send_within(address: SocketAddr, words: &[&str], limit: Duration) -> Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, limit)?;
-    stream.set_read_timeout(Some(limit))?;
-    let words_on_wire: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-    stream.write_all(format!("*{}\r\n{words_on_wire}", words.len()).as_bytes())?;
-    let mut line = String::new();
-    BufReader::new(stream).read_line(&mut line).with_context(|| format!("{words:?} to {address}"))?;
-    Ok(line.trim_end().to_owned())
+    Connection::open(address, limit)?.call(words).with_context(|| format!("{words:?} to {address}"))
+}
+
+/// A connection to a Redis port.
+#[derive(Debug)]
+pub struct Connection(BufReader<TcpStream>);
+
+impl Connection {
+    /// Connects within `limit`, which also applies to each reply.
+    ///
+    /// # Errors
+    /// When there is no connection by then.
+    pub fn open(address: SocketAddr, limit: Duration) -> io::Result<Self> {
+        let stream = TcpStream::connect_timeout(&address, limit)?;
+        stream.set_read_timeout(Some(limit))?;
+        Ok(Self(BufReader::new(stream)))
+    }
+
+    /// Sends a command and waits for its reply.
+    ///
+    /// # Errors
+    /// When the connection fails, or there is no reply in time.
+    pub fn call(&mut self, words: &[&str]) -> io::Result<String> {
+        self.send(words)?;
+        self.reply()
+    }
+
+    /// Sends a command.
+    ///
+    /// # Errors
+    /// When the connection fails.
+    pub fn send(&mut self, words: &[&str]) -> io::Result<()> {
+        let encoded: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
+        self.0.get_mut().write_all(format!("*{}\r\n{encoded}", words.len()).as_bytes())
+    }
+
+    /// The first line of the next reply, such as `+OK`, `:1` or `$-1`. A string of one line is returned as `=` and its
+    /// text.
+    ///
+    /// # Errors
+    /// When the connection fails, or there is no reply in time.
+    pub fn reply(&mut self) -> io::Result<String> {
+        let first = self.line()?;
+        if first.starts_with('$') && first != "$-1" { Ok(format!("={}", self.line()?)) } else { Ok(first) }
+    }
+
+    fn line(&mut self) -> io::Result<String> {
+        let mut line = String::new();
+        self.0.read_line(&mut line)?;
+        line.strip_suffix("\r\n").map(str::to_owned).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    }
 }

@@ -17,6 +17,8 @@ mod ipv6;
 mod joined;
 mod joined_replicated;
 mod joined_restarts;
+mod key_value;
+mod linearizable;
 mod loader_fails;
 mod memory;
 mod metrics;

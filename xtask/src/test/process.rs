@@ -19,8 +19,17 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     // Before the build, which takes minutes, so that a misspelled `--only` fails immediately.
     let mut scenarios = Scenarios::find("process", world)?;
     tools::ensure_test_tools(world.progress)?;
-    let with_namespaces =
-        ["changes_stay", "connections", "cut_off", "joined", "owned", "rolling_writes", "upgrade"];
+    let with_namespaces = [
+        "changes_stay",
+        "connections",
+        "cut_off",
+        "joined",
+        "key_value",
+        "linearizable",
+        "owned",
+        "rolling_writes",
+        "upgrade",
+    ];
     if with_namespaces.iter().any(|module| scenarios.has(module)) {
         tools::ensure_network_tools(world.progress)?;
     }

@@ -108,6 +108,19 @@ const PROCESS: &[Entry] = &[
     )
     .waits(),
     with_all("joined_restarts::five", Guarantee, "P3: a gossip cluster of five can lose two nodes as soon as all are ready"),
+    with_all("key_value", Guarantee, "P9: of several concurrent DELs of a key, exactly one counts it"),
+    with_all(
+        "key_value::availability",
+        Behavior,
+        "a killed, paused or half-connected node delays only its own keys, and does not fence healthy nodes",
+    ),
+    with_all(
+        "key_value::entries",
+        Guarantee,
+        "P9: entries survive a longer member list, a graceful stop, a freeze and the loss of a majority",
+    ),
+    with_all("linearizable", Guarantee, "P9: histories over the Redis port are linearizable through single failures"),
+    with_all("linearizable::long", Guarantee, "P9: the same for ten minutes"),
     always("loader_fails", Guarantee, "P5: a failing loader affects only its own misses").waits(),
     always(
         "memory",

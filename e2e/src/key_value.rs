@@ -1,0 +1,98 @@
+//! A cluster with every kind of key-value group, each node in a network namespace.
+
+use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+
+use crate::caller::Address;
+use crate::lan::Lan;
+use crate::node::{Discovery, Node, Nodes};
+use crate::scenario::Scenario;
+use crate::{http, settings, wait};
+
+/// The groups: Owned with one copy, Owned with two, and Replicated.
+pub const GROUPS: [&str; 3] = ["one", "two", "all"];
+
+/// How long all nodes must be healthy. Right after a fault, they may not have noticed it yet.
+const HEALTHY_FOR: Duration = Duration::from_secs(1);
+const HEALING_LIMIT: Duration = Duration::from_secs(90);
+
+/// The cluster of a scenario.
+#[derive(Clone, Copy, Debug)]
+pub struct Setup {
+    /// The number of nodes. The network has a host for one more.
+    pub nodes: usize,
+    /// How they find each other.
+    pub discovery: Discovery,
+    /// The staleness bound.
+    pub bound: Duration,
+}
+
+impl Setup {
+    /// Runs a scenario in a healthy cluster. The scenario returns its summary.
+    ///
+    /// # Panics
+    /// When the scenario fails.
+    pub fn run(
+        self,
+        name: &'static str,
+        steps: impl FnOnce(&Lan, &mut Nodes) -> Result<String> + Send + 'static,
+    ) {
+        let scenario = Scenario::begin(name);
+        // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
+        let thread = thread::spawn(move || {
+            let lan = Lan::create(name, self.nodes + 1)?;
+            lan.enter()?;
+            let configuration = json!({
+                "resources": {"limits": {"memory": "512Mi"}},
+                "groups": [
+                    {"name": GROUPS[0], "loader": "None", "maxBytes": "16Mi"},
+                    {"name": GROUPS[1], "loader": "None", "copies": 2, "maxBytes": "16Mi"},
+                    {"name": GROUPS[2], "mode": "Replicated", "maxBytes": "16Mi"},
+                ],
+                "invalidation": {"stalenessBoundSeconds": self.bound.as_secs(), "purgeTimeoutMilliseconds": 1000},
+            });
+            let (binary, hosts) = (settings::path("GROUPCACHE_NODE")?, &lan.nodes[..self.nodes]);
+            let mut nodes = Nodes::start_binary(&binary, hosts, name, &configuration, self.discovery)?;
+            wait_until_healed(&nodes.nodes)?;
+            steps(&lan, &mut nodes)
+        });
+        scenario.end(&thread.join().expect("the scenario's thread panicked").expect("the scenario failed"));
+    }
+}
+
+/// Waits until these nodes are the Active members, are ready and hold leases.
+///
+/// # Errors
+/// When that does not happen.
+pub fn wait_until_healed(nodes: &[Node]) -> Result<()> {
+    let check = |node: &Node| {
+        let ready = http::send("GET", node.addresses()[2], "/readyz")?;
+        ensure!(ready.status == 200, "{}: {ready:?}", node.name);
+        let members = node.metric("groupcache_members{state=\"active\"}")?;
+        ensure!(members == Some(nodes.len() as f64), "{} has {members:?} members", node.name);
+        ensure!(node.metric("groupcache_serving_copies")? == Some(1.0), "{} has no lease", node.name);
+        Ok(())
+    };
+    let mut unhealthy_at = Instant::now();
+    wait::until("the cluster to heal", HEALING_LIMIT, || {
+        nodes.iter().try_for_each(check).inspect_err(|_| unhealthy_at = Instant::now())?;
+        ensure!(unhealthy_at.elapsed() >= HEALTHY_FOR, "it has only just become healthy");
+        Ok(())
+    })
+}
+
+/// The data ports of these nodes.
+#[must_use]
+pub fn data_ports(nodes: &[Node]) -> Vec<Address> {
+    nodes.iter().map(|node| node.addresses()[0].into()).collect()
+}
+
+/// The Redis ports of these nodes.
+#[must_use]
+pub fn redis_ports(nodes: &[Node]) -> Vec<SocketAddr> {
+    nodes.iter().map(Node::redis).collect()
+}
