@@ -7,6 +7,19 @@ use groupcache_local_kubernetes::tools::{self, go_fleet, host, previous_release}
 use crate::test::scenarios::Scenarios;
 use crate::test::world::World;
 
+/// The scenarios that create network namespaces.
+const WITH_NAMESPACES: &[&str] = &[
+    "changes_stay",
+    "connections",
+    "cut_off",
+    "joined",
+    "key_value",
+    "linearizable",
+    "owned",
+    "rolling_writes",
+    "upgrade",
+];
+
 /// Installs the tools that the selected scenarios need, and runs them. Each prints its result in one line.
 ///
 /// # Errors
@@ -19,18 +32,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     // Before the build, which takes minutes, so that a misspelled `--only` fails immediately.
     let mut scenarios = Scenarios::find("process", world)?;
     tools::ensure_test_tools(world.progress)?;
-    let with_namespaces = [
-        "changes_stay",
-        "connections",
-        "cut_off",
-        "joined",
-        "key_value",
-        "linearizable",
-        "owned",
-        "rolling_writes",
-        "upgrade",
-    ];
-    if with_namespaces.iter().any(|module| scenarios.has(module)) {
+    if WITH_NAMESPACES.iter().any(|module| scenarios.has(module)) {
         tools::ensure_network_tools(world.progress)?;
     }
     if ["alerts", "dashboard", "metrics"].iter().any(|module| scenarios.has(module)) {
