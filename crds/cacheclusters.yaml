@@ -201,7 +201,7 @@ spec:
                         Maps tables to the groups that cache their rows. A table may be listed more than once. Changing this list
                         flushes these groups once.
                       items:
-                        description: Maps the rows of a table to cache keys.
+                        description: Maps the rows of a table to cache keys or tags.
                         properties:
                           groups:
                             description: Groups to invalidate when the table changes.
@@ -217,7 +217,7 @@ spec:
                             description: |-
                               Template that builds the cache key from a row's columns, for example `{id}` or `{tenant}/{id}`. Columns are
                               formatted as by `column::text`. An insert, update or delete invalidates the keys of both the old and the new
-                              row. If unset, every change to the table flushes the groups.
+                              row. Without `key` and `tag`, every change to the table flushes the groups.
                             maxLength: 512
                             minLength: 3
                             nullable: true
@@ -229,10 +229,23 @@ spec:
                             minLength: 1
                             pattern: ^([^.]+\.)?[^.]+$
                             type: string
+                          tag:
+                            description: |-
+                              Like `key`, but builds a tag, for example `country:{id}`. A change invalidates all entries that have the tag.
+                              Use it for a table that the query joins. A SQL loader needs `tagColumn` for this.
+                            maxLength: 512
+                            minLength: 3
+                            nullable: true
+                            pattern: ^([^{}]*\{[^{}]+\})+[^{}]*$
+                            type: string
                         required:
                         - groups
                         - name
                         type: object
+                        x-kubernetes-validations:
+                        - fieldPath: .tag
+                          message: 'tag must not be used with key: list the table once for each'
+                          rule: '!has(self.key) || !has(self.tag)'
                       maxItems: 64
                       minItems: 1
                       type: array
@@ -1063,6 +1076,14 @@ spec:
                             only one remains, that column itself. A key is not found if it has no row or its single value column is NULL.
                           maxLength: 8192
                           minLength: 10
+                          type: string
+                        tagColumn:
+                          description: |-
+                            Column of the query that holds each row's tags, as one text or an array. It is not part of the value. Changing
+                            it flushes the groups once.
+                          maxLength: 63
+                          minLength: 1
+                          nullable: true
                           type: string
                       required:
                       - database

@@ -36,18 +36,22 @@ pub async fn run(shared: &SharedArgs, command: &Command) -> anyhow::Result<Outco
         Command::Get { group, key, only_if_cached } => call::get(shared, group, key, *only_if_cached).await,
         Command::GetMany { group, keys } => call::get_many(shared, group, keys).await,
         Command::Fill { group, key, ttl, command } => fill::fill(shared, group, key, *ttl, command).await,
+        Command::Remove { group, keys, tags, prefixes, .. } if keys.is_empty() => {
+            writes::remove_matching(shared, group, tags, prefixes).await
+        }
         Command::Remove { group, keys, if_match: Some(etag), .. } => {
             update::remove_if(shared, group, keys, *etag).await
         }
-        Command::Remove { group, keys, source_version, if_match: None } => {
+        Command::Remove { group, keys, source_version, if_match: None, .. } => {
             writes::remove(shared, group, keys, *source_version).await
         }
         Command::Set { of, value, ttl, condition: Some(condition), .. } => {
             update::set_if(shared, of, value.as_deref(), *ttl, condition).await
         }
-        Command::Set { of, value, ttl, source_version, content_type, condition: None } => {
+        Command::Set { of, value, ttl, source_version, content_type, tags, condition: None } => {
             let options = SetOptions { ttl: *ttl, source_version: *source_version };
-            writes::set(shared, &of.group, &of.key, value.as_deref(), content_type.as_deref(), options).await
+            writes::set(shared, &of.group, &of.key, value.as_deref(), content_type.as_deref(), tags, options)
+                .await
         }
         Command::Update(command) => update::run(shared, command).await,
         Command::Flush { group, yes } => writes::flush(shared, group, *yes).await,

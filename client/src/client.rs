@@ -192,6 +192,48 @@ impl Client {
         Ok(())
     }
 
+    /// Invalidates the entries that have any of these tags, up to 1,024, on every node. Tags come from the group's
+    /// loader, or from [`set_tagged`](Client::set_tagged).
+    ///
+    /// # Errors
+    /// Same as [`Client::remove_matching`].
+    pub async fn remove_tags(
+        &self,
+        group: &str,
+        tags: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<(), RemoveError> {
+        self.remove_matching(group, tags.into_iter().map(Into::into).collect(), Vec::new()).await
+    }
+
+    /// Invalidates the entries whose keys start with `prefix`, on every node.
+    ///
+    /// # Errors
+    /// Same as [`Client::remove_matching`].
+    pub async fn remove_prefix(&self, group: &str, prefix: impl Into<Bytes>) -> Result<(), RemoveError> {
+        self.remove_matching(group, Vec::new(), vec![prefix.into()]).await
+    }
+
+    /// Invalidates the entries that match any of up to 1,024 tags and key prefixes, with the guarantee of
+    /// [`remove`](Client::remove). It also empties this client's near cache, which knows no tags.
+    ///
+    /// # Errors
+    /// Same as [`Client::remove`]. It also fails for an empty tag or prefix, in a key-value group, and in a cluster
+    /// that has nodes of an older release or Go processes.
+    pub async fn remove_matching(
+        &self,
+        group: &str,
+        tags: Vec<String>,
+        prefixes: Vec<Bytes>,
+    ) -> Result<(), RemoveError> {
+        let _write = self.inner.near.as_ref().map(NearCache::start_flush);
+        let request = cache::RemoveMatchingRequest { group: group.to_owned(), tags, prefixes };
+        let call = |mut client: Service, request| async move {
+            client.remove_matching(request).await.map_err(explain_older_node)
+        };
+        self.call(self.inner.change_deadline, request, call).await?;
+        Ok(())
+    }
+
     /// Stores a value and invalidates the old one on every node.
     ///
     /// The cache does not write through to the data source, so update the source first.
@@ -221,12 +263,29 @@ impl Client {
         content_type: &str,
         options: SetOptions,
     ) -> Result<(), RemoveError> {
+        self.set_tagged(group, key, value, content_type, Vec::new(), options).await
+    }
+
+    /// Like [`set_with_content_type`](Client::set_with_content_type), but also gives the value tags, by which
+    /// [`remove_tags`](Client::remove_tags) invalidates it. It requires a read-through group.
+    ///
+    /// # Errors
+    /// See [`RemoveError`].
+    pub async fn set_tagged(
+        &self,
+        group: &str,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        content_type: &str,
+        tags: Vec<String>,
+        options: SetOptions,
+    ) -> Result<(), RemoveError> {
         let SetOptions { ttl, source_version } = options;
         let ttl_ms = ttl.map(millis);
         let (key, value) = (key.into(), value.into());
         let _write = self.inner.near.as_ref().map(|near| near.start_write(std::slice::from_ref(&key)));
         let (group, content_type) = (group.to_owned(), content_type.to_owned());
-        let request = cache::SetRequest { group, key, value, ttl_ms, source_version, content_type };
+        let request = cache::SetRequest { group, key, value, ttl_ms, source_version, content_type, tags };
         let call = |mut client: Service, request| async move { client.set(request).await };
         self.call(self.inner.change_deadline, request, call).await?;
         Ok(())
@@ -330,6 +389,16 @@ impl Client {
 }
 
 type Service = CacheServiceClient<Channel>;
+
+/// A node that does not know RemoveMatching answers without a message.
+fn explain_older_node(status: Status) -> Status {
+    if status.code() != Code::Unimplemented || !status.message().is_empty() {
+        return status;
+    }
+    Status::unimplemented(
+        "the node runs an older release, which cannot remove by tag or prefix; finish the upgrade",
+    )
+}
 
 fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)

@@ -89,6 +89,8 @@ paths:
       parameters:
         - $ref: "#/components/parameters/Ttl"
         - $ref: "#/components/parameters/SourceVersion"
+        - $ref: "#/components/parameters/SurrogateKey"
+        - $ref: "#/components/parameters/CacheTag"
         - $ref: "#/components/parameters/IfMatch"
         - $ref: "#/components/parameters/IfNoneMatch"
       requestBody:
@@ -179,6 +181,61 @@ paths:
           description: The group or the token forbids a flush
         default: { $ref: "#/components/responses/Problem" }
 
+  /v1/groups/{group}/tags/{tag}:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+      - name: tag
+        in: path
+        required: true
+        description: 1 to 255 bytes of UTF-8, percent-encoded
+        schema: { type: string, minLength: 1 }
+      - $ref: "#/components/parameters/Timeout"
+    delete:
+      operationId: removeTag
+      summary: Invalidate the entries that have a tag
+      responses:
+        "204": { description: No node serves a matching value any more }
+        "400":
+          $ref: "#/components/responses/Problem"
+          description: Unknown group, key-value group, or an invalid tag
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/groups/{group}/tags:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+      - $ref: "#/components/parameters/Timeout"
+    delete:
+      operationId: removeTags
+      summary: Invalidate the entries that have any of up to 1,024 tags
+      parameters:
+        - $ref: "#/components/parameters/SurrogateKey"
+        - $ref: "#/components/parameters/CacheTag"
+      responses:
+        "204": { description: No node serves a matching value any more }
+        "400":
+          $ref: "#/components/responses/Problem"
+          description: Unknown group, key-value group, or an invalid tag
+        default: { $ref: "#/components/responses/Problem" }
+
+  /v1/groups/{group}/prefixes/{prefix}:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+      - name: prefix
+        in: path
+        required: true
+        description: 1 to 1,024 bytes, percent-encoded
+        schema: { type: string, minLength: 1 }
+      - $ref: "#/components/parameters/Timeout"
+    delete:
+      operationId: removePrefix
+      summary: Invalidate the entries whose keys start with a prefix
+      responses:
+        "204": { description: No node serves a matching value any more }
+        "400":
+          $ref: "#/components/responses/Problem"
+          description: Unknown group, key-value group, or an invalid prefix
+        default: { $ref: "#/components/responses/Problem" }
+
 components:
   securitySchemes:
     token: { type: http, scheme: bearer }
@@ -205,6 +262,16 @@ components:
       in: header
       description: The value's version in the data source. Only for read-through groups, and not with conditions.
       schema: { type: integer, format: int64, minimum: 0 }
+    SurrogateKey:
+      name: Surrogate-Key
+      in: header
+      description: Tags, separated by spaces. Only for read-through groups.
+      schema: { type: string }
+    CacheTag:
+      name: Cache-Tag
+      in: header
+      description: Tags, separated by commas. Only for read-through groups.
+      schema: { type: string }
     IfMatch:
       name: If-Match
       in: header

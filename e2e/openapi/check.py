@@ -14,6 +14,8 @@ from openapi_spec_validator import validate
 from openapi_spec_validator.readers import read_from_filename
 
 KEY, KEYS = "/v1/groups/{group}/keys/{key}", "/v1/groups/{group}/keys"
+TAG, TAGS = "/v1/groups/{group}/tags/{tag}", "/v1/groups/{group}/tags"
+PREFIX = "/v1/groups/{group}/prefixes/{prefix}"
 OPERATION = "groupcache-operation"
 
 
@@ -27,6 +29,7 @@ class Call:
     status: int
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes = b""
+    path: str | None = None
 
 
 def reads(method: str) -> list[Call]:
@@ -63,14 +66,21 @@ CALLS = [
     Call("delete", "notes", None, 204),
     Call("delete", "unknown", None, 400),
     Call("delete", "users", None, 403),
+    Call("put", "users", "a", 204, {"Cache-Tag": "a, b"}, b"text"),
+    Call("delete", "users", "a", 204, path=TAG),
+    Call("delete", "notes", "a", 400, path=TAG),
+    Call("delete", "users", None, 204, {"Surrogate-Key": "a b"}, path=TAGS),
+    Call("delete", "users", None, 400, path=TAGS),
+    Call("delete", "users", "a", 204, path=PREFIX),
+    Call("delete", "notes", "a", 400, path=PREFIX),
 ]
 
 
 def check(api: OpenAPI, session: requests.Session, address: str, call: Call) -> tuple[str, str, str]:
     """Makes the call; returns its path, method and status."""
-    path = KEYS if call.key is None else KEY
+    path = call.path or (KEYS if call.key is None else KEY)
     headers = {"Content-Type": "application/octet-stream"} if call.body else {}
-    url = f"http://{address}" + path.format(group=call.group, key=call.key)
+    url = f"http://{address}" + path.format(group=call.group, key=call.key, tag=call.key, prefix=call.key)
     request = requests.Request(call.method.upper(), url, headers | call.headers, data=call.body).prepare()
     response = session.send(request, timeout=60)
     if response.status_code != call.status:

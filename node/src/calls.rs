@@ -11,6 +11,7 @@ use groupcache_group::groups::Groups;
 use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::{Action, Effect, Operation};
 use groupcache_group::replica::Filling;
+use groupcache_group::selector::{RemoveMatchingError, Selector};
 use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_member::configuration::{MAX_KEY_BYTES, is_group_name};
@@ -237,6 +238,23 @@ impl CallerCalls<'_> {
         call_result(timeout_at(with_grace(deadline), group.remove(keys, source_version, deadline)).await)
     }
 
+    /// Invalidates the entries with any of these tags or key prefixes on every node.
+    ///
+    /// # Errors
+    /// As [`CallerCalls::remove`], or if the group or the cluster does not support it.
+    pub async fn remove_matching(
+        &self,
+        group: &str,
+        tags: Vec<String>,
+        prefixes: Vec<Bytes>,
+        deadline: Instant,
+    ) -> Result<(), CallError> {
+        self.allow(Verb::Remove, group)?;
+        let group = self.group(group)?;
+        let selector = Selector::new(tags, prefixes).map_err(RemoveMatchingError::from)?;
+        call_result(timeout_at(with_grace(deadline), group.remove_matching(selector, deadline)).await)
+    }
+
     /// Removes every key of a group from every node.
     ///
     /// # Errors
@@ -269,6 +287,7 @@ impl CallerCalls<'_> {
         let group = self.group(group)?;
         let key = Key::new(key, group.settings().max_key_bytes)?;
         check_version(&group, source_version)?;
+        check_tags(&group, &metadata)?;
         let set = group.set_with_metadata(key, value, metadata, ttl, source_version, deadline);
         call_result(timeout_at(with_grace(deadline), set).await)
     }
@@ -381,6 +400,7 @@ impl CallerCalls<'_> {
             return Ok(self.update(group, key, decide, deadline).await??);
         }
         let (group, key) = self.updatable(group, key)?;
+        check_tags(&group, &metadata)?;
         let update = group.update_with_metadata(key, metadata, decide, deadline);
         Ok(call_result(timeout_at(with_grace(deadline), update).await)??)
     }
@@ -632,6 +652,14 @@ fn check_version(group: &Group, source_version: Option<u64>) -> Result<(), CallE
     }
     let name = &group.settings().name;
     Err(CallError::Invalid(format!("the group {name} is a key-value group: omit the source version")))
+}
+
+/// Rejects tags for a key-value group, which cannot remove by them.
+fn check_tags(group: &Group, metadata: &Metadata) -> Result<(), RemoveMatchingError> {
+    if group.is_key_value() && metadata.tags().next().is_some() {
+        return Err(RemoveMatchingError::KeyValueGroup(Arc::clone(&group.settings().name)));
+    }
+    Ok(())
 }
 
 /// Extra time past the deadline for a Remove to report which nodes have not acknowledged.

@@ -1,6 +1,7 @@
 //! The HTTP API.
 //!
 //! `GET|HEAD|PUT|DELETE|POST /v1/groups/{group}/keys/{key}`, and `DELETE /v1/groups/{group}/keys` for all of a group.
+//! `DELETE` of `tags/{tag}` and `prefixes/{prefix}` in place of `keys/{key}` removes the entries that match.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -35,7 +36,7 @@ pub const ROUTE: &str = "/v1/groups/{*rest}";
 /// The methods for a key.
 const KEY_METHODS: &str = "GET, HEAD, PUT, DELETE, POST";
 
-/// The methods for a whole group.
+/// The methods for a whole group, and for tags and prefixes.
 const GROUP_METHODS: &str = "DELETE";
 
 /// Answers one request of this API.
@@ -74,10 +75,19 @@ pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Re
             let flushed = caller_calls.flush(&group, deadline).await;
             flushed.map_or_else(|error| error_response(&error), |()| write::no_content())
         }
+        (
+            &Method::DELETE,
+            Ok(KeyRequest { group, target: Target::Matching { tags, prefixes }, deadline }),
+        ) => {
+            let removed = caller_calls.remove_matching(&group, tags, prefixes, deadline).await;
+            removed.map_or_else(|error| error_response(&error), |()| write::no_content())
+        }
         (&Method::GET | &Method::HEAD | &Method::PUT | &Method::DELETE | &Method::POST, Err(error)) => {
             error_response(&error)
         }
-        (_, Ok(KeyRequest { target: Target::All, .. })) => method_not_allowed(&method, GROUP_METHODS),
+        (_, Ok(KeyRequest { target: Target::All | Target::Matching { .. }, .. })) => {
+            method_not_allowed(&method, GROUP_METHODS)
+        }
         _ => method_not_allowed(&method, KEY_METHODS),
     };
     if method == Method::HEAD { head_response(response) } else { response }

@@ -135,6 +135,8 @@ impl Inspector {
                 failure: load.result.err().map(|message| message.to_string()),
             }),
             last_request: self.program.loaders.last_request(&group.settings().name, key),
+            tags: known.metadata.tags().map(str::to_owned).collect(),
+            tags_unknown: known.metadata.has_unknown_tags(),
             waiting: known.waiting as u64,
             not_cached: known.not_cached.map(|reason| wire::NotCached {
                 code: reason.code().to_owned(),

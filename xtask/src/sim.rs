@@ -11,6 +11,9 @@ use groupcache_local_kubernetes::tools::{cargo, run};
 /// The simulation's flag to run over the node's real transport.
 pub(crate) const WIRE: &str = "--wire";
 
+/// The simulation's flag to remove by tag and by key prefix.
+pub(crate) const TAGS: &str = "--tags";
+
 /// The simulation's flag to run with a Replicated key-value group.
 pub(crate) const REPLICATED: &str = "--replicated";
 

@@ -27,6 +27,7 @@ use crate::token::Token;
         Examples:\n  \
         groupcachectl --address dns:///quickstart:8080 get unicode U+1F980\n  \
         groupcachectl remove unicode U+1F980 U+0041\n  \
+        groupcachectl remove pages --tag product:42 --prefix search/\n  \
         groupcachectl set pages / - --ttl 10m < page.html\n  \
         groupcachectl load --group unicode --cold-key U+1F980 --concurrent 1000\n  \
         groupcachectl load --group unicode --keys-from unicode --callers 32 --duration 10s --output json"
@@ -155,13 +156,19 @@ pub enum Command {
         #[arg(required = true, last = true, value_name = "COMMAND")]
         command: Vec<String>,
     },
-    /// Invalidate keys on every node. Once this succeeds, no node serves the old values.
+    /// Invalidate keys, tags or key prefixes on every node. Once this succeeds, no node serves the old values.
     Remove {
         /// The group's name.
         group: String,
         /// The keys, as text.
-        #[arg(required = true, num_args = 1..=1024)]
+        #[arg(required_unless_present_any = ["tags", "prefixes"], num_args = 1..=1024)]
         keys: Vec<String>,
+        /// Instead of keys: remove the entries that have this tag. May be repeated.
+        #[arg(long = "tag", value_name = "TAG", conflicts_with_all = ["keys", "source_version", "if_match"])]
+        tags: Vec<String>,
+        /// Instead of keys: remove the entries whose keys start with this text. May be repeated.
+        #[arg(long = "prefix", value_name = "PREFIX", conflicts_with_all = ["keys", "source_version", "if_match"])]
+        prefixes: Vec<String>,
         /// Version of a single key in the data source. Values loaded with a lower version are not cached.
         #[arg(long)]
         source_version: Option<u64>,
@@ -186,6 +193,9 @@ pub enum Command {
         /// Media type of the value, such as application/json. HTTP callers get it as Content-Type.
         #[arg(long, value_name = "TYPE", conflicts_with = "condition")]
         content_type: Option<String>,
+        /// A tag by which the value can be removed. May be repeated.
+        #[arg(long = "tag", value_name = "TAG", conflicts_with = "condition")]
+        tags: Vec<String>,
         /// The condition, if there is one.
         #[command(flatten)]
         condition: Option<ConditionArgs>,

@@ -35,19 +35,40 @@ pub(crate) async fn remove(
     print_result(shared, &result, report, &success, &format!("remove of {key_list} from group {group}"))
 }
 
+pub(crate) async fn remove_matching(
+    shared: &SharedArgs,
+    group: &str,
+    tags: &[String],
+    prefixes: &[String],
+) -> anyhow::Result<Outcome> {
+    let client = connect(shared).await?;
+    let prefix_bytes = prefixes.iter().cloned().map(Bytes::from).collect();
+    let result = client.remove_matching(group, tags.to_vec(), prefix_bytes).await;
+    let named = tags.iter().map(|tag| format!("tag {tag:?}"));
+    let list = named
+        .chain(prefixes.iter().map(|prefix| format!("prefix {prefix:?}")))
+        .collect::<Vec<_>>()
+        .join(", ");
+    let success = Success { field: "removed", text: format!("removed from every node: {list}") };
+    let report = [("group", json!(group)), ("tags", json!(tags)), ("prefixes", json!(prefixes))];
+    let report = report.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    print_result(shared, &result, report, &success, &format!("remove of {list} from group {group}"))
+}
+
 pub(crate) async fn set(
     shared: &SharedArgs,
     group: &str,
     key: &str,
     value: Option<&str>,
     content_type: Option<&str>,
+    tags: &[String],
     options: SetOptions,
 ) -> anyhow::Result<Outcome> {
     let value = read_value(value)?;
     let client = connect(shared).await?;
     let bytes = value.len();
     let result = client
-        .set_with_content_type(group, key.to_owned(), value, content_type.unwrap_or_default(), options)
+        .set_tagged(group, key.to_owned(), value, content_type.unwrap_or_default(), tags.to_vec(), options)
         .await;
     let success = Success { field: "set", text: format!("set in group {group}: {key}, {bytes} bytes") };
     let report = Map::from_iter([

@@ -202,6 +202,14 @@ impl CacheService for Node {
         self.answer().await.map(|_| Response::new(RemoveManyResponse {}))
     }
 
+    /// Unimplemented, as at a node of an earlier release.
+    async fn remove_matching(
+        &self,
+        _: Request<groupcache_proto::cache::RemoveMatchingRequest>,
+    ) -> Result<Response<groupcache_proto::cache::RemoveMatchingResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn set(&self, request: Request<SetRequest>) -> Result<Response<SetResponse>, Status> {
         self.answer().await?;
         *self.stored.lock() = Some(request.into_inner());

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_store::metadata::Metadata;
 use groupcache_store::value::{Entry, Key};
 use thiserror::Error;
 use tokio::time::Instant;
@@ -36,6 +37,8 @@ pub struct Explanation {
     pub owners: Vec<String>,
     /// The entry on this node, fresh or stale.
     pub copy: Option<Entry>,
+    /// The metadata of that entry in a read-through group, with its tags.
+    pub metadata: Metadata,
     /// True if that entry is in the hot cache.
     pub is_hot: bool,
     /// The last load on this node, unless loads of other keys have displaced its record.
@@ -66,7 +69,7 @@ pub struct LastLoad {
 pub struct FailedRemove {
     /// When it failed.
     pub at: Instant,
-    /// Its first key; `None` for a Flush.
+    /// Its first key; `None` for a Flush, and for a removal by tag or prefix.
     pub key: Option<Key>,
     /// The message of its error.
     pub reason: String,
@@ -107,6 +110,7 @@ reasons! {
     NoSuchKey, "no_such_key": "the source has no such key; set the group's negativeTtlSeconds to cache that answer";
     TooLarge, "too_large": "its value is over the group's maxValueBytes; raise that";
     NoRoom, "no_room": "its value would take too much of the group's memory; raise maxBytes";
+    InvalidTags, "invalid_tags": "its tags are over the limits, so it could not be invalidated: at most 1,024 tags of 1 to 255 bytes of UTF-8, and 16 KiB in total";
     ZeroTtl, "zero_ttl": "the loader disabled caching: a TTL of 0, or a header such as Cache-Control: no-store";
     SourceLag, "source_lag": "it was loaded within the group's sourceLagSeconds after a Remove, or after the node's start";
     Overtaken, "overtaken": "its last load may be outdated: a Remove or Set arrived during the load, or a higher source version is known";

@@ -4,8 +4,8 @@
 //!
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
 //! * [`peer`]: the peer protocol. [`replica`]: its messages for key-value groups. [`named`]: how it identifies a group.
-//! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`]: the
-//!   types in the interface of a group.
+//! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`],
+//!   [`selector`]: the types in the interface of a group.
 //! * [`hot`]: which keys get a hot copy. [`expiry`]: TTLs. [`purges`]: purge notifications for client-side caches.
 //! * [`hit`], [`key_list`]: the results and the keys of the fast path. [`activity`]: hot keys and recent loads.
 //! * [`rules`]: the rules of the invalidation protocol, which `docs/design/invalidation.md` states.
@@ -30,6 +30,7 @@ pub mod peer;
 pub mod purges;
 pub mod replica;
 pub mod rules;
+pub mod selector;
 pub mod settings;
 pub mod simulation;
 pub mod stats;

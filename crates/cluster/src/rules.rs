@@ -1,7 +1,7 @@
 //! The rules of the invalidation protocol, each as a function that is called where the rule applies.
 //!
-//! `docs/design/invalidation.md` states the rules, which comments refer to by letter and number (K, G, R, W and S). The
-//! simulation disables them here one at a time, to verify that its checkers notice.
+//! `docs/design/invalidation.md` states the rules, which comments refer to by letter and number (K, T, G, R, W and S).
+//! The simulation disables them here one at a time, to verify that its checkers notice.
 
 use tokio::time::Instant;
 
@@ -72,6 +72,30 @@ pub fn may_answer_from_hot(is_client: bool) -> bool {
 #[inline]
 pub fn must_answer_locally(is_peer: bool) -> bool {
     is_peer && !is_off(Rule::ForwardOnce)
+}
+
+/// T2: is the result of a load outdated? `is_purged`: one of its tags or prefixes was purged since it was sent.
+#[inline]
+pub fn is_load_outdated(is_purged: bool) -> bool {
+    is_purged && !is_off(Rule::TaggedLoad)
+}
+
+/// T3: must a Get start over? `is_purged`: the flight that it joined is older than a purge that matches the result.
+#[inline]
+pub fn must_start_over(is_purged: bool) -> bool {
+    is_purged && !is_off(Rule::TaggedJoin)
+}
+
+/// T4: is an entry from a peer outdated? `in_window`: it was requested before the window of a matching purge closed.
+#[inline]
+pub fn is_fetch_outdated(in_window: bool) -> bool {
+    in_window && !is_off(Rule::TaggedHotCopy)
+}
+
+/// T5: does an entry keep its tags when it is handed off?
+#[inline]
+pub fn hands_off_tags() -> bool {
+    !is_off(Rule::TaggedHandoff)
 }
 
 /// G1: may copies be served?

@@ -44,6 +44,14 @@ pub enum Rule {
     HotIsALeaf,
     /// K6: a peer's request is not forwarded.
     ForwardOnce,
+    /// T2: the result of a load is checked against the tags and prefixes purged since it was sent.
+    TaggedLoad,
+    /// T3: a Get that joined a flight after such a purge does not get a result that the purge matches.
+    TaggedJoin,
+    /// T4: a fetched entry that matches a purge in its window gets no hot copy.
+    TaggedHotCopy,
+    /// T5: an entry keeps its tags when it is handed off.
+    TaggedHandoff,
     /// G1: copies are served only under a lease.
     Grants,
     /// G1: a lease needs a majority of every membership in effect, not only of the newest one.

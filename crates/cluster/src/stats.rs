@@ -99,12 +99,14 @@ counters! {
     Refreshes => refreshes, "groupcache_refreshes_total": "Refreshes started in the background";
     RefreshFailures => refresh_failures, "groupcache_refresh_failures_total": "Refreshes that failed: the entry stayed as it was";
     Fenced => fenced, "groupcache_fenced_total": "Results served but not cached, because they failed the generation check, the source may lag, or a newer version is known";
-    Oversize => oversize, "groupcache_oversize_total": "Values over the group's size limit: served but not cached";
+    Oversize => oversize, "groupcache_oversize_total": "Values over the group's size limit or the limits for tags: served but not cached";
     NoRoom => no_room, "groupcache_no_room_total": "Results served but not cached, because they would exceed the memory budget";
     Removes => removes: "Removes that this node coordinated and every node acknowledged";
     RemovesPartial => removes_partial: "Removes that this node coordinated and not every node acknowledged";
     RemovesBarred => removes_barred, "groupcache_removes_barred_total": "Removes, Sets and Flushes that succeeded after fencing an unreachable node";
     PurgedKeys => purged_keys, "groupcache_purged_keys_total": "Keys purged here, by the Remove of any node";
+    PurgedTags => purged_tags, "groupcache_purged_tags_total": "Tags and key prefixes purged here, by the Remove of any node";
+    TombstoneOverflows => tombstone_overflows, "groupcache_tombstone_overflows_total": "Times that tags or prefixes were purged faster than their entries were freed, so that other entries were dropped too";
     Lapses => lapses, "groupcache_lapses_total": "Lease expiries: times that all entries were dropped because this node lost its read lease or had been without one";
     PassedThrough => passed_through, "groupcache_passed_through_total": "Gets that this node answered without a read lease, and therefore without caching";
     Flushes => flushes, "groupcache_flushes_total": "Flushes that purged every key here, by any node";

@@ -1,6 +1,7 @@
 //! Group definitions: the settings, value format and loader of a group.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::fmt::{self, Display};
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -8,7 +9,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_group::group::Settings;
-use groupcache_group::loader::{FnLoader, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, NoLoader};
+use groupcache_group::loader::{
+    LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, NoLoader, SourceAnswer, SourceError,
+};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::value::Key;
 use tokio::time::Instant;
 
@@ -34,6 +38,40 @@ pub struct Expiring<T> {
 impl<T> From<T> for Expiring<T> {
     fn from(value: T) -> Self {
         Expiring { value, ttl: None }
+    }
+}
+
+/// A loader's result with tags, by which [`Group::remove_tags`](crate::Group::remove_tags) invalidates it. See
+/// [`Definition::with_tagged_loader`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Tagged<T> {
+    /// The value; `None` if the key does not exist in the data source.
+    pub value: Option<Expiring<T>>,
+    /// At most 1,024 tags of 1 to 255 bytes each, and 16 KiB in total. A result over these limits is returned but not
+    /// cached.
+    pub tags: Vec<String>,
+}
+
+impl<T> Tagged<T> {
+    /// A value with these tags and the group's TTL.
+    pub fn new(value: T, tags: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Tagged::expiring(Some(value.into()), tags)
+    }
+
+    /// A value with its own TTL, or `None` for a key that does not exist, with these tags.
+    pub fn expiring(value: Option<Expiring<T>>, tags: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        Tagged { value, tags: tags.into_iter().map(Into::into).collect() }
+    }
+
+    fn without_tags(value: Option<Expiring<T>>) -> Self {
+        Tagged { value, tags: Vec::new() }
+    }
+
+    fn encode<F: Format<T>>(self, group: &str) -> Result<SourceAnswer, SourceError> {
+        let mut metadata = Metadata::NONE;
+        metadata.set_source_tags(self.tags);
+        Ok(SourceAnswer::new(to_loaded::<T, F>(group, Ok::<_, Infallible>(self.value))?, metadata))
     }
 }
 
@@ -86,17 +124,33 @@ impl<T, F> Definition<T, F> {
 impl<T, F: Format<T>> Definition<T, F> {
     /// Defines a read-through group that calls `load` on a cache miss. `load` returns `None` if the key does not exist
     /// in the data source.
-    pub fn with_loader<L, R, E>(settings: Settings, _format: F, load: L) -> Self
+    pub fn with_loader<L, R, E>(settings: Settings, format: F, load: L) -> Self
     where
         L: Fn(Load) -> R + Send + Sync + 'static,
         R: Future<Output = Result<Option<Expiring<T>>, E>> + Send + 'static,
         E: Display,
     {
-        let load = move |LoadRequest { group, key, deadline }| {
-            let loading = text(&group, &key).map(|key| load(Load { key, deadline }));
-            async move { to_loaded::<T, F>(&group, loading?.await) }
+        Self::with_tagged_loader(settings, format, move |request| {
+            let loading = load(request);
+            async move { loading.await.map(Tagged::without_tags) }
+        })
+    }
+
+    /// Like [`Definition::with_loader`], but `load` also returns the tags of its result.
+    pub fn with_tagged_loader<L, R, E>(settings: Settings, _format: F, load: L) -> Self
+    where
+        L: Fn(Load) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<Tagged<T>, E>> + Send + 'static,
+        E: Display,
+    {
+        let load = move |LoadManyRequest { group, keys, deadline }| {
+            let loading = text(&group, &keys[0]).map(|key| load(Load { key, deadline }));
+            async move {
+                let found = loading?.await.map_err(|error| load_error(&group, UNKNOWN, &error))?;
+                Ok(vec![found.encode::<F>(&group)])
+            }
         };
-        let loader = Arc::new(FnLoader::new(&*settings.name, load));
+        let loader = Arc::new(EncodingLoader { name: Arc::clone(&settings.name), max_keys: 1, load });
         Definition { settings, loader, values: PhantomData }
     }
 
@@ -104,10 +158,26 @@ impl<T, F: Format<T>> Definition<T, F> {
     ///
     /// `load` receives the keys that a [`Group::get_many`](crate::Group::get_many) missed in a single call. It omits
     /// keys that do not exist from the returned map.
-    pub fn with_loader_of_many<L, R, E>(settings: Settings, _format: F, load: L) -> Self
+    pub fn with_loader_of_many<L, R, E>(settings: Settings, format: F, load: L) -> Self
     where
         L: Fn(LoadMany) -> R + Send + Sync + 'static,
         R: Future<Output = Result<HashMap<String, Expiring<T>>, E>> + Send + 'static,
+        E: Display,
+    {
+        Self::with_tagged_loader_of_many(settings, format, move |request| {
+            let loading = load(request);
+            async move {
+                let found = loading.await?.into_iter();
+                Ok::<_, E>(found.map(|(key, value)| (key, Tagged::without_tags(Some(value)))).collect())
+            }
+        })
+    }
+
+    /// Like [`Definition::with_loader_of_many`], but `load` also returns the tags of each result.
+    pub fn with_tagged_loader_of_many<L, R, E>(settings: Settings, _format: F, load: L) -> Self
+    where
+        L: Fn(LoadMany) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<HashMap<String, Tagged<T>>, E>> + Send + 'static,
         E: Display,
     {
         let load = move |LoadManyRequest { group, keys, deadline }| {
@@ -116,44 +186,53 @@ impl<T, F: Format<T>> Definition<T, F> {
             async move {
                 let (loading, keys) = loading?;
                 let mut found = loading.await.map_err(|error| load_error(&group, UNKNOWN, &error))?;
-                Ok(keys.iter().map(|key| to_loaded::<T, F>(&group, Ok::<_, E>(found.remove(key)))).collect())
+                let results = keys.iter().map(|key| found.remove(key).unwrap_or(Tagged::without_tags(None)));
+                Ok(results.map(|result| result.encode::<F>(&group)).collect())
             }
         };
-        let loader = Arc::new(LoaderOfMany { name: Arc::clone(&settings.name), load });
+        let loader = Arc::new(EncodingLoader { name: Arc::clone(&settings.name), max_keys: MAX_KEYS, load });
         Definition { settings, loader, values: PhantomData }
     }
 }
 
 /// One result per key, in request order.
-type LoadedMany = Result<Vec<Result<Loaded, LoadError>>, LoadError>;
+type Answers = Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>;
 
-struct LoaderOfMany<L> {
+/// Calls the application's loader with 1 to `max_keys` keys.
+struct EncodingLoader<L> {
     name: Arc<str>,
+    max_keys: usize,
     load: L,
 }
 
-impl<L, R> Loader for LoaderOfMany<L>
+impl<L, R> Loader for EncodingLoader<L>
 where
     L: Fn(LoadManyRequest) -> R + Send + Sync + 'static,
-    R: Future<Output = LoadedMany> + Send + 'static,
+    R: Future<Output = Answers> + Send + 'static,
 {
     fn name(&self) -> &str {
         &self.name
     }
 
     fn max_keys(&self) -> usize {
-        MAX_KEYS
+        self.max_keys
     }
 
-    fn load(
+    fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
+        let loading = self.load_with_metadata(request, Metadata::NONE);
+        Box::pin(async { loading.await.map_err(|failed| failed.error)?.into_loaded() })
+    }
+
+    fn load_with_metadata(
         &self,
         LoadRequest { group, key, deadline }: LoadRequest,
-    ) -> BoxFuture<'_, Result<Loaded, LoadError>> {
+        _: Metadata,
+    ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
         let loading = (self.load)(LoadManyRequest { group, keys: vec![key], deadline });
         Box::pin(async { loading.await?.remove(0) })
     }
 
-    fn load_many(&self, request: LoadManyRequest) -> BoxFuture<'_, LoadedMany> {
+    fn load_many_with_metadata(&self, request: LoadManyRequest) -> BoxFuture<'_, Answers> {
         Box::pin((self.load)(request))
     }
 }

@@ -2,6 +2,8 @@
 
 use groupcache_group::group::{self, GetError, RemoveError, SetError};
 use groupcache_group::operation::AddError;
+use groupcache_group::selector::RemoveMatchingError;
+use groupcache_group::tags::TagError;
 use groupcache_group::value::KeyError;
 use thiserror::Error;
 
@@ -37,6 +39,21 @@ pub enum Error {
         /// The underlying error. For formats other than JSON, it carries only the message.
         cause: serde_json::Error,
     },
+}
+
+/// An error from an operation with tags or key prefixes.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum MatchingError {
+    /// The tags of a value are over the limits.
+    #[error(transparent)]
+    Tag(#[from] TagError),
+    /// The invalidation failed, or the group or cluster does not support it.
+    #[error(transparent)]
+    Remove(#[from] RemoveMatchingError),
+    /// The operation failed as one without tags would.
+    #[error(transparent)]
+    Other(#[from] Error),
 }
 
 /// An error from an atomic operation.

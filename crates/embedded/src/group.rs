@@ -8,8 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_group::group::{Answer, Origin, Settings};
 use groupcache_group::groups::Groups;
+use groupcache_group::metadata::Metadata;
 use groupcache_group::named::GroupRef;
 use groupcache_group::operation::ETag;
+use groupcache_group::selector::{RemoveMatchingError, Selector};
 use groupcache_group::stats::{Sizes, Stats};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::cluster::MAX_KEYS;
@@ -17,7 +19,7 @@ use serde::de::Error as _;
 use tokio::time::Instant;
 
 use crate::definition::{Expiring, to_loaded};
-use crate::error::Error;
+use crate::error::{Error, MatchingError};
 use crate::format::{Format, FormatError, Json};
 use crate::group_list::RunningGroups;
 
@@ -94,6 +96,32 @@ impl<T, F> Group<T, F> {
             group.remove(keys.to_vec(), None, deadline).await?;
         }
         Ok(())
+    }
+
+    /// Invalidates the entries that have any of up to 1,024 tags, with the guarantee of [`Group::remove`]. Tags come
+    /// from a [tagged loader](crate::Definition::with_tagged_loader) or [`Group::set_tagged`].
+    ///
+    /// # Errors
+    /// Returns [`MatchingError::Remove`] if some instances do not acknowledge in time or run an older release, for an
+    /// invalid tag, and in a key-value group.
+    pub async fn remove_tags(
+        &self,
+        tags: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<(), MatchingError> {
+        self.remove_matching(tags.into_iter().map(Into::into).collect(), Vec::new()).await
+    }
+
+    /// Invalidates the entries whose keys start with `prefix`, with the guarantee of [`Group::remove`].
+    ///
+    /// # Errors
+    /// Same as [`Group::remove_tags`]. The prefix must not be empty.
+    pub async fn remove_prefix(&self, prefix: impl Into<String>) -> Result<(), MatchingError> {
+        self.remove_matching(Vec::new(), vec![prefix.into().into()]).await
+    }
+
+    async fn remove_matching(&self, tags: Vec<String>, prefixes: Vec<Bytes>) -> Result<(), MatchingError> {
+        let selector = Selector::new(tags, prefixes).map_err(RemoveMatchingError::from)?;
+        Ok(self.group()?.remove_matching(selector, self.deadline()).await?)
     }
 
     /// Invalidates every key of the group on every instance.
@@ -255,6 +283,29 @@ impl<T, F: Format<T>> Group<T, F> {
     pub async fn set_expiring(&self, key: impl AsRef<str>, value: &T, ttl: Duration) -> Result<(), Error> {
         let value = self.encode(value)?;
         self.store_bytes(key.as_ref(), value, Some(ttl)).await
+    }
+
+    /// Like [`Group::set`], but gives the value tags for [`Group::remove_tags`], and a TTL unless that is `None`.
+    ///
+    /// # Errors
+    /// Same as [`Group::set`]. It also fails for tags over the limits, and in a key-value group.
+    pub async fn set_tagged(
+        &self,
+        key: impl AsRef<str>,
+        value: &T,
+        tags: impl IntoIterator<Item = impl Into<String>>,
+        ttl: Option<Duration>,
+    ) -> Result<(), MatchingError> {
+        let ((group, key), value) = (self.group_and_key(key.as_ref())?, self.encode(value)?);
+        if group.is_key_value() {
+            return Err(RemoveMatchingError::KeyValueGroup(Arc::clone(&self.name)).into());
+        }
+        let mut metadata = Metadata::NONE;
+        metadata.set_tags(tags.into_iter().map(Into::<String>::into))?;
+        Ok(group
+            .set_with_metadata(key, value, metadata, ttl, None, self.deadline())
+            .await
+            .map_err(Error::Set)?)
     }
 
     async fn store_bytes(&self, key: &str, value: Bytes, ttl: Option<Duration>) -> Result<(), Error> {

@@ -4,7 +4,8 @@
 //!
 //! * **Request coalescing across instances.** Consistent hashing assigns each key to one instance, which loads it once
 //!   for all concurrent callers. This prevents cache stampedes.
-//! * **Strongly consistent invalidation.** Once [`Group::remove`] returns `Ok`, no instance serves the old value.
+//! * **Strongly consistent invalidation.** Once [`Group::remove`] returns `Ok`, no instance serves the old value. The
+//!   same holds for invalidation [by tag](Group::remove_tags) and [by key prefix](Group::remove_prefix).
 //! * **Typed values**, stored as JSON, Protocol Buffers, raw bytes or a custom [`Format`].
 //! * **Key-value groups** without a loader, with replication and atomic operations.
 //! * Memory limits per group, TTLs per group or per value, and [Prometheus metrics](Running::register_metrics).
@@ -85,13 +86,15 @@ mod running;
 /// The value type of groups that use the [`Raw`] format.
 pub use bytes::Bytes;
 pub use cache::{Cache, Running};
-pub use definition::{Definition, Expiring, Load, LoadMany};
-pub use error::{Error, UpdateError};
+pub use definition::{Definition, Expiring, Load, LoadMany, Tagged};
+pub use error::{Error, MatchingError, UpdateError};
 pub use format::{Format, Json, Protobuf, Raw};
 pub use group::Group;
 /// Group configuration, such as the memory limit, TTL and replication mode.
 pub use groupcache_group::group::{Mode, Settings};
 pub use groupcache_group::operation::{AddError, ETag};
+pub use groupcache_group::selector::{RemoveMatchingError, SelectorError};
 pub use groupcache_group::stats::{Sizes, Stats};
+pub use groupcache_group::tags::TagError;
 /// Accepts the application's own connections on a port that it shares with the cache.
 pub use groupcache_ports::shared_port::ApplicationPort;

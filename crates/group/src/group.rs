@@ -13,6 +13,7 @@ use groupcache_cluster::loader::{LoadError, Loaded, Loader};
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{NoPeers, Peers, PurgeTarget};
 use groupcache_cluster::replica::Filling;
+use groupcache_cluster::selector::{RemoveMatchingError, Selector};
 use groupcache_cluster::stats::{Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_read_through::{ReadThrough, TooManyChanges};
@@ -291,6 +292,22 @@ impl Group {
         match &self.kind {
             Kind::ReadThrough(group) => group.remove(keys, source_version, deadline).await,
             Kind::KeyValue(group) => group.remove(PurgeTarget::Keys(keys.into()), deadline).await,
+        }
+    }
+
+    /// Invalidates the entries with certain tags or key prefixes on every node, including the results of loads in
+    /// progress; see [`Group::remove`]. Entries get their tags from [`Metadata::set_tags`].
+    ///
+    /// # Errors
+    /// See [`RemoveMatchingError`]. Only read-through groups can do this.
+    pub async fn remove_matching(
+        &self,
+        selector: Selector,
+        deadline: Instant,
+    ) -> Result<(), RemoveMatchingError> {
+        match &self.kind {
+            Kind::ReadThrough(group) => group.remove_matching(selector, deadline).await,
+            Kind::KeyValue(_) => Err(RemoveMatchingError::KeyValueGroup(self.settings().name.clone())),
         }
     }
 

@@ -266,7 +266,7 @@ impl Groups {
             (None, change) => ack.highest = change.as_ref().map_or(0, |change| change.number),
         }
         let fenced = if request.round > 1 { self.leases.confirm_fences(request.id) } else { Vec::new() };
-        PurgeAck { barred: fenced, checks_basis: true, ..ack }
+        PurgeAck { barred: fenced, checks_basis: true, knows_tags: true, ..ack }
     }
 
     /// The version of the current view.

@@ -38,6 +38,7 @@
 //! * [`group`]: a cache group, its settings and its errors. Create one with [`group::Group::alone`].
 //! * [`loader`]: the interface to the source of truth.
 //! * [`value`]: keys, values and entries. [`metadata`]: content types, validators and limits for stale use.
+//! * [`tags`]: the limits for tags. [`selector`]: removal by tag or key prefix.
 //! * [`operation`]: conditional writes, increments and the other atomic operations.
 //! * [`stats`]: counters and metrics.
 //! * [`explanation`]: diagnostics about hot keys and cache misses.
@@ -74,6 +75,7 @@ mod write_results;
 
 pub use deprecated::*;
 pub use groupcache_cluster::{
-    clock, explanation, loader, named, operation, peer, purges, replica, simulation, stats, trace, view,
+    clock, explanation, loader, named, operation, peer, purges, replica, selector, simulation, stats, trace,
+    view,
 };
-pub use groupcache_store::{metadata, value};
+pub use groupcache_store::{metadata, tags, value};

@@ -120,6 +120,8 @@ pub enum LoaderKind {
         database: Box<Database>,
         /// The query.
         query: Arc<str>,
+        /// Its column with the tags of each row.
+        tag_column: Option<String>,
         /// The findings about it that are not reported.
         intended: Intended,
     },
@@ -212,6 +214,7 @@ impl LoaderSettings {
             (None, None, Some(sql)) => LoaderKind::Sql {
                 database: Box::new(databases.get(sql.database.as_str())?.clone()),
                 query: Arc::from(sql.query.as_str()),
+                tag_column: sql.tag_column.clone(),
                 intended: sql.intended.clone().unwrap_or_default(),
             },
             (None, None, None) => return None,

@@ -127,6 +127,7 @@ pub(crate) trait StreamMessage: RequestMessage {
     fn wrap_answer(answer: Self::Answer) -> StreamAnswer;
 
     /// The message in a response, unless the response is of another kind.
+    #[expect(clippy::result_large_err, reason = "the argument is handed back, and a box would allocate")]
     fn unwrap_answer(answer: StreamAnswer) -> Result<Self::Answer, StreamAnswer>;
 }
 
@@ -218,6 +219,7 @@ pub fn entry_to_wire(entry: &Entry, now: Instant) -> wire::Entry {
         age_ms: millis(now.saturating_duration_since(entry.loaded)),
         source_version: entry.source_version,
         metadata: None,
+        tags_known: false,
     }
 }
 
@@ -234,24 +236,29 @@ pub fn entry_from_wire(entry: wire::Entry, now: Instant) -> Entry {
 
 /// Like [`entry_to_wire`], with the entry's metadata.
 fn item_to_wire(item: &Item, now: Instant) -> wire::Entry {
-    wire::Entry { metadata: metadata_to_wire(&item.metadata), ..entry_to_wire(item, now) }
+    let tags_known = !item.metadata.has_unknown_tags();
+    wire::Entry { metadata: metadata_to_wire(&item.metadata), tags_known, ..entry_to_wire(item, now) }
 }
 
 /// Like [`entry_from_wire`], with the entry's metadata.
 fn item_from_wire(mut entry: wire::Entry, now: Instant) -> Item {
-    Item { metadata: metadata_from_wire(entry.metadata.take()), entry: entry_from_wire(entry, now) }
+    Item {
+        metadata: metadata_from_wire(entry.metadata.take(), entry.tags_known),
+        entry: entry_from_wire(entry, now),
+    }
 }
 
 /// Converts a negative entry. `keep`: the receiver may cache it.
 fn not_found_to_wire(item: &Item, keep: bool, now: Instant) -> wire::NotFound {
     let ttl_remaining_ms = item.remaining(now).filter(|_| keep).map(millis);
-    wire::NotFound { ttl_remaining_ms, metadata: metadata_to_wire(&item.metadata) }
+    let tags_known = !item.metadata.has_unknown_tags();
+    wire::NotFound { ttl_remaining_ms, metadata: metadata_to_wire(&item.metadata), tags_known }
 }
 
 fn not_found_from_wire(absent: wire::NotFound, now: Instant) -> Item {
     let expires = absent.ttl_remaining_ms.map(|ms| after_millis(now, ms));
     let entry = Entry { outcome: Outcome::NotFound, loaded: now, expires, source_version: None };
-    Item { entry, metadata: metadata_from_wire(absent.metadata) }
+    Item { entry, metadata: metadata_from_wire(absent.metadata, absent.tags_known) }
 }
 
 /// Adds `ms` to `now`, capped to avoid overflowing the clock.

@@ -58,6 +58,8 @@ pub struct Expectations {
     pub followed: Option<Vec<Table>>,
     /// What is not reported.
     pub intended: Intended,
+    /// The column with the tags of each row.
+    pub tag_column: Option<String>,
 }
 
 /// A table that a query reads.
@@ -98,7 +100,7 @@ pub(crate) async fn findings(
     expected: &Expectations,
 ) -> Result<Vec<String>, Error> {
     let columns = query::columns(connection, LIMITS, query).await?;
-    let explain = format!("explain {}", query::statement(query, &columns)?);
+    let explain = format!("explain {}", query::statement(query, &columns, expected.tag_column.as_deref())?);
     connection.query(LIMITS, &explain, &[(&Keys(&[]), Type::UNKNOWN), (&0_i64, Type::INT8)]).await?;
     let key_column = columns.iter().position(|column| column == KEY).unwrap_or_default();
     match (Inspection { connection, query, key_column, expected }).findings().await {
@@ -116,7 +118,7 @@ struct Inspection<'a> {
 
 impl Inspection<'_> {
     async fn findings(&self) -> Result<Vec<String>, Error> {
-        let Expectations { followed, intended } = self.expected;
+        let Expectations { followed, intended, .. } = self.expected;
         let (mut plan, mut tables) = self.plan(&[]).await?;
         let mut findings = Vec::new();
         if intended.row_level_security != Some(Acceptance::Accepted)
@@ -241,7 +243,7 @@ fn other_keys(plan: &Plan, scan: &Scan, tables: &[ReadTable], followed: &[Table]
     let table = tables.iter().find(|table| table.name() == scan.table)?;
     let entries: Vec<&Table> = followed.iter().filter(|entry| table.is_named(&entry.name)).collect();
     let is_in_hierarchy = table.lineage.len() > 1 || table.descendants > 0;
-    // An entry without a key flushes the group.
+    // An entry without a key flushes the group, or removes tags, which the query may build in any way.
     if entries
         .iter()
         .any(|entry| entry.key_parts().is_none_or(|parts| plan.has_key(scan, is_in_hierarchy, &parts)))

@@ -28,6 +28,7 @@ const ONE_ARRAY: &str = "the query must compare its keys with = any($1), and hav
 #[derive(Debug)]
 pub struct Query {
     text: String,
+    tag_column: Option<String>,
     timeout: Duration,
     /// See [`statement`]. It is kept until it fails.
     statement: Mutex<Option<Arc<str>>>,
@@ -44,11 +45,24 @@ impl Query {
         let text = trimmed(text).to_owned();
         Query {
             text,
+            tag_column: None,
             timeout,
             statement: Mutex::default(),
             locked_at: Mutex::default(),
             line: Default::default(),
         }
+    }
+
+    /// The same query, whose rows have their tags in this column.
+    #[must_use]
+    pub fn with_tag_column(self, tag_column: Option<String>) -> Self {
+        Query { tag_column, ..self }
+    }
+
+    /// True if the query has a tag column.
+    #[must_use]
+    pub fn has_tags(&self) -> bool {
+        self.tag_column.is_some()
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -75,7 +89,7 @@ impl Query {
     /// Builds the statement for the query's current columns.
     pub(crate) async fn new_statement(&self, connection: &Connection) -> Result<Arc<str>, Error> {
         let columns = columns(connection, self.limits(), &self.text).await?;
-        let statement = Arc::<str>::from(statement(&self.text, &columns)?);
+        let statement = Arc::<str>::from(statement(&self.text, &columns, self.tag_column.as_deref())?);
         *self.statement.lock() = Some(Arc::clone(&statement));
         Ok(statement)
     }
@@ -116,16 +130,28 @@ pub(crate) async fn columns(
 }
 
 /// The statement for a query with these columns. Its parameters are the [`Keys`] and a limit on the total value size.
-/// It returns the key, the value's length, the value, which is NULL once the limit is exceeded, and whether it is JSON.
-/// It fails if the query has other columns by then.
-pub(crate) fn statement(query: &str, columns: &[String]) -> Result<String, Error> {
+/// It returns the key, the value's length, the value, whether it is JSON, and the tags. Value and tags are NULL once
+/// the limit is exceeded. It fails if the query has other columns by then.
+pub(crate) fn statement(query: &str, columns: &[String], tag_column: Option<&str>) -> Result<String, Error> {
     if columns.iter().filter(|column| *column == KEY).count() != 1 {
         return Err(Error::Query("the query must have one column with the name key".to_owned()));
     }
     let name = |column: &String| format!(r#"r."{}""#, column.replace('"', r#""""#));
-    let others: Vec<String> = columns.iter().filter(|column| *column != KEY).map(name).collect();
+    let is_tags = |column: &&String| Some(column.as_str()) == tag_column;
+    let (tags, tag_bytes) = match (tag_column, columns.iter().find(is_tags).map(name)) {
+        (None, _) => ("null::text[]".to_owned(), String::new()),
+        (_, Some(column)) => (tag_list(&column), format!(" + coalesce(octet_length({column}::text), 0)")),
+        (Some(column), None) => {
+            return Err(Error::Query(format!("the query has no column {column}, its tagColumn")));
+        }
+    };
+    let others: Vec<String> =
+        columns.iter().filter(|column| *column != KEY && !is_tags(column)).map(name).collect();
     let (value, is_json) = match others.as_slice() {
-        [] => return Err(Error::Query("the query must have a column besides key".to_owned())),
+        [] => {
+            let tags = if tag_column.is_some() { " and its tagColumn" } else { "" };
+            return Err(Error::Query(format!("the query must have a column besides key{tags}")));
+        }
         [one] => {
             let kind = base_type(one);
             let bytes = format!("then {one}::text::bytea else convert_to({one}::text, 'UTF8')");
@@ -140,14 +166,23 @@ pub(crate) fn statement(query: &str, columns: &[String]) -> Result<String, Error
         }
     };
     let all = columns.iter().map(name).collect::<Vec<_>>().join(", ");
+    let fits = format!("sum(octet_length(v.value){tag_bytes}) over (rows unbounded preceding) <= $2");
     // `offset 0` keeps the planner from computing the value once for each use. The planner drops the `where` clause,
     // after the parser has compared the numbers of columns.
     Ok(format!(
         "select r.key::text, octet_length(v.value), \
-         case when sum(octet_length(v.value)) over (rows unbounded preceding) <= $2 then v.value end, {is_json} \
+         case when {fits} then v.value end, {is_json}, case when {fits} then {tags} end \
          from (\n{query}\n) r, lateral (select {value} as value offset 0) v \
          where true or exists (select r.* union all select {all})"
     ))
+}
+
+/// An expression for the tags in a column of any type: the elements of an array, or else the column as text.
+fn tag_list(column: &str) -> String {
+    format!(
+        "case when jsonb_typeof(to_jsonb({column})) = 'array' \
+         then array(select jsonb_array_elements_text(to_jsonb({column}))) else array[{column}::text] end"
+    )
 }
 
 /// An expression for the type of a column, or the base type of its domain. It does not compute the column.

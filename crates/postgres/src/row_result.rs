@@ -11,6 +11,8 @@ pub enum RowResult {
     Value(Bytes),
     /// The same, if it is JSON: the row has several columns, or one of a JSON type.
     Json(Bytes),
+    /// One of those, with the texts in the query's tag column.
+    Tagged(Box<RowResult>, Vec<String>),
     /// The key has no row.
     NoRow,
     /// The key was rejected, for the given reason.

@@ -97,7 +97,11 @@ impl Search<'_> {
                 // Copy the value, because the row shares its memory with the read buffer.
                 (Some(key), Some(value)) if asked.contains(key) => {
                     let kind = if row.try_get(3)? { RowResult::Json } else { RowResult::Value };
-                    add(found, key.to_owned(), kind(Bytes::copy_from_slice(value)));
+                    let mut result = kind(Bytes::copy_from_slice(value));
+                    if let Some(tags) = row.try_get::<_, Option<Vec<Option<String>>>>(4)? {
+                        result = RowResult::Tagged(Box::new(result), tags.into_iter().flatten().collect());
+                    }
+                    add(found, key.to_owned(), result);
                 }
                 (Some(_), None) if length.is_some() => return Err(Error::TooLarge(self.max_bytes)),
                 // NULL is treated as not found.

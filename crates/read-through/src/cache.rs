@@ -34,12 +34,13 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::flight::Flights;
-use crate::generation::{Generation, Generations, PurgeEffect};
+use crate::generation::{Generation, Generations, PurgeEffect, PurgeState};
 use crate::owners::is_mine;
 use crate::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
 use crate::recorder::{FlightResult, Recorder};
 use crate::state::{CacheKind, GroupState, LookupTime};
 use crate::sync::Mutex;
+use crate::tombstones::{Tombstone, Tombstones};
 
 /// The limit on concurrent loads per group and node, and likewise on fetches. Each is a task of a few kilobytes.
 /// Further callers are told to retry later.
@@ -49,6 +50,28 @@ pub(crate) const MAX_FLIGHTS: usize = 16_384;
 /// node that has not adopted the change yet.
 const LOADER_CHANGE_TIME: Duration = Duration::from_secs(60);
 
+/// What was asked for an entry, and the state of the key's purges at that time.
+#[derive(Clone, Copy)]
+pub(crate) enum Asked {
+    Source(PurgeState),
+    Peer(PurgeState),
+}
+
+impl Asked {
+    fn generation(self) -> Generation {
+        let (Asked::Source(start) | Asked::Peer(start)) = self;
+        start.generation
+    }
+
+    /// True if the answer may be older than a purge that matches it (T2, T4).
+    pub(crate) fn is_outdated_by(self, purge: Tombstone) -> bool {
+        match self {
+            Asked::Source(start) => rules::is_load_outdated(purge.is_after(start.checkpoint.at)),
+            Asked::Peer(start) => rules::is_fetch_outdated(purge.is_in_window(start.checkpoint.at)),
+        }
+    }
+}
+
 /// What all parts of a group work on.
 pub(crate) struct LocalCache {
     pub(crate) name: Arc<str>,
@@ -57,6 +80,7 @@ pub(crate) struct LocalCache {
     pub(crate) update_lock: Mutex<()>,
     pub(crate) adopted: watch::Sender<Version>,
     pub(crate) generations: Generations,
+    pub(crate) tombstones: Arc<Tombstones>,
     /// Keys that this node has loaded since the ring changed. A previous owner's copies of them are older.
     pub(crate) recent_loads: RecentKeys,
     pub(crate) load_flights: Arc<Flights<FlightResult>>,
@@ -82,6 +106,7 @@ impl LocalCache {
         let caches = Arc::new(settings.new_caches(false));
         let (window, lag) = (settings.purge_timeout, settings.source_lag);
         let effect = PurgeEffect { window, lag, ..PurgeEffect::default() };
+        let hasher = simulation::random_state();
         Arc::new(LocalCache {
             name: settings.name.clone(),
             generations: Generations::new(now, effect),
@@ -105,7 +130,8 @@ impl LocalCache {
             previous_evictions: AtomicU64::new(0),
             peers,
             leases,
-            hasher: simulation::random_state(),
+            tombstones: Arc::new(Tombstones::new(hasher.clone())),
+            hasher,
             purge_notifier: OnceLock::new(),
         })
     }
@@ -352,17 +378,20 @@ impl LocalCache {
         value_bytes <= self.state.load().settings.max_value_bytes
     }
 
-    /// Caches an entry if the key has not been purged since `generation`, nothing newer is known, and this node may
+    /// The state for a load or fetch of the key that starts now.
+    pub(crate) fn purge_state(&self, hash: u64, now: Instant) -> PurgeState {
+        PurgeState { checkpoint: self.tombstones.checkpoint(now), ..self.generations.purge_state(hash, now) }
+    }
+
+    /// The last purge of one of the entry's tags, or of a prefix of its key.
+    pub(crate) fn tombstone_of(&self, key: &Key, entry: &Item) -> Tombstone {
+        self.tombstones.matching(key.as_bytes(), entry.metadata.stored_tags())
+    }
+
+    /// Caches an entry if it has not been purged since it was `asked` for, nothing newer is known, and this node may
     /// still cache entries (K1, K3). Returns whether it was cached.
-    pub(crate) fn keep(
-        &self,
-        kind: CacheKind,
-        key: &Key,
-        hash: u64,
-        entry: &Item,
-        generation: Generation,
-    ) -> bool {
-        self.keep_if(kind, key, hash, entry, generation, || true)
+    pub(crate) fn keep(&self, kind: CacheKind, key: &Key, hash: u64, entry: &Item, asked: Asked) -> bool {
+        self.keep_if(kind, key, hash, entry, asked, || true)
     }
 
     /// Like [`LocalCache::keep`], but only if `is_wanted` returns true under the generation lock.
@@ -372,7 +401,7 @@ impl LocalCache {
         key: &Key,
         hash: u64,
         entry: &Item,
-        generation: Generation,
+        asked: Asked,
         is_wanted: impl FnOnce() -> bool,
     ) -> bool {
         let state = self.state.load_full();
@@ -393,7 +422,9 @@ impl LocalCache {
             // The state is read under the generation lock, so a concurrent view or budget change is either seen here,
             // or finds and drops the entry.
             let (present, now) = (self.state.load(), self.leases.clock().now());
-            let may_keep = present.serves(now) && Arc::ptr_eq(&present.caches, &state.caches);
+            let may_keep = present.serves(now)
+                && Arc::ptr_eq(&present.caches, &state.caches)
+                && !asked.is_outdated_by(self.tombstone_of(key, entry));
             let is_wanted = may_keep && is_wanted();
             let kept = is_wanted && cache.insert(prepared, now);
             if let Some(other) = other_cache(&state.caches, kind).filter(|_| kept) {
@@ -402,8 +433,10 @@ impl LocalCache {
             // An entry with an older source version than the cached one also counts as superseded.
             (may_keep && (kept || !is_wanted), kept)
         };
-        let (passed_check, kept) =
-            self.generations.if_current(hash, generation, entry.source_version, insert).unwrap_or_default();
+        let (passed_check, kept) = self
+            .generations
+            .if_current(hash, asked.generation(), entry.source_version, insert)
+            .unwrap_or_default();
         if !passed_check {
             self.count(Count::Fenced);
         }

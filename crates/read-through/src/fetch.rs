@@ -20,11 +20,13 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::cache::LocalCache;
+use crate::cache::{Asked, LocalCache};
 use crate::fetch::call_time::CallTime;
 use crate::flight::{JoinPolicy, WaitError, Waiter, spawn_flights, start_span, while_active};
 use crate::load::Loads;
-use crate::miss::{JoinedFlight, KeyRequest, Miss, finish_miss, flights, join_or_start, key_requests};
+use crate::miss::{
+    JoinedFlight, KeyRequest, Miss, finish_miss, flights, is_outdated, join_or_start, key_requests,
+};
 use crate::owners::OWNERS_ASKED;
 use crate::recorder::FlightResult;
 use crate::state::{CacheKind, GroupState};
@@ -319,7 +321,7 @@ impl Fetches {
             self.cache.count(Count::Fenced);
             return false;
         }
-        self.cache.keep(CacheKind::Hot, &request.key, request.hash, entry, request.purge_state.generation)
+        self.cache.keep(CacheKind::Hot, &request.key, request.hash, entry, Asked::Peer(request.purge_state))
     }
 
     /// Loads keys on this node, because no owner could be asked or this node is the second owner. Other Gets can join
@@ -341,10 +343,12 @@ impl Fetches {
                 Ok(waiting) => waiting,
                 Err(error) => return finish_miss(&self.cache, miss, Err(error.into())),
             };
+            let late_join = waiter.late_join(miss.request.purge_state.checkpoint);
             let load = self.wait_for_load(waiter, time.deadline);
-            if let Some(result) = while_active([&miss.flight].into_iter(), load).await {
-                self.fetch_again(Vec::from_iter(self.finish_fetch(miss, result, time)), context);
-            }
+            let Some(result) = while_active([&miss.flight].into_iter(), load).await else { return };
+            let is_outdated = late_join.is_some_and(|join| is_outdated(&self.cache, &join, &result));
+            let again = if is_outdated { Some(miss) } else { self.finish_fetch(miss, result, time) };
+            self.fetch_again(Vec::from_iter(again), context);
         });
         join_all(ends).await;
     }

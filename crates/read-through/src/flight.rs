@@ -23,6 +23,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures::task::AtomicWaker;
+use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
@@ -33,6 +34,7 @@ use groupcache_cluster::trace::{self, KeyValue, Span, SpanLink};
 
 mod waiting;
 
+pub(crate) use waiting::LateJoin;
 pub use waiting::Waiter;
 
 /// Shards of the table, each with a lock of its own.
@@ -57,6 +59,8 @@ struct Flight<T> {
     key: Key,
     shard: usize,
     generation: Generation,
+    /// Its place among the purges of tags and prefixes.
+    checkpoint: Timestamp,
     /// See [`JoinPolicy::UntilSent`].
     until_sent: bool,
     /// The flight that must finish before this one is sent; it may live longer than this one.
@@ -131,7 +135,7 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
         let present = shard[policy.table_index()].get(key);
         if let Some(flight) = present.filter(|flight| flight.can_join(policy, start)) {
             flight.waiters.fetch_add(1, Ordering::Relaxed);
-            return Ok((Waiter::new(self.clone(), flight.clone(), true), None));
+            return Ok((Waiter::new(self.clone(), flight.clone(), start.checkpoint, true), None));
         }
         if self.running.fetch_add(1, Ordering::Relaxed) >= self.limit {
             self.running.fetch_sub(1, Ordering::Relaxed);
@@ -141,8 +145,7 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
         let predecessor = present.filter(|_| policy == JoinPolicy::UntilSent);
         let predecessor_result = predecessor.map(|flight| flight.result.clone());
         let predecessor = predecessor.map(Arc::downgrade);
-        let flight =
-            Arc::new(Flight::new(key.clone(), shard_index, start.generation, policy, predecessor, result));
+        let flight = Arc::new(Flight::new(key.clone(), shard_index, start, policy, predecessor, result));
         let table = &mut shard[policy.table_index()];
         let replaced =
             if policy == JoinPolicy::Exclusive { None } else { table.insert(key.clone(), flight.clone()) };
@@ -154,7 +157,7 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
             shared: !flight.until_sent,
             started: flight.started,
         };
-        let waiter = Waiter::new(self.clone(), flight.clone(), false);
+        let waiter = Waiter::new(self.clone(), flight.clone(), start.checkpoint, false);
         let leader = FlightLeader { flights: self.clone(), flight, predecessor_result, outcome, flying };
         Ok((waiter, Some(leader)))
     }
@@ -208,7 +211,7 @@ impl<T> Flight<T> {
     fn new(
         key: Key,
         shard: usize,
-        generation: Generation,
+        start: PurgeState,
         policy: JoinPolicy,
         predecessor: Option<Weak<Flight<T>>>,
         result: watch::Receiver<Option<T>>,
@@ -216,7 +219,8 @@ impl<T> Flight<T> {
         Flight {
             key,
             shard,
-            generation,
+            generation: start.generation,
+            checkpoint: start.checkpoint.at,
             until_sent: policy == JoinPolicy::UntilSent,
             predecessor,
             result,

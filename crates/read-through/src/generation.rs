@@ -23,15 +23,18 @@
 //! bounded. A full stripe evicts its oldest record, which then applies to all keys without a record. If its window was
 //! still open, the whole stripe inherits the window, and this is counted.
 //!
-//! Lock order: a stripe's lock is taken first and alone. Only store operations and atomics run under it.
+//! Lock order: a stripe's lock is taken first and alone. Only store operations, checks of tombstones and atomics run
+//! under it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use groupcache_store::timestamp::Timestamp;
 use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::sync::{Mutex, shards};
+use crate::tombstones::Checkpoint;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::rules;
 
@@ -42,7 +45,7 @@ const STRIPES: usize = shards(1024);
 const MAX_RECORDS: usize = 32;
 
 /// The limit while records are pinned by pending Sets: more than all nodes of a large cluster run concurrently. They
-/// take at most 9 MiB.
+/// take at most 10 MiB.
 const MAX_AWAITED: usize = 128;
 
 /// The number of purges of a stripe at some moment. Only generations of the same key may be compared.
@@ -72,6 +75,8 @@ pub struct PurgeState {
     pub(crate) in_window: bool,
     /// True while the source may still return the value from before the key's last purge.
     pub(crate) in_lag: bool,
+    /// Its place among the purges of tags and prefixes. The cache fills it in.
+    pub(crate) checkpoint: Checkpoint,
 }
 
 /// What applies to a key after a purge.
@@ -85,6 +90,8 @@ pub(crate) struct PurgeEffect {
     pub(crate) min_version: Option<u64>,
     /// True if [`Generations::store`] follows, because the purge belongs to a Set.
     pub(crate) store_follows: bool,
+    /// Then: the purge's place among those of tags and prefixes.
+    pub(crate) at: Timestamp,
 }
 
 /// A Set failed because the record of its purge was evicted, so a later purge cannot be ruled out.
@@ -130,6 +137,8 @@ struct PurgeRecord {
     min_version: Option<u64>,
     /// True until the value of a Set has come. It counts only while the window is open.
     awaits_store: bool,
+    /// See [`PurgeEffect::at`].
+    at: Timestamp,
 }
 
 impl PurgeRecord {
@@ -190,6 +199,7 @@ impl Generations {
             last_purge: Generation(purges.last_purge(record)),
             in_window: rules::is_in_window(open(|open| open.window)),
             in_lag: open(|open| open.lag),
+            checkpoint: Checkpoint::default(),
         }
     }
 
@@ -238,6 +248,17 @@ impl Generations {
         let record = purges.records.iter().find(|record| record.hash == hash);
         record
             .is_some_and(|record| record.purged == own.0 && record.previous.max(purges.all_purged) <= since.0)
+    }
+
+    /// The [`PurgeEffect::at`] of the key's last purge; the earliest time if that is not on record.
+    pub(crate) fn purged_at(&self, hash: u64) -> Timestamp {
+        let purges = self.stripe(hash).lock();
+        purges.records.iter().find(|record| record.hash == hash).map_or(Timestamp::MIN, |record| record.at)
+    }
+
+    /// Returns when all results that have passed their checks so far are inserted.
+    pub(crate) fn wait_for_inserts(&self) {
+        self.stripes.iter().for_each(|stripe| drop(stripe.0.lock()));
     }
 
     /// Runs `put` if the key has not been purged since the purge that returned `generation`, and invalidates all
@@ -315,12 +336,13 @@ impl PurgeLog {
         self.count += 1;
         let purged = self.count;
         let open = OpenUntil::from(now, effect);
-        let PurgeEffect { min_version, store_follows: awaits_store, .. } = effect;
+        let PurgeEffect { min_version, store_follows: awaits_store, at, .. } = effect;
         if let Some(record) = self.records.iter_mut().find(|record| record.hash == hash) {
             record.previous = record.purged;
             record.purged = purged;
             record.open.extend(open);
             record.awaits_store = awaits_store;
+            record.at = at;
             // Purges that state versions may arrive out of order.
             record.min_version =
                 min_version.map(|stated| record.min_version.map_or(stated, |known| known.max(stated)));
@@ -328,7 +350,7 @@ impl PurgeLog {
         }
         let previous = self.floor;
         let had_space = self.records.len() < MAX_RECORDS || self.drop_record(now);
-        self.records.push(PurgeRecord { hash, purged, previous, open, min_version, awaits_store });
+        self.records.push(PurgeRecord { hash, purged, previous, open, min_version, awaits_store, at });
         had_space
     }
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::cache::LocalCache;
 use crate::fetch::{FetchContext, Fetches};
 use crate::load::Loads;
-use crate::miss::{KeyRequest, PendingGet, answer_rejected, key_requests, wait};
+use crate::miss::{KeyRequest, PendingGet, answer_rejected, is_outdated, key_requests, wait};
 use crate::owners::is_mine;
 use crate::recorder::{FlightResult, count_for_answer};
 use crate::refresh::Refreshes;
@@ -63,8 +63,31 @@ impl Gets {
             return (Ok(answer), end);
         }
         simulation::set_leader_deadline(deadline);
+        self.wait(self.join_flight(key, origin, deadline), origin, deadline).await
+    }
+
+    /// Waits for a Get's flight, and starts over if a purge of a tag or prefix has outdated its result. The next flight
+    /// starts after the Get, so further purges cannot starve it.
+    pub(crate) async fn wait(
+        &self,
+        mut pending: PendingGet,
+        origin: Origin,
+        deadline: Instant,
+    ) -> (FlightResult, Count) {
+        let started = pending.as_ref().map(|waiter| waiter.checkpoint).unwrap_or_default();
+        loop {
+            let late_join = pending.as_ref().ok().and_then(|waiter| waiter.late_join(started));
+            let (result, end) = wait(&self.cache, pending, deadline).await;
+            match late_join.filter(|join| is_outdated(&self.cache, join, &result)) {
+                Some(join) => pending = self.join_flight(join.key, origin, deadline),
+                None => return (result, end),
+            }
+        }
+    }
+
+    fn join_flight(&self, key: Key, origin: Origin, deadline: Instant) -> PendingGet {
         match self.join_flights([key], origin, deadline).pop() {
-            Some(pending) => wait(&self.cache, pending, deadline).await,
+            Some(pending) => pending,
             None => unreachable!("there is one result for each key"),
         }
     }

@@ -22,7 +22,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::cache::LocalCache;
+use crate::cache::{Asked, LocalCache};
 use crate::generation::PurgeState;
 use crate::owners::is_mine;
 use crate::previous_rings::PREVIOUS_RING_LIFETIME;
@@ -135,7 +135,7 @@ impl Handoff {
         // The generations are read before the view: see `load_conditions`.
         let purge_state = |key: &Key| {
             let hash = self.cache.hasher.hash_one(key);
-            (hash, self.cache.generations.purge_state(hash, now))
+            (hash, self.cache.purge_state(hash, now))
         };
         let purge_states: Vec<(u64, PurgeState)> = keys.iter().map(purge_state).collect();
         let Some((view, serves)) = self.view_and_serves() else { return PullOutcome::NoMember };
@@ -213,7 +213,7 @@ impl Handoff {
             };
             if is_useful
                 && has_space
-                && self.cache.keep_if(CacheKind::Main, key, *hash, &entry, purge_state.generation, absent)
+                && self.cache.keep_if(CacheKind::Main, key, *hash, &entry, Asked::Peer(*purge_state), absent)
             {
                 taken += 1;
             }

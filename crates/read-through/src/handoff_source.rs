@@ -7,6 +7,7 @@ use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use groupcache_cluster::answer::Origin;
+use groupcache_cluster::rules;
 use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
 use groupcache_cluster::view::{Place, View};
 use groupcache_store::cache::{Cache, StoredEntry};
@@ -44,7 +45,8 @@ impl HandoffSource {
         if !state.may_serve_to(Origin::Peer, now) {
             return None;
         }
-        state.caches.main.peek(key, now)
+        let item = state.caches.main.peek(key, now)?;
+        Some(if rules::hands_off_tags() { item } else { item.entry.into() })
     }
 
     /// The entries for as many leading keys as fit into one response; `None` without a lease.

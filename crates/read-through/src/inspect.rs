@@ -38,9 +38,9 @@ pub(crate) fn hot_keys(cache: &LocalCache) -> Vec<HotKey> {
 /// What this node knows about a key.
 pub(crate) fn explain(cache: &LocalCache, key: &Key) -> Explanation {
     let (state, now, hash) = (cache.state.load(), cache.leases.clock().now(), cache.hasher.hash_one(key));
-    let main = state.caches.main.find(key.as_bytes(), now).map(|entry| (entry.entry(), false));
+    let main = state.caches.main.find(key.as_bytes(), now).map(|entry| (entry.item(), false));
     let hot = state.caches.hot.as_ref().and_then(|hot| hot.find(key.as_bytes(), now));
-    let copies = main.into_iter().chain(hot.map(|entry| (entry.entry(), true)));
+    let copies = main.into_iter().chain(hot.map(|entry| (entry.item(), true)));
     let (copy, is_hot) = copies.min_by_key(|(entry, _)| entry.is_expired(now)).unzip();
     let flights = [&cache.load_flights, &cache.fetch_flights].map(|flights| flights.waiting_for(key, hash));
     let (last_load, emptied) =
@@ -52,13 +52,15 @@ pub(crate) fn explain(cache: &LocalCache, key: &Key) -> Explanation {
         (_, Some(LastLoad { fate: Err(reason), .. })) if *reason != NotCached::Removed => Some(*reason),
         _ if flights.iter().any(Option::is_some) => Some(NotCached::Loading),
         (Some(_), _) => Some(NotCached::Expired),
+        (None, _) if state.caches.is_hidden(key.as_bytes()) => Some(NotCached::Removed),
         (None, Some(load)) => Some(why_gone(load, emptied, now)),
         (None, None) if state.view().is_some_and(|view| is_mine(view, key)) => Some(NotCached::NotLoaded),
         (None, None) => Some(NotCached::NotOwner),
     };
     let mut explanation = Explanation::default();
     explanation.owners = state.view().map(|view| owners(view, key)).unwrap_or_default();
-    explanation.copy = copy;
+    explanation.metadata = copy.as_ref().map(|item| item.metadata.clone()).unwrap_or_default();
+    explanation.copy = copy.map(|item| item.entry);
     explanation.is_hot = is_hot.unwrap_or_default();
     explanation.last_load = last_load;
     // A fetch that has fallen back to a load waits for it, and must not count again.

@@ -6,10 +6,11 @@
 //!
 //! * `many`, `get`: the steps of a GetMany and of a Get, in order. Start reading at `get`.
 //! * `refresh`, `fetch`, `load`, `peek`: where an entry comes from. `miss`: joins or starts their flights.
-//! * `set`, `remove`: coordinate an invalidation. `purge`: its step on each node.
+//! * `set`, `remove`: coordinate an invalidation. `purge`: its step on each node. `sweep`: frees hidden entries.
 //! * `handoff`, `handoff_source`: move entries after a ring change. `inspect`: diagnostics.
 //! * `cache`: this node's entries. `state`: its view and settings. `recorder`: counters and activity.
 //! * [`flight`]: request coalescing (singleflight). [`generation`]: the check that orders loads against purges.
+//! * `tombstones`: the same check for purges of tags and prefixes.
 //! * `sync`: locks and tasks that a model checker can replace.
 
 mod cache;
@@ -34,7 +35,9 @@ mod remove;
 mod set;
 mod stale;
 mod state;
+mod sweep;
 mod sync;
+mod tombstones;
 
 pub use generation::TooManyChanges;
 pub use handoff_source::{leading_items, most_recently_used};

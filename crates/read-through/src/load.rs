@@ -13,14 +13,14 @@ use groupcache_cluster::explanation::NotCached;
 use groupcache_cluster::loader::{
     LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
 };
-use groupcache_cluster::settings::AbandonedLoads;
+use groupcache_cluster::settings::{AbandonedLoads, Settings};
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::{rules, trace};
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::cache::LocalCache;
+use crate::cache::{Asked, LocalCache};
 use crate::flight::{JoinPolicy, spawn_flights, start_span, while_active};
 use crate::generation::PurgeState;
 use crate::load::admission::admit;
@@ -64,6 +64,21 @@ impl LoadConditions {
         }
         let metadata = std::mem::take(&mut answer.metadata);
         Ok((self, answer.into_loaded()?, metadata))
+    }
+
+    /// The entry for a result that arrives `now`.
+    fn entry(&self, loaded: Loaded, settings: &Settings, hash: u64, now: Instant) -> Entry {
+        let by_group = match loaded.outcome {
+            Outcome::Value(_) => settings.ttl,
+            Outcome::NotFound => settings.negative_ttl,
+        };
+        let by_owner = (!self.is_asked).then_some(NON_OWNER_TTL);
+        Entry {
+            expires: expiry_time(now, [by_group, loaded.ttl, by_owner], hash),
+            outcome: loaded.outcome,
+            loaded: self.sent_at,
+            source_version: loaded.version,
+        }
     }
 }
 
@@ -234,7 +249,7 @@ impl Loads {
     /// Only a key that `is_alone` in its call is revalidated.
     fn load_conditions(&self, request: &KeyRequest, is_alone: bool) -> LoadConditions {
         let sent_at = self.cache.leases.clock().now();
-        let purge_state = self.cache.generations.purge_state(request.hash, sent_at);
+        let purge_state = self.cache.purge_state(request.hash, sent_at);
         let state = self.cache.state.load();
         LoadConditions {
             purge_state,
@@ -257,23 +272,15 @@ impl Loads {
         let (hash, settings) = (*hash, self.cache.settings());
         let now = self.cache.leases.clock().now();
         self.cache.note_loaded(hash, now);
-        let by_group = match loaded.outcome {
-            Outcome::Value(_) => settings.ttl,
-            Outcome::NotFound => settings.negative_ttl,
-        };
-        let by_owner = (!conditions.is_asked).then_some(NON_OWNER_TTL);
-        let entry = Entry {
-            expires: expiry_time(now, [by_group, loaded.ttl, by_owner], hash),
-            outcome: loaded.outcome,
-            loaded: conditions.sent_at,
-            source_version: loaded.version,
-        };
-        let entry = Item { entry, metadata };
+        let entry = Item { entry: conditions.entry(loaded, &settings, hash, now), metadata };
         let forgettable = entry.outcome == Outcome::NotFound && settings.negative_ttl.is_none();
         let oversize = !self.cache.fits(entry.value_bytes());
-        if oversize {
+        if oversize || entry.metadata.has_invalid_tags() {
             self.cache.count(Count::Oversize);
         }
+        let PurgeState { in_lag, checkpoint, generation, .. } = conditions.purge_state;
+        let in_lag =
+            in_lag || self.cache.tombstone_of(key, &entry).is_in_lag(checkpoint.at, settings.source_lag);
         let insert = || self.insert_loaded(key, hash, &entry, conditions);
         let mut is_retained = false;
         let not_kept = if !rules::may_keep_started(conditions.serves) {
@@ -282,10 +289,12 @@ impl Loads {
             Some(NotCached::NoSuchKey)
         } else if oversize {
             Some(NotCached::TooLarge)
+        } else if entry.metadata.has_invalid_tags() {
+            Some(NotCached::InvalidTags)
         } else if entry.is_expired(now) {
-            is_retained = entry.metadata.has_validators() && !conditions.purge_state.in_lag && insert();
+            is_retained = entry.metadata.has_validators() && !in_lag && insert();
             Some(NotCached::ZeroTtl)
-        } else if conditions.purge_state.in_lag {
+        } else if in_lag {
             self.cache.count(Count::Fenced);
             Some(NotCached::SourceLag)
         } else if insert() {
@@ -298,8 +307,8 @@ impl Loads {
         let kept = not_kept.is_none();
         // A source that lags may return something older than the current entry, for instance an earlier value than one
         // that was Set since.
-        if !kept && !is_retained && !conditions.purge_state.in_lag {
-            self.cache.remove_older(key, hash, &entry, conditions.purge_state.generation);
+        if !kept && !is_retained && !in_lag {
+            self.cache.remove_older(key, hash, &entry, generation);
         }
         // An entry cached while this node is partitioned must not be copied to other nodes.
         let keep = kept && self.cache.leases.serves(conditions.sent_at);
@@ -310,7 +319,7 @@ impl Loads {
     fn insert_loaded(&self, key: &Key, hash: u64, entry: &Item, sent: &LoadConditions) -> bool {
         let is_wanted =
             || sent.revalidation.as_ref().is_none_or(|it| it.is_from(&self.cache.state.load().caches));
-        self.cache.keep_if(CacheKind::Main, key, hash, entry, sent.purge_state.generation, is_wanted)
+        self.cache.keep_if(CacheKind::Main, key, hash, entry, Asked::Source(sent.purge_state), is_wanted)
     }
 }
 

@@ -17,7 +17,6 @@ use tokio::time::Instant;
 use crate::cache::LocalCache;
 use crate::get::Gets;
 use crate::many::batch::{Batch, value_bytes};
-use crate::miss::wait;
 use crate::recorder::{FlightResult, count_for_answer, miss_count};
 
 mod batch;
@@ -135,7 +134,7 @@ where
     let late = deadline <= Instant::now();
     let pending = if late { Vec::new() } else { gets.join_flights(misses, origin, deadline) };
     let flights = places_by_flight(&batch_keys).into_iter().zip(pending);
-    let flights = flights.map(|(places, pending)| (places, wait(&gets.cache, pending, deadline)));
+    let flights = flights.map(|(places, pending)| (places, gets.wait(pending, origin, deadline)));
     let flight_results = batch.collect_results(flights.collect()).await;
     let (mut flight_results, answered) = (flight_results.into_iter(), batch.len());
     discard_all(batch_keys.split_off(answered));

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_cluster::answer::{GetError, Origin, ServeError};
+use groupcache_cluster::answer::{GetError, Origin, ServeError, Source};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::loader::LoadError;
+use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
+use groupcache_store::metadata::StoredTags;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::Instant;
 
 use crate::cache::{LocalCache, MAX_FLIGHTS};
-use crate::flight::{FlightLeader, Flights, JoinPolicy, TooManyFlights, WaitError, Waiter};
+use crate::flight::{FlightLeader, Flights, JoinPolicy, LateJoin, TooManyFlights, WaitError, Waiter};
 use crate::generation::PurgeState;
 use crate::recorder::{FlightResult, count_for_result};
 use crate::stale::FoundEntry;
@@ -67,7 +69,7 @@ pub(crate) fn key_requests(cache: &LocalCache, keys: impl IntoIterator<Item = Ke
     let now = cache.leases.clock().now();
     let request = |key: Key| {
         let hash = cache.hasher.hash_one(&key);
-        KeyRequest { purge_state: cache.generations.purge_state(hash, now), hash, key }
+        KeyRequest { purge_state: cache.purge_state(hash, now), hash, key }
     };
     keys.into_iter().map(request).collect()
 }
@@ -125,6 +127,24 @@ pub(crate) async fn wait(
     };
     let end = if joined { Count::Joined } else { count_for_result(&result) };
     (result, end)
+}
+
+/// True if a Get must not use the result of the flight that it joined: before the Get started, a tag or prefix of the
+/// result was purged, and the flight may be older than that purge (T3).
+pub(crate) fn is_outdated(cache: &LocalCache, join: &LateJoin, result: &FlightResult) -> bool {
+    let tags = match result {
+        Ok(answer) => answer.metadata.stored_tags(),
+        // An answer such as "forbidden" has no tags, but depends on the source's data like a value.
+        Err(error) if error.status.is_about_key => StoredTags::UNKNOWN,
+        Err(_) => return false,
+    };
+    let purge = cache.tombstones.matching_before(join.key.as_bytes(), tags, join.get);
+    let is_loaded = result.as_ref().is_ok_and(|answer| answer.source == Source::Loader);
+    rules::must_start_over(if is_loaded {
+        purge.is_after(join.flight)
+    } else {
+        purge.is_in_window(join.flight)
+    })
 }
 
 /// The error for a flight that would exceed the limit. Counts it.
@@ -187,7 +207,8 @@ fn stale_or_error(
         return Err(error);
     }
     let (generation, version) = (request.purge_state.generation, found.entry.source_version());
-    let serves = || cache.state.load().serves(now);
+    let purge = cache.tombstones.matching(request.key.as_bytes(), found.entry.tags());
+    let serves = || cache.state.load().serves(now) && !purge.is_after(request.purge_state.checkpoint.at);
     if !cache.generations.if_current(request.hash, generation, version, serves).unwrap_or(false) {
         return Err(error);
     }

@@ -21,7 +21,7 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
-use crate::cache::LocalCache;
+use crate::cache::{Asked, LocalCache};
 use crate::miss::{Miss, finish_miss};
 use crate::owners::{OWNERS_ASKED, is_mine};
 use crate::peek::peer_health::PeerHealth;
@@ -229,19 +229,17 @@ impl Peeks {
     /// started (K1). Returns the peek if there is no usable entry.
     fn finish_peek(&self, peek: PendingPeek, entry: Option<Item>) -> Option<PendingPeek> {
         let now = self.cache.leases.clock().now();
+        let request = &peek.miss.request;
+        let asked = Asked::Peer(request.purge_state);
         let is_usable = |entry: &Item| {
-            entry.value().is_some() && !entry.is_expired(now) && self.cache.fits(entry.value_bytes())
+            entry.value().is_some()
+                && !entry.is_expired(now)
+                && self.cache.fits(entry.value_bytes())
+                && !asked.is_outdated_by(self.cache.tombstone_of(&request.key, entry))
         };
         let Some(entry) = entry.filter(is_usable) else { return Some(peek) };
         self.cache.count(Count::PeekHits);
-        let request = &peek.miss.request;
-        let keep = self.cache.keep(
-            CacheKind::Main,
-            &request.key,
-            request.hash,
-            &entry,
-            request.purge_state.generation,
-        );
+        let keep = self.cache.keep(CacheKind::Main, &request.key, request.hash, &entry, asked);
         finish_miss(&self.cache, peek.miss, Ok(Served::new(entry, Source::Peer, keep)));
         None
     }

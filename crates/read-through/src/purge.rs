@@ -5,14 +5,17 @@ use std::time::Duration;
 
 use groupcache_cluster::peer::PurgeTarget;
 use groupcache_cluster::rules;
+use groupcache_cluster::selector::Selector;
 use groupcache_cluster::stats::Count;
 use groupcache_store::metadata::Item;
+use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::cache::LocalCache;
 use crate::generation::{Generation, Generations, PurgeEffect, TooManyChanges};
 use crate::state::CacheKind;
+use crate::sweep::Sweeper;
 
 /// Drops keys and opens their windows (K1, K2). Returns the generation for [`store`], or 0 if none may follow.
 pub(crate) fn purge(
@@ -24,7 +27,8 @@ pub(crate) fn purge(
 ) -> u64 {
     let now = cache.leases.clock().now();
     let lag = cache.settings().source_lag;
-    let effect = PurgeEffect { window, lag, min_version: source_version, store_follows };
+    let at = if store_follows { cache.tombstones.checkpoint(now).at } else { Timestamp::MIN };
+    let effect = PurgeEffect { window, lag, min_version: source_version, store_follows, at };
     let answer = purge_here(cache, what, now, effect, source_version);
     cache.notify_listeners(what, window);
     answer
@@ -40,6 +44,10 @@ fn purge_here(
     match what {
         PurgeTarget::Group => {
             purge_all(cache, now, effect);
+            0
+        }
+        PurgeTarget::Matching(selector) => {
+            purge_matching(cache, selector, effect.window);
             0
         }
         PurgeTarget::Keys(keys) => {
@@ -95,7 +103,23 @@ fn purge_all(cache: &LocalCache, now: Instant, effect: PurgeEffect) {
     cache.count(Count::Flushes);
 }
 
-/// Stores the value of a Set, unless the key has been purged since `generation`.
+/// Purges tags and prefixes: their entries are hidden at once, and freed in the background (T1).
+fn purge_matching(cache: &Arc<LocalCache>, selector: &Selector, window: Duration) {
+    let _guard = cache.update_lock.lock();
+    let caches = &cache.state.load().caches;
+    if caches.unswept().is_none() {
+        Sweeper::spawn(cache, caches);
+    }
+    let hide = |at| caches.hide(at, &cache.tombstones);
+    let merged = cache.tombstones.add(selector, window, || cache.leases.clock().now(), hide);
+    if merged.zip(caches.unswept()).is_some_and(|(merged, unswept)| unswept.contains(&merged)) {
+        cache.count(Count::TombstoneOverflows);
+    }
+    cache.count_many(Count::PurgedTags, (selector.tags().len() + selector.prefixes().len()) as u64);
+}
+
+/// Stores the value of a Set, unless the key, a prefix of it or one of the value's tags has been purged since the purge
+/// that returned `generation`.
 pub(crate) fn store(
     cache: &LocalCache,
     key: &Key,
@@ -111,11 +135,13 @@ pub(crate) fn store(
         cache.count(Count::NoRoom);
         return Ok(true);
     };
+    let own_purge = cache.generations.purged_at(hash);
     let put = || {
         // The current entry is dropped in any case, because it is older.
         let present = cache.state.load();
         present.caches.remove(key.as_bytes());
-        if present.serves(now) && Arc::ptr_eq(&present.caches, &state.caches) {
+        let is_purged = cache.tombstone_of(key, entry).is_after(own_purge);
+        if !is_purged && present.serves(now) && Arc::ptr_eq(&present.caches, &state.caches) {
             present.caches.main.insert(prepared, now);
         }
     };

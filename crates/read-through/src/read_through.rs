@@ -16,6 +16,7 @@ use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{NoPeers, Peers, PurgeTarget};
 use groupcache_cluster::purges::PurgeNotifier;
+use groupcache_cluster::selector::{RemoveMatchingError, Selector};
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::stats::{Count, Sizes, Stats};
 use groupcache_cluster::view::View;
@@ -342,7 +343,23 @@ impl ReadThrough {
         source_version: Option<u64>,
         deadline: Instant,
     ) -> Result<(), RemoveError> {
-        self.removes.run(PurgeTarget::Keys(keys.into()), source_version, deadline).await
+        self.removes.run(PurgeTarget::Keys(keys.into()), source_version, deadline).await.map(drop)
+    }
+
+    /// Invalidates the entries with certain tags or key prefixes on every node; see [`Self::remove`].
+    ///
+    /// # Errors
+    /// See [`RemoveMatchingError`].
+    pub async fn remove_matching(
+        &self,
+        selector: Selector,
+        deadline: Instant,
+    ) -> Result<(), RemoveMatchingError> {
+        if self.view().is_some_and(|view| !view.go_processes().is_empty()) {
+            return Err(RemoveMatchingError::GoProcesses);
+        }
+        let older_nodes = self.removes.run(PurgeTarget::Matching(selector), None, deadline).await?;
+        if older_nodes.is_empty() { Ok(()) } else { Err(RemoveMatchingError::OlderNodes(older_nodes)) }
     }
 
     /// Invalidates all keys of the group on every node; see [`Self::remove`].
@@ -350,7 +367,7 @@ impl ReadThrough {
     /// # Errors
     /// See [`RemoveError`].
     pub async fn flush(&self, deadline: Instant) -> Result<(), RemoveError> {
-        self.removes.run(PurgeTarget::Group, None, deadline).await
+        self.removes.run(PurgeTarget::Group, None, deadline).await.map(drop)
     }
 
     /// Replaces a cached value on all nodes by `deadline`. The group's TTL applies if it is shorter than `ttl`.

@@ -105,7 +105,7 @@ impl Recorder {
         self.counters.add(Count::RemovesPartial);
         let key = match what {
             PurgeTarget::Keys(keys) => keys.first().map(Key::compact),
-            PurgeTarget::Group => None,
+            PurgeTarget::Group | PurgeTarget::Matching(_) => None,
         };
         let failed = FailedRemove::new(self.clock.now(), key, error.to_string());
         self.activity.with_notes(|notes| notes.failed_remove = Some(failed));

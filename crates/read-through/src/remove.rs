@@ -39,13 +39,14 @@ impl Removes {
         Arc::new(Removes { cache, permits: Arc::new(Semaphore::new(MAX_REMOVES)) })
     }
 
-    /// Runs a Remove in a task of its own, so that it continues if the caller cancels.
+    /// Runs a Remove in a task of its own, so that it continues if the caller cancels. Returns the nodes that have
+    /// ignored the purge because their release does not know its kind.
     pub(crate) async fn run(
         self: &Arc<Self>,
         what: PurgeTarget,
         source_version: Option<u64>,
         deadline: Instant,
-    ) -> Result<(), RemoveError> {
+    ) -> Result<Vec<String>, RemoveError> {
         let mut removal = self.new_removal(what.clone(), source_version, false, deadline)?;
         let removes = self.clone();
         let task = trace::spawn(async move {
@@ -54,7 +55,7 @@ impl Removes {
                 Err(error) => Err(error),
             };
             removes.cache.recorder.count_remove(&what, &result);
-            result
+            result.map(|()| removal.older_nodes())
         });
         task.await.unwrap_or_else(|_| Err(self.task_failed_error()))
     }

@@ -16,6 +16,7 @@ use groupcache_cluster::trace;
 use groupcache_cluster::view::Place;
 use groupcache_ring::SharedRing;
 use groupcache_store::metadata::Item;
+use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
@@ -29,6 +30,8 @@ use crate::remove::cancellation::check_for_cancellation;
 pub(crate) struct Called {
     time: Instant,
     generation: Generation,
+    /// Its place among the purges of tags and prefixes.
+    checkpoint: Timestamp,
 }
 
 impl Called {
@@ -36,7 +39,8 @@ impl Called {
         let cache = &removes.cache;
         // The generation comes first, so that it includes no purge from after a pause.
         let generation = cache.generations.purge_state(cache.hasher.hash_one(key), Instant::now()).generation;
-        Called { time: cache.leases.clock().now(), generation }
+        let time = cache.leases.clock().now();
+        Called { time, generation, checkpoint: cache.tombstones.checkpoint(time).at }
     }
 }
 
@@ -85,8 +89,9 @@ pub(crate) async fn set(
             return Ok(());
         }
     }
-    // Without an owner no member keeps entries.
-    let Some(owner) = owner else { return Ok(()) };
+    // Without an owner no member keeps entries. An intervening Remove of a tag or prefix wins, like one of the key.
+    let is_purged = cache.tombstone_of(&key, &entry).is_after(called.checkpoint);
+    let Some(owner) = owner.filter(|_| !is_purged) else { return Ok(()) };
     let name = if let Place::Peer(owner) = owner { &owner.name } else { view.me() };
     let Some(generation) = removal.generation_at(name) else {
         // A fenced owner holds no value that could be served.

@@ -35,9 +35,16 @@ pub struct ChangeFeed {
     pub tables: Vec<Table>,
 }
 
-/// Maps the rows of a table to cache keys.
+/// Maps the rows of a table to cache keys or tags.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
+#[schemars(extend("x-kubernetes-validations" = [
+    {
+        "rule": "!has(self.key) || !has(self.tag)",
+        "message": "tag must not be used with key: list the table once for each",
+        "fieldPath": ".tag",
+    },
+]))]
 pub struct Table {
     /// Table name, such as `users`, or a schema-qualified name, such as `sales.users`. The default schema is `public`.
     #[schemars(length(min = 1, max = 127), regex(pattern = r"^([^.]+\.)?[^.]+$"))]
@@ -50,13 +57,19 @@ pub struct Table {
 
     /// Template that builds the cache key from a row's columns, for example `{id}` or `{tenant}/{id}`. Columns are
     /// formatted as by `column::text`. An insert, update or delete invalidates the keys of both the old and the new
-    /// row. If unset, every change to the table flushes the groups.
+    /// row. Without `key` and `tag`, every change to the table flushes the groups.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 3, max = 512), regex(pattern = r"^([^{}]*\{[^{}]+\})+[^{}]*$"))]
     pub key: Option<String>,
+
+    /// Like `key`, but builds a tag, for example `country:{id}`. A change invalidates all entries that have the tag.
+    /// Use it for a table that the query joins. A SQL loader needs `tagColumn` for this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 3, max = 512), regex(pattern = r"^([^{}]*\{[^{}]+\})+[^{}]*$"))]
+    pub tag: Option<String>,
 }
 
-/// A segment of a key template.
+/// A segment of a key or tag template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyPart {
     /// Literal text.
@@ -76,8 +89,15 @@ impl ChangeFeed {
         groups
     }
 
-    /// Validates the feed against the names of the configured `databases` and `groups`.
-    pub(crate) fn check(&self, databases: &[&str], groups: &[&str], errors: &mut ValidationErrors) {
+    /// Validates the feed against the names of the configured `databases` and `groups`. `untagged`: the groups whose
+    /// entries cannot have tags.
+    pub(crate) fn check(
+        &self,
+        databases: &[&str],
+        groups: &[&str],
+        untagged: &[&str],
+        errors: &mut ValidationErrors,
+    ) {
         let path = &entry("changeFeeds", &self.database);
         errors.require(databases.contains(&self.database.as_str()), || {
             format!("{path}.database is not in databases")
@@ -98,9 +118,7 @@ impl ChangeFeed {
             for unknown in table.groups.iter().filter(|name| !groups.contains(&name.as_str())) {
                 errors.0.push(format!("{path}.groups has {}, which is not in groups", quoted(unknown)));
             }
-            errors.require(table.key.is_none() || table.key_parts().is_some(), || {
-                format!("{path}.key must have the names of columns in braces, such as {{id}}; omit it to flush the groups on every change")
-            });
+            table.check_templates(path, untagged, errors);
         }
     }
 }
@@ -112,10 +130,34 @@ impl Table {
         self.name.split_once('.').unwrap_or((DEFAULT_SCHEMA, &self.name))
     }
 
+    fn check_templates(&self, path: &str, untagged: &[&str], errors: &mut ValidationErrors) {
+        let (field, template) = if self.key.is_some() { ("key", &self.key) } else { ("tag", &self.tag) };
+        errors.require(template.is_none() || self.template_parts().is_some(), || {
+            format!("{path}.{field} must have the names of columns in braces, such as {{id}}; omit it to flush the groups on every change")
+        });
+        errors.require(self.key.is_none() || self.tag.is_none(), || {
+            format!("{path}.tag must not be used with key: list the table once for each")
+        });
+        for group in self.groups.iter().filter(|name| self.tag.is_some() && untagged.contains(&name.as_str()))
+        {
+            errors.0.push(format!(
+                "{path}.tag would remove nothing from the group {}: it needs a loader, and a SQL loader needs tagColumn",
+                quoted(group)
+            ));
+        }
+    }
+
     /// Parses the key template. Returns `None` if it is unset or invalid.
     #[must_use]
     pub fn key_parts(&self) -> Option<Vec<KeyPart>> {
-        let (mut parts, mut rest, mut columns) = (Vec::new(), self.key.as_deref()?, 0);
+        self.key.as_ref().and(self.template_parts())
+    }
+
+    /// Like [`Table::key_parts`], for the template of the key or else of the tag.
+    #[must_use]
+    pub fn template_parts(&self) -> Option<Vec<KeyPart>> {
+        let (mut parts, mut rest, mut columns) =
+            (Vec::new(), self.key.as_deref().or(self.tag.as_deref())?, 0);
         while !rest.is_empty() {
             let end = rest.find(['{', '}']).unwrap_or(rest.len());
             if end > 0 {

@@ -133,7 +133,13 @@ impl Settings {
         }
         let databases: Vec<&str> = self.databases.iter().map(|database| database.name.as_str()).collect();
         let groups: Vec<&str> = self.groups.iter().map(|group| group.name.as_str()).collect();
-        self.change_feeds.iter().for_each(|feed| feed.check(&databases, &groups, &mut errors));
+        let untagged: Vec<&str> = self
+            .groups
+            .iter()
+            .filter(|group| self.has_no_tags(group))
+            .map(|group| group.name.as_str())
+            .collect();
+        self.change_feeds.iter().for_each(|feed| feed.check(&databases, &groups, &untagged, &mut errors));
         self.check_names(&mut errors);
         if let Some(redis) = &self.redis {
             redis.check(&self.groups, &mut errors);
@@ -166,6 +172,11 @@ impl Settings {
     pub fn secrets(&self) -> Vec<SecretUse<'_>> {
         let logins = self.databases.iter().flat_map(Database::secrets);
         logins.chain(self.loaders.iter().flat_map(Loader::secrets)).collect()
+    }
+
+    fn has_no_tags(&self, group: &Group) -> bool {
+        let sql = self.loader_of(group).and_then(|loader| loader.sql.as_ref());
+        group.is_key_value() || sql.is_some_and(|sql| sql.tag_column.is_none())
     }
 
     fn loader_error(&self, group: &Group) -> String {

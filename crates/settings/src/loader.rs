@@ -259,6 +259,12 @@ pub struct SqlLoader {
     #[schemars(length(min = 10, max = 8192))]
     pub query: String,
 
+    /// Column of the query that holds each row's tags, as one text or an array. It is not part of the value. Changing
+    /// it flushes the groups once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    pub tag_column: Option<String>,
+
     /// Nodes check the query against the database, and report what could leave rows stale or hide them. This lists the
     /// findings that are intended.
     #[serde(default, skip_serializing_if = "Option::is_none")]

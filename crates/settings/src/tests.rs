@@ -350,6 +350,25 @@ fn the_group_of_redis_clients_must_exist() {
 }
 
 #[test]
+fn a_change_feed_removes_tags_only_from_groups_that_can_have_them() {
+    let with = |column: &str| {
+        let query = "'select id as key, name, tags from users where id = any($1)'";
+        let table = "{ name: countries, groups: [users], tag: 'country:{id}' }";
+        format!(
+            "loaders: [{{ name: people, sql: {{ database: shop, query: {query}{column} }} }}]\n\
+             databases: [{{ name: shop, address: 'postgres:5432', secretName: login }}]\n\
+             groups: [{{ name: users, maxBytes: 1Mi }}]\n\
+             changeFeeds: [{{ database: shop, publication: cache, tables: [{table}] }}]"
+        )
+    };
+    assert_errors(&with(", tagColumn: tags"), &[]);
+    assert_errors(
+        &with(""),
+        &["changeFeeds[shop].tables[countries].tag would remove nothing from the group"],
+    );
+}
+
+#[test]
 fn a_change_feed_names_a_database_groups_and_the_columns_of_keys() {
     let with = |feeds: &str| {
         let database = "{ name: shop, address: 'postgres:5432', secretName: login }";
@@ -379,6 +398,8 @@ fn a_change_feed_names_a_database_groups_and_the_columns_of_keys() {
         ("name: a, groups: [users], key: '{id}}'", "tables[a].key must have"),
         ("name: a, groups: [users], key: '{{id}}'", "tables[a].key must have"),
         ("name: a, groups: [users], key: 'x{}'", "tables[a].key must have"),
+        ("name: a, groups: [users], tag: id", "tables[a].tag must have the names of columns in braces"),
+        ("name: a, groups: [users], key: '{id}', tag: '{id}'", "tables[a].tag must not be used with key"),
     ] {
         assert_errors(&with(&feed(&format!("{{ {table} }}"))), &[&format!("changeFeeds[shop].{error}")]);
     }

@@ -65,6 +65,7 @@ mod retry;
 pub(crate) mod source;
 mod sql;
 mod stopwatch;
+pub mod tag_headers;
 
 /// The User-Agent header of requests to loaders.
 pub const AGENT: &str = concat!("groupcache-node/", env!("CARGO_PKG_VERSION"));
@@ -188,8 +189,8 @@ impl Loaders {
                 let (template, resolver) = (template.clone(), Resolver::system(&template.target()));
                 Box::new(HttpLoader::new(settings, template, resolver, cache_limits, credentials, budget))
             }
-            LoaderKind::Sql { database, query, .. } => {
-                let query = Query::new(query, settings.timeout);
+            LoaderKind::Sql { database, query, tag_column, .. } => {
+                let query = Query::new(query, settings.timeout).with_tag_column(tag_column.clone());
                 Box::new(SqlLoader::new(name, self.databases.get(database), query, budget))
             }
         };

@@ -92,7 +92,9 @@ impl Queries {
             let watched = match former.remove(&group.name) {
                 Some(watched) if watched.subject == subject => watched,
                 Some(Watched { subject: old, is_changed, flush, .. }) => {
-                    let is_same = old.query == subject.query && old.database.name == subject.database.name;
+                    let is_same = old.query == subject.query
+                        && old.expected.tag_column == subject.expected.tag_column
+                        && old.database.name == subject.database.name;
                     Watched { is_changed: is_changed || !is_same, flush, ..self.watch(&group.name, subject) }
                 }
                 None => self.watch(&group.name, subject),
@@ -148,13 +150,17 @@ impl Queries {
 impl Subject {
     /// Returns `None` for other kinds of loaders.
     fn of(group: &str, loader: &LoaderSettings, feeds: &[(Database, ChangeFeed)]) -> Option<Self> {
-        let LoaderKind::Sql { database, query, intended } = &loader.kind else { return None };
+        let LoaderKind::Sql { database, query, tag_column, intended } = &loader.kind else { return None };
         // Another entry of `databases` may lead to the same tables, for example the primary for a replica.
         let tables = feeds.iter().flat_map(|(_, feed)| &feed.tables);
         let tables: Vec<_> =
             tables.filter(|table| table.groups.iter().any(|name| name == group)).cloned().collect();
         let has_feed = !tables.is_empty() || feeds.iter().any(|(fed, _)| fed.name == database.name);
-        let expected = Expectations { followed: has_feed.then_some(tables), intended: intended.clone() };
+        let expected = Expectations {
+            followed: has_feed.then_some(tables),
+            intended: intended.clone(),
+            tag_column: tag_column.clone(),
+        };
         Some(Subject { database: Database::clone(database), query: Arc::clone(query), expected })
     }
 

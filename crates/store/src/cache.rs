@@ -5,6 +5,7 @@
 //! generation lock.
 
 use std::borrow::Borrow;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use ahash::RandomState;
 use tokio::time::Instant;
 
 use crate::cache::entry::{Account, Age, Charge, ENTRY_OVERHEAD, stored_bytes};
+use crate::cache::hiding::Hiding;
 use crate::cache::store::Store;
 use crate::freshness::{AgingPolicy, Freshness};
 use crate::metadata::Item;
@@ -22,11 +24,13 @@ use crate::value::{Entry, Key, Outcome};
 mod buffer;
 mod entry;
 mod ghosts;
+mod hiding;
 mod queues;
 mod shard;
 mod store;
 
 pub use entry::{Hit, StoredEntry};
+pub use hiding::Invalidations;
 pub use store::Position;
 
 /// An entry may take up to an eighth of its cache, so that a single value does not push out all others.
@@ -49,6 +53,7 @@ const MIN_PREFETCHED_KEYS: usize = 4;
 /// One of the two caches.
 pub struct Cache {
     store: Store,
+    hiding: Hiding,
     capacity: u64,
     /// The most that one entry may be charged with.
     max_entry_bytes: u64,
@@ -68,6 +73,7 @@ impl Cache {
         let max_entry_bytes = allowed.max(capacity / MAX_ENTRY_SHARE);
         Cache {
             store: Store::new(capacity, max_keys, hasher),
+            hiding: Hiding::default(),
             capacity,
             max_entry_bytes,
             account: Arc::default(),
@@ -102,31 +108,37 @@ impl Cache {
         now: impl Fn() -> Timestamp,
         read: impl FnOnce(&StoredEntry) -> T,
     ) -> Option<(Hit, T)> {
-        self.store.read(key, |entry| {
+        self.read(key, |entry| {
             entry.note_use(second);
             entry.freshness.is_plain_hit(&now).then(|| (entry.hit(), read(entry)))
         })
     }
 
+    /// Returns what `visit` reads of the key's entry, unless that is [hidden](Caches::hide).
+    #[inline]
+    fn read<T>(&self, key: &[u8], visit: impl FnOnce(&StoredEntry) -> Option<T>) -> Option<T> {
+        self.store.read(key, |entry| if self.hiding.hides(entry) { None } else { visit(entry) })
+    }
+
     /// The key's value if it has validators, however long ago it expired. This does not count as a use of the entry.
     pub fn with_validators(&self, key: &[u8]) -> Option<Item> {
-        let item = self.store.read(key, |entry| entry.metadata().has_validators().then(|| entry.item()));
+        let item = self.read(key, |entry| entry.metadata().has_validators().then(|| entry.item()));
         item.filter(|item| item.value().is_some())
     }
 
     /// The key's entry, fresh or stale, unless it is too old for any use.
     pub fn find(&self, key: &[u8], now: Instant) -> Option<StoredEntry> {
-        self.store.read(key, |entry| (!entry.freshness.is_dead(now)).then(|| entry.clone()))
+        self.read(key, |entry| (!entry.freshness.is_dead(now)).then(|| entry.clone()))
     }
 
     /// The key's entry if it has not expired. This does not count as a use of the entry.
     pub fn peek(&self, key: &[u8], now: Instant) -> Option<Item> {
-        self.store.read(key, |entry| (!entry.freshness.is_expired(now)).then(|| entry.item()))
+        self.read(key, |entry| (!entry.freshness.is_expired(now)).then(|| entry.item()))
     }
 
     /// The source's version of the key's entry, also if the entry has expired.
     pub fn version(&self, key: &[u8]) -> Option<u64> {
-        self.store.read(key, StoredEntry::source_version)
+        self.read(key, StoredEntry::source_version)
     }
 
     /// Returns true to the one caller that has to refresh the entry now: see [`Freshness::claim_refresh`].
@@ -170,6 +182,15 @@ impl Cache {
         self.store.visit(from, to, visit);
     }
 
+    /// Frees the hidden entries in up to `slots` slots, from a position on. Returns their keys, and the position at
+    /// which the sweep continues; `None` at the end.
+    pub fn sweep(&self, from: Position, slots: usize) -> (Vec<Key>, Option<Position>) {
+        let (next, mut keys) = (self.store.advance(from, slots), Vec::new());
+        self.store.visit(from, next, &mut |entry| keys.extend(self.hiding.hides(entry).then(|| entry.key())));
+        keys.retain(|key| self.remove_if(key.as_bytes(), |entry| self.hiding.hides(entry)));
+        (keys, next)
+    }
+
     /// True if handoffs have to leave the remaining space free.
     pub fn is_nearly_full(&self) -> bool {
         let is_reached = |used: u64, limit: u64| used >= limit - limit / HANDOFF_RESERVE_SHARE;
@@ -178,6 +199,8 @@ impl Cache {
 
     /// Prepares an entry for [`Cache::insert`]; `None` if it does not fit. Call it outside the generation lock, because
     /// it copies the value.
+    ///
+    /// Only later [`Invalidations`] hide the entry, so check it against the earlier ones after this call.
     pub fn prepare(
         &self,
         key: &Key,
@@ -201,8 +224,12 @@ impl Cache {
                 .iter()
                 .for_each(|entry| self.account.evict(entry));
         }
-        let entry = || StoredEntry::new(key, entry, Freshness::new(entry, policy, now), second);
-        (self.bytes() <= bound).then(|| PreparedEntry { entry: entry(), charge })
+        if self.bytes() > bound {
+            return None;
+        }
+        let mut entry = StoredEntry::new(key, entry, Freshness::new(entry, policy, now), second);
+        self.hiding.exempt(&mut entry);
+        Some(PreparedEntry { entry, charge })
     }
 
     /// Inserts a prepared entry. Call it under the generation lock. Returns false if the current entry is newer and
@@ -210,7 +237,7 @@ impl Cache {
     pub fn insert(&self, PreparedEntry { entry, charge }: PreparedEntry, now: Instant) -> bool {
         let stays =
             |present: &StoredEntry| !present.freshness.is_dead(now) && is_older(entry.age(), present.age());
-        if self.store.matches(entry.key_bytes(), stays) {
+        if self.read(entry.key_bytes(), |present| stays(present).then_some(())).is_some() {
             return false;
         }
         charge.commit();
@@ -235,9 +262,11 @@ impl Cache {
 
     /// Drops the key's entry. Call it under the generation lock.
     fn remove(&self, key: &[u8]) {
-        if let Some(entry) = self.store.remove(key) {
-            self.account.remove(&entry);
-        }
+        self.remove_if(key, |_| true);
+    }
+
+    fn remove_if(&self, key: &[u8], predicate: impl FnOnce(&StoredEntry) -> bool) -> bool {
+        self.store.remove_if(key, predicate).inspect(|entry| self.account.remove(entry)).is_some()
     }
 
     /// Bytes charged now, for entries and for those that are about to be inserted.
@@ -343,6 +372,27 @@ impl Caches {
     /// Drops all entries whose versions are not above `version`.
     pub fn remove_up_to(&self, version: u64) {
         self.both().for_each(|cache| cache.retain(|of_entry| of_entry > Some(version)));
+    }
+
+    /// Hides the entries that the invalidation at this time matches, until [`Cache::sweep`] frees them. Calls of this
+    /// and of [`Caches::end_sweep`] must not overlap, and the times must increase.
+    pub fn hide(&self, at: Timestamp, invalidations: &Arc<impl Invalidations + 'static>) {
+        self.both().for_each(|cache| cache.hiding.add(at, invalidations));
+    }
+
+    /// True if the key has a hidden entry.
+    pub fn is_hidden(&self, key: &[u8]) -> bool {
+        self.both().any(|cache| cache.store.matches(key, |entry| cache.hiding.hides(entry)))
+    }
+
+    /// The times of the invalidations whose entries have not been swept.
+    pub fn unswept(&self) -> Option<RangeInclusive<Timestamp>> {
+        self.main.hiding.unswept()
+    }
+
+    /// Records that both caches were swept after the invalidation at this time, so that reads need not check it.
+    pub fn end_sweep(&self, up_to: Timestamp) {
+        self.both().for_each(|cache| cache.hiding.end_sweep(up_to));
     }
 
     /// The highest version of the key's entries, also of expired ones.

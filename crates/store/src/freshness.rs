@@ -71,6 +71,10 @@ impl Freshness {
         self.loaded
     }
 
+    pub(crate) fn set_loaded(&mut self, loaded: Timestamp) {
+        self.loaded = loaded;
+    }
+
     /// When it expires.
     #[inline]
     pub fn expires(&self) -> Timestamp {

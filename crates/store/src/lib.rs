@@ -1,9 +1,9 @@
 //! In-memory storage for a group's entries: expiry and eviction.
 //!
-//! This crate is internal to the project and has no stable API, except for [`value`] and [`metadata`], which
-//! `groupcache-group` re-exports (see `docs/reference/rust-api.md` for what is public).
+//! This crate is internal to the project and has no stable API, except for [`value`], [`metadata`] and [`tags`],
+//! which `groupcache-group` re-exports (see `docs/reference/rust-api.md` for what is public).
 //!
-//! * [`value`]: keys, values and entries. [`metadata`]: what the source says about a value.
+//! * [`value`]: keys, values and entries. [`metadata`]: what the source says about a value. [`tags`]: its tags.
 //! * [`cache`]: the main and the hot cache, each with a memory budget.
 //! * [`freshness`]: early refresh and stale entries. [`timestamp`]: compact times for entries.
 //!
@@ -12,5 +12,6 @@
 pub mod cache;
 pub mod freshness;
 pub mod metadata;
+pub mod tags;
 pub mod timestamp;
 pub mod value;

@@ -1,7 +1,7 @@
-//! What the source says about a value: its content type, its validators and its limits for stale use.
+//! What the source says about a value: its content type, its validators, its limits for stale use and its tags.
 //!
-//! The fields are encoded in one buffer, which the store keeps next to the value. Each has a tag, a length and its
-//! bytes, so a field that is not set takes no space.
+//! The fields are encoded in one buffer, which the store keeps next to the value. Each has a number, a length and its
+//! bytes, so a field that is not set takes no space. Each tag is a field of its own.
 
 use std::fmt::{self, Debug, Formatter};
 use std::ops::{Deref, DerefMut};
@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use thiserror::Error;
 
+use crate::tags::{MAX_TAGS, MAX_TOTAL_TAG_BYTES, TagError, check_tag};
 use crate::value::Entry;
 
 /// The maximum length of a content type or validator.
@@ -18,11 +19,11 @@ pub const MAX_TEXT_BYTES: usize = u8::MAX as usize;
 /// The metadata of a value. Cheap to clone.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Metadata(
-    /// The fields in the order of their tags. `None` instead of an empty buffer, which would take a call to drop.
+    /// The fields in the order of their numbers. `None` instead of an empty buffer, which would take a call to drop.
     Option<Bytes>,
 );
 
-/// The tag of a field.
+/// The number of a field.
 #[derive(Clone, Copy)]
 enum Field {
     ContentType,
@@ -32,7 +33,13 @@ enum Field {
     MaxAge,
     StaleWhileRevalidate,
     StaleIfError,
+    /// Stands for the tags. It is empty, or [`INVALID_TAGS`].
+    UnknownTags,
+    Tag,
 }
+
+/// The source has sent tags that cannot be stored.
+const INVALID_TAGS: &[u8] = &[1];
 
 /// Why a text cannot be stored as metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -65,7 +72,7 @@ impl Metadata {
         self.0.is_none()
     }
 
-    /// The bytes that the fields take, less than 1 KiB.
+    /// The bytes that the fields take, less than 1 KiB without the tags.
     #[inline]
     #[must_use]
     pub fn len(&self) -> usize {
@@ -122,6 +129,83 @@ impl Metadata {
         self.time(Field::StaleIfError)
     }
 
+    /// The tags by which the value can be invalidated.
+    pub fn tags(&self) -> impl Iterator<Item = &str> {
+        self.stored_tags().iter().filter_map(|tag| std::str::from_utf8(tag).ok())
+    }
+
+    /// True if the value may have tags that are not known. Removing any tag invalidates it.
+    #[must_use]
+    pub fn has_unknown_tags(&self) -> bool {
+        self.stored_tags().are_unknown()
+    }
+
+    /// True if [`Metadata::set_source_tags`] was given invalid tags. Such a value is served, but not cached.
+    #[must_use]
+    pub fn has_invalid_tags(&self) -> bool {
+        self.field(Field::UnknownTags) == Some(INVALID_TAGS)
+    }
+
+    /// The tags in the form that the store keeps.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored_tags(&self) -> StoredTags<'_> {
+        StoredTags(self.encoded())
+    }
+
+    /// Replaces [`Metadata::tags`].
+    ///
+    /// # Errors
+    /// See [`TagError`]. Nothing is changed.
+    pub fn set_tags(&mut self, tags: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Result<(), TagError> {
+        let (mut fields, mut bytes) = (Vec::new(), 0);
+        for (earlier, tag) in tags.into_iter().enumerate() {
+            let tag = check_tag(tag.as_ref())?;
+            bytes += tag.len();
+            if earlier >= MAX_TAGS || bytes > MAX_TOTAL_TAG_BYTES {
+                return Err(TagError::TooMany);
+            }
+            push_field(&mut fields, Field::Tag as u8, tag.as_bytes());
+        }
+        self.replace_tags(&fields);
+        Ok(())
+    }
+
+    /// Like [`Metadata::set_tags`], for a loader: invalid tags do not fail the load, but keep the value from being
+    /// cached.
+    pub fn set_source_tags(&mut self, tags: impl IntoIterator<Item = impl AsRef<[u8]>>) {
+        if self.set_tags(tags).is_err() {
+            self.set_unknown_tags();
+            self.set(Field::UnknownTags, Some(INVALID_TAGS));
+        }
+    }
+
+    /// Replaces the tags by unknown ones; see [`Metadata::has_unknown_tags`].
+    pub fn set_unknown_tags(&mut self) {
+        self.replace_tags(&[Field::UnknownTags as u8, 0]);
+    }
+
+    /// Takes over the tags of `other`, unless this has its own.
+    #[doc(hidden)]
+    pub fn inherit_tags(&mut self, other: &Metadata) {
+        if self.stored_tags().is_empty() {
+            self.replace_tags(&other.encoded()[other.tags_start()..]);
+        }
+    }
+
+    fn tags_start(&self) -> usize {
+        let others = self.fields().take_while(|(number, _)| *number < Field::UnknownTags as u8);
+        others.map(|(_, bytes)| 2 + bytes.len()).sum()
+    }
+
+    fn replace_tags(&mut self, fields: &[u8]) {
+        let (others, tags) = self.encoded().split_at(self.tags_start());
+        if tags != fields {
+            let encoded = [others, fields].concat();
+            self.0 = (!encoded.is_empty()).then(|| encoded.into());
+        }
+    }
+
     /// Sets [`Metadata::content_type`].
     ///
     /// # Errors
@@ -176,21 +260,14 @@ impl Metadata {
         self.0.as_deref().unwrap_or_default()
     }
 
-    /// The tag and bytes of each field.
     #[inline]
     fn fields(&self) -> impl Iterator<Item = (u8, &[u8])> {
-        let mut rest = self.encoded();
-        std::iter::from_fn(move || {
-            let (&[tag, len], after) = rest.split_first_chunk()?;
-            let (bytes, after) = after.split_at_checked(len.into())?;
-            rest = after;
-            Some((tag, bytes))
-        })
+        fields(self.encoded())
     }
 
     #[inline]
     fn field(&self, field: Field) -> Option<&[u8]> {
-        self.fields().find(|(tag, _)| *tag == field as u8).map(|(_, bytes)| bytes)
+        find_field(self.encoded(), field)
     }
 
     #[inline]
@@ -222,14 +299,62 @@ impl Metadata {
         if self.field(field) == bytes {
             return;
         }
-        let before = self.fields().filter(|(tag, _)| *tag < field as u8);
-        let after = self.fields().filter(|(tag, _)| *tag > field as u8);
+        let before = self.fields().filter(|(number, _)| *number < field as u8);
+        let after = self.fields().filter(|(number, _)| *number > field as u8);
         let mut encoded = Vec::with_capacity(self.len() + bytes.map_or(0, |bytes| 2 + bytes.len()));
-        for (tag, bytes) in before.chain(bytes.map(|bytes| (field as u8, bytes))).chain(after) {
-            encoded.extend([tag, bytes.len() as u8]);
-            encoded.extend(bytes);
+        for (number, bytes) in before.chain(bytes.map(|bytes| (field as u8, bytes))).chain(after) {
+            push_field(&mut encoded, number, bytes);
         }
         self.0 = (!encoded.is_empty()).then(|| encoded.into());
+    }
+}
+
+/// The number and bytes of each field.
+#[inline]
+fn fields(mut encoded: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
+    std::iter::from_fn(move || {
+        let (&[number, len], after) = encoded.split_first_chunk()?;
+        let (bytes, after) = after.split_at_checked(len.into())?;
+        encoded = after;
+        Some((number, bytes))
+    })
+}
+
+#[inline]
+fn find_field(encoded: &[u8], field: Field) -> Option<&[u8]> {
+    let (number, bytes) = fields(encoded).find(|(number, _)| *number >= field as u8)?;
+    (number == field as u8).then_some(bytes)
+}
+
+fn push_field(encoded: &mut Vec<u8>, number: u8, bytes: &[u8]) {
+    encoded.extend([number, bytes.len() as u8]);
+    encoded.extend(bytes);
+}
+
+/// The tags in encoded metadata. Reading them neither validates text nor touches a reference count.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct StoredTags<'a>(pub(crate) &'a [u8]);
+
+impl<'a> StoredTags<'a> {
+    /// The tags of something that may depend on any tag.
+    pub const UNKNOWN: Self = StoredTags(&[Field::UnknownTags as u8, 0]);
+
+    /// True if there are certainly no tags.
+    #[must_use]
+    pub fn is_empty(self) -> bool {
+        fields(self.0).all(|(number, _)| number < Field::UnknownTags as u8)
+    }
+
+    /// See [`Metadata::has_unknown_tags`].
+    #[must_use]
+    pub fn are_unknown(self) -> bool {
+        find_field(self.0, Field::UnknownTags).is_some()
+    }
+
+    /// The known tags.
+    pub fn iter(self) -> impl Iterator<Item = &'a [u8]> {
+        fields(self.0).filter(|(number, _)| *number == Field::Tag as u8).map(|(_, tag)| tag)
     }
 }
 
@@ -246,6 +371,7 @@ impl Debug for Metadata {
             .field("max_age", &self.max_age())
             .field("stale_while_revalidate", &self.stale_while_revalidate())
             .field("stale_if_error", &self.stale_if_error())
+            .field("tags", &(!self.has_unknown_tags()).then(|| self.tags().collect::<Vec<_>>()))
             .finish()
     }
 }
@@ -313,6 +439,43 @@ mod tests {
         cleared.set_max_age(MINUTE);
         cleared.set_max_age(None);
         assert!(cleared.is_empty() && cleared == Metadata::NONE);
+    }
+
+    #[test]
+    fn tags_are_replaced_without_touching_the_other_fields() {
+        let mut metadata = Metadata::default();
+        metadata.set_tags(["a", "país 1"]).unwrap();
+        metadata.set_etag("\"1\"").unwrap();
+        assert!(metadata.tags().eq(["a", "país 1"]) && !metadata.has_unknown_tags());
+        let mut revalidated = Metadata::default();
+        revalidated.inherit_tags(&metadata);
+        metadata.set_unknown_tags();
+        revalidated.inherit_tags(&metadata);
+        assert!(revalidated.tags().eq(["a", "país 1"]) && revalidated.etag().is_none());
+        assert!(metadata.has_unknown_tags() && !metadata.has_invalid_tags() && metadata.tags().count() == 0);
+        metadata.set_tags([""; 0]).unwrap();
+        assert!(metadata.stored_tags().is_empty() && metadata.etag() == Some("\"1\""));
+    }
+
+    #[test]
+    fn tags_over_the_limits_are_rejected_or_mark_the_value() {
+        let long = |bytes| vec![b'a'; bytes];
+        let most = vec![long(MAX_TOTAL_TAG_BYTES / MAX_TAGS); MAX_TAGS];
+        let mut metadata = Metadata::default();
+        metadata.set_tags([long(255)]).unwrap();
+        metadata.set_tags(&most).unwrap();
+        for (tags, error) in [
+            (vec![long(0)], TagError::Length(0)),
+            (vec![long(256)], TagError::Length(256)),
+            (vec![vec![0xFF]], TagError::NotText),
+            (vec![long(1); MAX_TAGS + 1], TagError::TooMany),
+            ([&most[1..], &[long(most[0].len() + 1)]].concat(), TagError::TooMany),
+        ] {
+            assert_eq!((metadata.set_tags(&tags), metadata.tags().count()), (Err(error), MAX_TAGS));
+            let mut loaded = metadata.clone();
+            loaded.set_source_tags(&tags);
+            assert!(loaded.has_invalid_tags() && loaded.has_unknown_tags() && loaded.tags().count() == 0);
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! A compact timestamp, for the times that each entry holds.
 
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -15,6 +16,9 @@ pub struct Timestamp(i64);
 impl Timestamp {
     /// Later than any other timestamp.
     pub(crate) const NEVER: Self = Timestamp(i64::MAX);
+
+    /// Earlier than any other timestamp.
+    pub const MIN: Self = Timestamp(i64::MIN);
 
     /// The timestamp of a moment.
     #[inline]
@@ -46,8 +50,15 @@ impl Timestamp {
         (self != Self::NEVER).then(|| self.instant())
     }
 
-    /// The moment `time` later, at most [`Timestamp::NEVER`].
-    pub(crate) fn after(self, time: Duration) -> Self {
+    /// The next later timestamp.
+    #[must_use]
+    pub fn next(self) -> Self {
+        Timestamp(self.0.saturating_add(1))
+    }
+
+    /// The moment `time` later, at most `Timestamp::NEVER`.
+    #[must_use]
+    pub fn after(self, time: Duration) -> Self {
         Timestamp(self.0.saturating_add(nanos(time)))
     }
 
@@ -62,6 +73,40 @@ impl Timestamp {
     pub(crate) fn units_since(self, other: Self, unit: Duration) -> i32 {
         let units = self.0.saturating_sub(other.0).div_euclid(nanos(unit));
         i32::try_from(units).unwrap_or(if units < 0 { i32::MIN } else { i32::MAX })
+    }
+}
+
+impl Default for Timestamp {
+    fn default() -> Self {
+        Timestamp::MIN
+    }
+}
+
+/// A timestamp that threads share. It begins as [`Timestamp::MIN`].
+#[derive(Debug)]
+pub struct AtomicTimestamp(AtomicI64);
+
+impl Default for AtomicTimestamp {
+    fn default() -> Self {
+        AtomicTimestamp(AtomicI64::new(Timestamp::MIN.0))
+    }
+}
+
+impl AtomicTimestamp {
+    #[inline]
+    pub(crate) fn load(&self) -> Timestamp {
+        Timestamp(self.0.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn store(&self, timestamp: Timestamp) {
+        self.0.store(timestamp.0, Ordering::Release);
+    }
+
+    /// Moves on to `now`, and at least to the next timestamp, so that no two calls return the same one.
+    pub fn advance(&self, now: Timestamp) -> Timestamp {
+        let next = |last| now.max(Timestamp(last).next());
+        let advanced = self.0.fetch_update(Ordering::AcqRel, Ordering::Acquire, |last| Some(next(last).0));
+        next(advanced.unwrap_or_else(|last| last))
     }
 }
 

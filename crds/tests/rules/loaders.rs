@@ -82,6 +82,18 @@ fn a_change_feed_needs_its_database() {
 }
 
 #[test]
+fn a_table_of_a_change_feed_has_a_key_or_a_tag() {
+    let with = |table: Value| {
+        let shop = json!({"name": "shop", "address": "postgres:5432", "secretName": "login"});
+        let feed = json!({"database": "shop", "publication": "cache", "tables": [table]});
+        [("/spec/databases", json!([shop])), ("/spec/changeFeeds", json!([feed]))]
+    };
+    assert_accepted(&[&with(json!({"name": "users", "groups": ["users"], "tag": "user:{id}"}))]);
+    let both = json!({"name": "users", "groups": ["users"], "key": "{id}", "tag": "user:{id}"});
+    assert_rejected(&[(&with(both), "tag must not be used with key")]);
+}
+
+#[test]
 fn a_query_needs_its_database_and_the_parameter_for_keys() {
     let with = |query: &str, database: &str, more: &[(&str, Value)]| {
         let mut loader = json!({"name": "people", "sql": {"database": database, "query": query}});

@@ -5,7 +5,7 @@ mod servers;
 use std::env;
 use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -218,6 +218,23 @@ fn no_key_leaves_the_path_of_the_template_at_nginx() {
 #[test]
 fn the_guide_works_as_documented() {
     let scenario = Scenario::begin("existing_api");
+    let folder = tempfile::tempdir().unwrap();
+    let example = page::workspace().join("examples/cacheclusters/existing-api.yaml");
+    fs::copy(example, folder.path().join("cache.yaml")).unwrap();
+    run_page("docs/existing-api.md", folder.path());
+    scenario.end("from an API to its first hit, and to the changed value after a Remove");
+}
+
+/// Catches the same for the guide to tags.
+#[test]
+fn the_shop_works_as_documented() {
+    let scenario = Scenario::begin("existing_api");
+    run_page("docs/tags.md", &page::workspace());
+    scenario.end("a price changes on every page after one removal by tag");
+}
+
+/// Runs the commands of a page that starts an API on port 8000, and three nodes.
+fn run_page(name: &str, folder: &Path) {
     let port = |count| ports::free(count).unwrap()[0].port();
     let (api, data, admin) = (port(1), port(3), port(3));
     let programs = ["GROUPCACHE_NODE", "GROUPCACHECTL"]
@@ -225,24 +242,17 @@ fn the_guide_works_as_documented() {
     let path = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect::<Vec<_>>();
     let path = env::join_paths(programs.into_iter().chain(path)).unwrap();
     // The ports of the page may be in use on this machine.
-    let mut script = page::script(&page::file("docs/existing-api.md").unwrap(), "sh local")
+    let mut script = page::script(&page::file(name).unwrap(), "sh local")
         .unwrap()
         .replace("; do ", "; do [ $SECONDS -lt 120 ]; ")
-        .replace("node dev cache.yaml", &format!("node dev cache.yaml --port={data} --admin-port={admin}"));
+        .replace(" --loader ", &format!(" --port={data} --admin-port={admin} --loader "));
     for (old, new) in
         [(":8000", api), (" 8000", api), (":8080", data), (":8081", data + 1), (":8082", data + 2)]
     {
         script = script.replace(old, &format!("{}{new}", &old[..1]));
     }
-    let folder = tempfile::tempdir().unwrap();
-    fs::copy(
-        page::workspace().join("examples/cacheclusters/existing-api.yaml"),
-        folder.path().join("cache.yaml"),
-    )
-    .unwrap();
     let mut bash = Command::new("bash");
     let output =
-        program::run(bash.args(["-c", &script]).current_dir(&folder).env("PATH", path), None).unwrap();
+        program::run(bash.args(["-c", &script]).current_dir(folder).env("PATH", path), None).unwrap();
     assert!(output.success, "the page's commands failed: {}{}", output.stdout, output.stderr);
-    scenario.end("from an API to its first hit, and to the changed value after a Remove");
 }

@@ -97,9 +97,8 @@ fn response(row: Option<&Record>) -> LoadResponse {
     match row {
         Some(row) => LoadResponse {
             outcome: Some(load_response::Outcome::Value(row.name.clone().into())),
-            ttl_ms: None,
             version: Some(row.version),
-            content_type: String::new(),
+            ..LoadResponse::default()
         },
         None => LoadResponse {
             outcome: Some(load_response::Outcome::NotFound(NotFound {})),

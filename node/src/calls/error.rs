@@ -7,6 +7,8 @@ use groupcache_group::group::{
 };
 use groupcache_group::loader::SourceStatus;
 use groupcache_group::operation::AddError;
+use groupcache_group::selector::RemoveMatchingError;
+use groupcache_group::tags::TagError;
 use groupcache_group::value::KeyError;
 use groupcache_member::ports::deadlines::Refusal;
 use groupcache_member::ports::outgoing::PermitError;
@@ -69,6 +71,9 @@ pub enum CallError {
     /// The owner of the key can never store the value of a Set.
     #[error(transparent)]
     NeverStored(SetError),
+    /// Some processes of the cluster cannot remove by tag or prefix.
+    #[error(transparent)]
+    Unsupported(RemoveMatchingError),
     /// A Fill is rejected because of its token.
     #[error(transparent)]
     Fill(FillError),
@@ -171,6 +176,24 @@ impl From<RemoveError> for CallError {
             RemoveError::Partial(failures) => CallError::Partial(failures),
             RemoveError::NotReady => GetError::NotReady.into(),
         }
+    }
+}
+
+impl From<RemoveMatchingError> for CallError {
+    fn from(error: RemoveMatchingError) -> Self {
+        match error {
+            RemoveMatchingError::Remove(error) => error.into(),
+            RemoveMatchingError::OlderNodes(_) | RemoveMatchingError::GoProcesses => {
+                CallError::Unsupported(error)
+            }
+            _ => CallError::Invalid(error.to_string()),
+        }
+    }
+}
+
+impl From<TagError> for CallError {
+    fn from(error: TagError) -> Self {
+        CallError::Invalid(error.to_string())
     }
 }
 

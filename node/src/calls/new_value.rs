@@ -12,7 +12,7 @@ use crate::calls::CallError;
 pub struct NewValue {
     /// The value.
     pub value: Bytes,
-    /// Its content type.
+    /// Its content type and tags.
     pub metadata: Metadata,
     /// Its TTL, which the group's TTL caps.
     pub ttl: Option<Duration>,

@@ -78,6 +78,9 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
             (Code::InvalidArgument, 400, Reason::TokenForeign, "Not a fill token for this key")
         }
         CallError::NeverStored(_) => (Code::Unimplemented, 501, Reason::CannotSet, "This key cannot be Set"),
+        CallError::Unsupported(_) => {
+            (Code::Unimplemented, 501, Reason::Unsupported, "The cluster does not support this")
+        }
         CallError::Outdated(_) => {
             (Code::FailedPrecondition, 409, Reason::Outdated, "A newer version is known")
         }

@@ -8,6 +8,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::middleware::from_fn_with_state;
 use axum::routing::any;
+use groupcache_group::tags::MAX_TOTAL_TAG_BYTES;
 use groupcache_member::cluster::ClusterServer;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::configuration::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
@@ -41,8 +42,9 @@ use crate::http::problem::error_response;
 /// request takes memory before it can be served or rejected.
 const MAX_REQUEST_BYTES: usize = 2 << 20;
 
-/// Largest Set, Fill or Update: the largest value, its key, and the fields around them.
-const MAX_SET_BYTES: usize = MAX_VALUE_BYTES as usize + MAX_KEY_BYTES as usize + (4 << 10);
+/// Largest Set, Fill or Update: the largest value, its key, its tags, and the fields around them.
+const MAX_SET_BYTES: usize =
+    MAX_VALUE_BYTES as usize + MAX_KEY_BYTES as usize + MAX_TOTAL_TAG_BYTES + (8 << 10);
 
 /// Maximum size of a health, reflection, Describe or inspection request, which holds only names or one key. Health and
 /// reflection need no token.

@@ -23,7 +23,7 @@ use crate::calls::responses::get_response;
 use crate::calls::{Calls, LargeHit};
 use crate::grpc::unary_body::PREFIX_BYTES;
 use crate::http::key_response::KeyResponse;
-use crate::http::request::{self, KeyPath, TIMEOUT_HEADER};
+use crate::http::request::{self, Collection, KeyPath, TIMEOUT_HEADER};
 use crate::traces::{self, Call};
 
 /// The path of a Get over gRPC.
@@ -90,7 +90,9 @@ impl CachedKeys {
 
     /// Looks up the key of an HTTP request. `None` also if the request is invalid.
     fn http_hit(&self, uri: &Uri, headers: &HeaderMap, since: Option<SystemTime>) -> Option<Served> {
-        let KeyPath { group, key } = request::parse_path(uri).ok()?;
+        let KeyPath { group, collection: Collection::Keys, key } = request::parse_path(uri).ok()? else {
+            return None;
+        };
         // Usually a plain request has none of the headers that matter.
         if !headers.is_empty() {
             request::requested_timeout(headers).ok()?;

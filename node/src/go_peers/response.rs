@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use groupcache_group::group::{Answer, Source};
+use groupcache_group::group::{Answer, Served, Source};
 use groupcache_group::loader::LoadError;
 use groupcache_group::peer::{FetchOutcome, PeerError};
 use groupcache_group::value::{Entry, Outcome};
@@ -26,6 +26,13 @@ const UNKNOWN_GROUP: &str = "no such group: ";
 
 /// Maximum length of the text that is quoted from a response.
 const MAX_QUOTE_BYTES: usize = 256;
+
+/// Go processes pass on no tags, and a hot copy may outlive its owner's place in the ring.
+fn found(entry: Entry, keep: bool) -> FetchOutcome {
+    let mut served = Served::from(Answer { entry, source: Source::Peer, keep });
+    served.metadata.set_unknown_tags();
+    FetchOutcome::Found(served)
+}
 
 impl GoPeers {
     /// Converts the response of the process at `url` to a fetch. `now` is the time of the groups' clock.
@@ -55,7 +62,7 @@ impl GoPeers {
             StatusCode::NOT_FOUND if has_precise_status => {
                 let entry =
                     Entry { outcome: Outcome::NotFound, loaded: now, expires: None, source_version: None };
-                Ok(FetchOutcome::Found(Answer { entry, source: Source::Peer, keep: true }.into()))
+                Ok(found(entry, true))
             }
             // Its loader has failed. Like the clients of these libraries, the node does not load the key again.
             StatusCode::SERVICE_UNAVAILABLE if has_precise_status => {
@@ -101,7 +108,7 @@ impl GoPeers {
         };
         let outcome = Outcome::Value(response.value.unwrap_or_default());
         let entry = Entry { outcome, loaded: now, expires, source_version: None };
-        Ok(FetchOutcome::Found(Answer { entry, source: Source::Peer, keep }.into()))
+        Ok(found(entry, keep))
     }
 
     /// Reports a response that does not follow the protocol.

@@ -99,6 +99,16 @@ impl CacheService for DataServer {
         into_response(removed.map(|()| (wire::RemoveManyResponse {}, None)))
     }
 
+    async fn remove_matching(
+        &self,
+        request: Request<wire::RemoveMatchingRequest>,
+    ) -> Result<Response<wire::RemoveMatchingResponse>, Status> {
+        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let wire::RemoveMatchingRequest { group, tags, prefixes } = request.into_inner();
+        let removed = calls.remove_matching(&group, tags, prefixes, deadline).await;
+        into_response(removed.map(|()| (wire::RemoveMatchingResponse {}, None)))
+    }
+
     async fn set(&self, request: Request<wire::SetRequest>) -> Result<Response<wire::SetResponse>, Status> {
         let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
         into_response(

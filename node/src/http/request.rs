@@ -8,7 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::Condition;
+use groupcache_group::tags::check_tag;
 use groupcache_ports::deadlines;
+use groupcache_sources::loaders::tag_headers;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, IF_MATCH};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
 use percent_encoding::percent_decode_str;
@@ -26,12 +28,12 @@ pub const TTL_HEADER: &str = "groupcache-ttl-ms";
 /// The header with the source's own version of a value that is stored or removed.
 pub const SOURCE_VERSION_HEADER: &str = "groupcache-source-version";
 
-/// A request for a key or a whole group.
+/// A request for a key, a whole group, or tags or prefixes.
 #[derive(Debug)]
 pub struct KeyRequest {
     /// The name of the group. There may be no such group.
     pub group: String,
-    /// The key or the whole group.
+    /// What in the group it is for.
     pub target: Target,
     /// The time by which the caller must have a response.
     pub deadline: Instant,
@@ -44,6 +46,13 @@ pub enum Target {
     Key(Bytes),
     /// The whole group.
     All,
+    /// The entries with any of some tags or key prefixes. Their limits are not checked yet.
+    Matching {
+        /// The tags.
+        tags: Vec<String>,
+        /// The prefixes.
+        prefixes: Vec<Bytes>,
+    },
 }
 
 /// The headers of a PUT or DELETE.
@@ -63,8 +72,18 @@ pub(super) struct PutOptions {
 pub(crate) struct KeyPath<'a> {
     /// The name of the group.
     pub(crate) group: Cow<'a, str>,
-    /// The key; `None` for the whole group.
+    /// What follows the group's name.
+    pub(crate) collection: Collection,
+    /// The key, tag or prefix; `None` if the path ends with the collection.
     pub(crate) key: Option<Cow<'a, [u8]>>,
+}
+
+/// The path segment after a group's name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Collection {
+    Keys,
+    Tags,
+    Prefixes,
 }
 
 /// Parses the path and the timeout of a request.
@@ -72,10 +91,27 @@ pub(crate) struct KeyPath<'a> {
 /// # Errors
 /// If the path or the timeout is invalid; the error says how to write it.
 pub fn parse<B>(request: &Request<B>) -> Result<KeyRequest, CallError> {
-    let KeyPath { group, key } = parse_path(request.uri())?;
+    let KeyPath { group, collection, key } = parse_path(request.uri())?;
+    let target = match (collection, key.map(|key| Bytes::from(key.into_owned()))) {
+        (Collection::Keys, key) => key.map_or(Target::All, Target::Key),
+        (Collection::Prefixes, prefix) => {
+            Target::Matching { tags: Vec::new(), prefixes: vec![prefix.unwrap_or_default()] }
+        }
+        (Collection::Tags, tag) => {
+            let mut tags = tag_headers::tags(request.headers());
+            tags.extend(tag.as_deref());
+            if tags.is_empty() {
+                return Err(invalid(
+                    "name a tag as tags/{tag}, or several in the header Surrogate-Key or Cache-Tag",
+                ));
+            }
+            let tags = tags.into_iter().map(|tag| check_tag(tag).map(str::to_owned));
+            Target::Matching { tags: tags.collect::<Result<_, _>>()?, prefixes: Vec::new() }
+        }
+    };
     Ok(KeyRequest {
         group: group.into_owned(),
-        target: key.map_or(Target::All, |key| Target::Key(key.into_owned().into())),
+        target,
         deadline: deadlines::deadline(requested_timeout(request.headers())?),
     })
 }
@@ -84,14 +120,9 @@ pub fn parse<B>(request: &Request<B>) -> Result<KeyRequest, CallError> {
 pub(crate) fn parse_path(uri: &Uri) -> Result<KeyPath<'_>, CallError> {
     let rest = uri.path().strip_prefix("/v1/groups/").unwrap_or_default();
     let (group, rest) = rest.split_once('/').unwrap_or((rest, ""));
-    let key = match rest.strip_prefix("keys/") {
-        Some(key) => Some(key),
-        None if rest == "keys" => None,
-        None => {
-            return Err(invalid(
-                "invalid path: use /v1/groups/{group}/keys/{key}, or /v1/groups/{group}/keys for all keys",
-            ));
-        }
+    let (collection, key) = match rest.strip_prefix("keys/") {
+        Some(key) => (Collection::Keys, Some(key)),
+        None => other_collection(rest)?,
     };
     if uri.query().is_some() {
         return Err(invalid("query parameters are not supported; encode a ? in a key as %3F"));
@@ -101,7 +132,24 @@ pub(crate) fn parse_path(uri: &Uri) -> Result<KeyPath<'_>, CallError> {
         Cow::Borrowed(group) => str::from_utf8(group).map(Cow::Borrowed).ok(),
         Cow::Owned(group) => String::from_utf8(group).map(Cow::Owned).ok(),
     };
-    Ok(KeyPath { group: group.ok_or_else(|| invalid("the group's name is not valid UTF-8"))?, key })
+    Ok(KeyPath {
+        group: group.ok_or_else(|| invalid("the group's name is not valid UTF-8"))?,
+        collection,
+        key,
+    })
+}
+
+/// Parses the rest of a path that names no key.
+#[cold]
+fn other_collection(rest: &str) -> Result<(Collection, Option<&str>), CallError> {
+    match rest.split_once('/').map_or((rest, None), |(collection, name)| (collection, Some(name))) {
+        ("keys", key) => Ok((Collection::Keys, key)),
+        ("tags", tag) => Ok((Collection::Tags, tag)),
+        ("prefixes", prefix) => Ok((Collection::Prefixes, prefix)),
+        _ => Err(invalid(
+            "invalid path: use /v1/groups/{group}/keys/{key}, or /v1/groups/{group}/keys for all keys; to remove several, use tags/{tag} or prefixes/{prefix} in place of keys",
+        )),
+    }
 }
 
 /// Decodes the percent-encoding of a part of a path. Most parts have none.
@@ -170,7 +218,9 @@ fn metadata(headers: &HeaderMap) -> Result<Metadata, CallError> {
     const NO_TYPES: [&str; 2] = ["application/x-www-form-urlencoded", "application/octet-stream"];
     let sent = headers.get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
     let is_none = NO_TYPES.iter().any(|no_type| sent.eq_ignore_ascii_case(no_type.as_bytes()));
-    if is_none { Ok(Metadata::NONE) } else { metadata_with(sent) }
+    let mut metadata = if is_none { Metadata::NONE } else { metadata_with(sent)? };
+    metadata.set_tags(tag_headers::tags(headers))?;
+    Ok(metadata)
 }
 
 fn number(headers: &HeaderMap, name: &HeaderName, form: &str) -> Result<Option<u64>, CallError> {

@@ -209,7 +209,7 @@ fn http_path(bytes: &[u8]) -> bool {
     true
 }
 
-/// Parses a request with this path. Returns its group and key; no key for a request that means the whole group.
+/// Parses a request with this path. Returns its group and key; no key for a request that means several.
 fn parse_path(bytes: &[u8]) -> Option<(String, Option<Bytes>)> {
     let uri = Uri::try_from(bytes).ok()?;
     let timeout = HeaderValue::from_bytes(&bytes[..bytes.len().min(8)]);
@@ -227,7 +227,7 @@ fn parse_path(bytes: &[u8]) -> Option<(String, Option<Bytes>)> {
     }
     parsed.map(|request| match request.target {
         Target::Key(key) => (request.group, Some(key)),
-        Target::All => (request.group, None),
+        Target::All | Target::Matching { .. } => (request.group, None),
     })
 }
 

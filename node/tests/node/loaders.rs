@@ -70,7 +70,7 @@ fn response(key: &Bytes) -> LoadResponse {
         },
     };
     let content_type = String::from_utf8_lossy(key.strip_prefix(b"type=").unwrap_or_default()).into_owned();
-    LoadResponse { outcome: Some(outcome), ttl_ms: Some(5), version: Some(7), content_type }
+    LoadResponse { outcome: Some(outcome), ttl_ms: Some(5), version: Some(7), content_type, tags: Vec::new() }
 }
 
 #[tonic::async_trait]

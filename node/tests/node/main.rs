@@ -51,6 +51,7 @@ mod source_answers;
 mod stale;
 mod streams;
 mod support;
+mod tags;
 mod tokens;
 mod unread;
 mod updates;

@@ -30,7 +30,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
 
 /// A loader whose response depends on the key: `none…` is missing, `fail…` fails, `slow…` waits until a test releases
-/// it, and every other key has a value.
+/// it, and every other key has a value. Each `#tag=` in a key begins a tag.
 #[derive(Clone)]
 pub(crate) struct Source {
     pub(crate) address: SocketAddr,
@@ -94,6 +94,7 @@ impl LoaderService for Source {
             self.started_loads.add_permits(1);
             self.released_loads.acquire().await.unwrap().forget();
         }
+        let tags = String::from_utf8_lossy(&key).split("#tag=").skip(1).map(str::to_owned).collect();
         let outcome = if key.starts_with(b"none") {
             loader::load_response::Outcome::NotFound(loader::NotFound {})
         } else {
@@ -103,6 +104,7 @@ impl LoaderService for Source {
         Ok(Response::new(LoadResponse {
             outcome: Some(outcome),
             version: Some(7),
+            tags,
             ..LoadResponse::default()
         }))
     }

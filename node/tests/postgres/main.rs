@@ -8,6 +8,7 @@ mod fed_cluster;
 mod feed_outages;
 mod feed_random;
 mod feed_servers;
+mod feed_tags;
 mod feeds;
 #[expect(dead_code, reason = "the node's other tests use the rest")]
 #[path = "../node/fixtures.rs"]

@@ -144,7 +144,12 @@ impl server::Server for Local {
 
 /// A loader that is a query.
 pub(crate) fn sql_kind(database: Database, query: &str) -> LoaderKind {
-    LoaderKind::Sql { database: Box::new(database), query: query.into(), intended: Default::default() }
+    LoaderKind::Sql {
+        database: Box::new(database),
+        query: query.into(),
+        tag_column: None,
+        intended: Default::default(),
+    }
 }
 
 /// A directory with the Secret `login`.

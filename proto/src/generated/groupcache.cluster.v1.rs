@@ -592,6 +592,9 @@ pub struct Metadata {
     pub stale_while_revalidate_ms: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "7")]
     pub stale_if_error_ms: ::core::option::Option<u64>,
+    /// The tags by which the entry can be purged, within the limits in SetRequest.tags of the client API.
+    #[prost(string, repeated, tag = "8")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// FetchManyRequest asks for several keys of one owner.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -639,6 +642,9 @@ pub struct Entry {
     /// Absent: none.
     #[prost(message, optional, boxed, tag = "5")]
     pub metadata: ::core::option::Option<::prost::alloc::boxed::Box<Metadata>>,
+    /// True if Metadata.tags is complete. Otherwise, as from an older release, the purge of any tag drops the entry.
+    #[prost(bool, tag = "6")]
+    pub tags_known: bool,
 }
 /// NotFound means that the key does not exist.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -649,6 +655,9 @@ pub struct NotFound {
     /// Absent: none.
     #[prost(message, optional, boxed, tag = "2")]
     pub metadata: ::core::option::Option<::prost::alloc::boxed::Box<Metadata>>,
+    /// As in Entry.
+    #[prost(bool, tag = "3")]
+    pub tags_known: bool,
 }
 /// LoaderError is the failure of a loader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -736,6 +745,12 @@ pub struct PurgeRequest {
     /// True if the purge is part of a Set, so that a StoreRequest may follow. Absent: unspecified.
     #[prost(bool, optional, tag = "10")]
     pub store_follows: ::core::option::Option<bool>,
+    /// Instead of `keys`: purge the entries that have one of these tags, or whose keys start with one of these prefixes.
+    /// At most 1,024 together. See PurgeResponse.knows_tags.
+    #[prost(string, repeated, tag = "11")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bytes = "bytes", repeated, tag = "12")]
+    pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Change is one phase of a write (Set, Remove or Flush) to a key-value group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -834,6 +849,9 @@ pub struct PurgeResponse {
     /// as `holds`.
     #[prost(bool, optional, tag = "9")]
     pub is_latest: ::core::option::Option<bool>,
+    /// True if the receiver's release supports PurgeRequest.tags and prefixes. Otherwise it has ignored them.
+    #[prost(bool, tag = "10")]
+    pub knows_tags: bool,
 }
 /// StoreRequest sends a value to the owner of its key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -135,7 +135,7 @@ pub struct FailedRemove {
     /// Milliseconds since it failed.
     #[prost(uint64, tag = "1")]
     pub age_ms: u64,
-    /// Its first key. Absent: it was a Flush.
+    /// Its first key. Absent: it was a Flush, or a removal by tag or prefix.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub key: ::core::option::Option<::prost::bytes::Bytes>,
     /// The nodes that did not acknowledge, each with the reason.
@@ -216,6 +216,12 @@ pub struct ExplainResponse {
     /// The last request of this node to an HTTP loader. Absent: there was none, or its record has been evicted.
     #[prost(message, optional, tag = "7")]
     pub last_request: ::core::option::Option<LastRequest>,
+    /// The tags of `copy`.
+    #[prost(string, repeated, tag = "8")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// True if the tags of `copy` are unknown, so that the removal of any tag drops it.
+    #[prost(bool, tag = "9")]
+    pub tags_unknown: bool,
 }
 /// LastRequest is a GET that was sent to an HTTP loader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -23,6 +23,10 @@ pub struct LoadResponse {
     /// value. Empty: none.
     #[prost(string, tag = "5")]
     pub content_type: ::prost::alloc::string::String,
+    /// Tags by which the result, also `not_found`, can be removed: at most 1,024 of 1 to 255 bytes each, and 16 KiB in
+    /// total. A result over these limits is returned without caching it.
+    #[prost(string, repeated, tag = "6")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(oneof = "load_response::Outcome", tags = "1, 2")]
     pub outcome: ::core::option::Option<load_response::Outcome>,
 }

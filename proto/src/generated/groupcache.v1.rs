@@ -168,6 +168,10 @@ pub struct SetRequest {
     /// The value's media type: up to 255 printable ASCII characters. Empty: none.
     #[prost(string, tag = "6")]
     pub content_type: ::prost::alloc::string::String,
+    /// The value's tags, for RemoveMatching: at most 1,024 of 1 to 255 bytes each, and 16 KiB in total. Rejected in
+    /// key-value groups.
+    #[prost(string, repeated, tag = "7")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// SetResponse confirms that no node serves the old value.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -202,6 +206,22 @@ pub struct RemoveManyRequest {
 /// RemoveManyResponse confirms that no node serves any of the removed values.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveManyResponse {}
+/// RemoveMatchingRequest deletes the entries that match any of its tags or prefixes. It names 1 to 1,024 of them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveMatchingRequest {
+    /// The name of the group, or one of its aliases.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Tags that the loader, or a Set, gave to values: 1 to 255 bytes each.
+    #[prost(string, repeated, tag = "2")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Prefixes of keys: 1 to 1,024 bytes each.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// RemoveMatchingResponse confirms that no node serves any of the removed values.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveMatchingResponse {}
 /// FlushRequest deletes all keys of one group from the cache.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FlushRequest {
@@ -849,6 +869,33 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("groupcache.v1.CacheService", "RemoveMany"));
             self.inner.unary(req, path, codec).await
         }
+        /// RemoveMatching is Remove for the entries that have certain tags, or whose keys have certain prefixes. It requires a
+        /// read-through group (otherwise BAD_REQUEST). It fails with UNIMPLEMENTED (UNSUPPORTED) if the cluster has nodes of an
+        /// older release, or Go processes.
+        pub async fn remove_matching(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RemoveMatchingRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveMatchingResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/groupcache.v1.CacheService/RemoveMatching",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("groupcache.v1.CacheService", "RemoveMatching"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Flush is Remove for all keys of one group. It fails with PERMISSION_DENIED (FLUSH_FORBIDDEN) if the group's
         /// settings forbid it.
         pub async fn flush(
@@ -1018,6 +1065,16 @@ pub mod cache_service_server {
             request: tonic::Request<super::RemoveManyRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RemoveManyResponse>,
+            tonic::Status,
+        >;
+        /// RemoveMatching is Remove for the entries that have certain tags, or whose keys have certain prefixes. It requires a
+        /// read-through group (otherwise BAD_REQUEST). It fails with UNIMPLEMENTED (UNSUPPORTED) if the cluster has nodes of an
+        /// older release, or Go processes.
+        async fn remove_matching(
+            &self,
+            request: tonic::Request<super::RemoveMatchingRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveMatchingResponse>,
             tonic::Status,
         >;
         /// Flush is Remove for all keys of one group. It fails with PERMISSION_DENIED (FLUSH_FORBIDDEN) if the group's
@@ -1361,6 +1418,51 @@ pub mod cache_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RemoveManySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/groupcache.v1.CacheService/RemoveMatching" => {
+                    #[allow(non_camel_case_types)]
+                    struct RemoveMatchingSvc<T: CacheService>(pub Arc<T>);
+                    impl<
+                        T: CacheService,
+                    > tonic::server::UnaryService<super::RemoveMatchingRequest>
+                    for RemoveMatchingSvc<T> {
+                        type Response = super::RemoveMatchingResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RemoveMatchingRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CacheService>::remove_matching(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RemoveMatchingSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

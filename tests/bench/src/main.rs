@@ -8,7 +8,7 @@ use groupcache_bench::compare::goodput::Goodput;
 use groupcache_bench::copy::CopyResult;
 use groupcache_bench::driver::{self, Role};
 use groupcache_bench::trace::{HitRatios, PERCENT};
-use groupcache_bench::{copy, trace};
+use groupcache_bench::{copy, tags, trace};
 
 /// Benchmarks of the cache. Build with --release; tests/bench/README.md explains the results.
 #[derive(Debug, Parser)]
@@ -34,6 +34,12 @@ enum Bench {
     Copy {
         /// Number of entries, with values of 100 bytes.
         #[arg(long, default_value_t = 1_000_000)]
+        entries: usize,
+    },
+    /// Measure removal by tag and by key prefix, and its effect on the Gets of other keys.
+    Tags {
+        /// Number of entries, with values of 32 bytes and two tags.
+        #[arg(long, default_value_t = 2_000_000)]
         entries: usize,
     },
     /// Compare the hit ratios of the stores for a recorded trace with an exact LRU.
@@ -67,6 +73,14 @@ fn main() -> anyhow::Result<()> {
                 Output::Text => print_copy(&result),
             }
             anyhow::ensure!(result.wrong == 0, "{} entries are wrong after the sync", result.wrong);
+        }
+        Bench::Tags { entries } => {
+            let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+            let result = runtime.block_on(tags::run(*entries))?;
+            match args.output {
+                Output::Json => println!("{}", serde_json::to_string(&result)?),
+                Output::Text => print!("{result}"),
+            }
         }
         Bench::Trace { trace } => {
             let ratios = trace::run(trace)?;

@@ -71,6 +71,14 @@ pub const PEEKS: Scenario = Scenario {
     ..Scenario::BASE
 };
 
+/// Like [`ONE_VIEW`], by tag.
+pub const TAG: Scenario =
+    Scenario { name: "tag", text: "one view, the Remove names a tag", by_tag: true, ..ONE_VIEW };
+
+/// Like [`PEEKS`], by tag.
+pub const TAG_PEEKS: Scenario =
+    Scenario { name: "tag-peeks", text: "the same as peeks, the Remove names a tag", by_tag: true, ..PEEKS };
+
 /// Four nodes and a bound below the window.
 pub const FOUR_SHORT: Scenario =
     Scenario { name: "four-short", text: "peeks-four with B = 2 below W = 3", window: 3, ..PEEKS_FOUR };
@@ -294,6 +302,8 @@ pub const ALL: &[Scenario] = &[
     PEEKS_RESTART,
     PEEKS_EXPIRY,
     PEEKS_FOUR,
+    TAG,
+    TAG_PEEKS,
     FOUR_SHORT,
     FOUR_EQUAL,
     ONE_VIEW_WIDE,

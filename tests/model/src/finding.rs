@@ -2,7 +2,7 @@
 
 use crate::catalogue::{
     FOUR_SHORT, JOIN_FOUR, JOIN_ONE_VOTER, LATE_LEASES, LEAVE, LEAVE_RESTART, ONE_VIEW, OWNER_CHANGE, PEEKS,
-    PEEKS_EXPIRY, PEEKS_FOUR, PEEKS_RESTART, RELEASE, SHRINK, VOTERS_IN, VOTERS_OUT,
+    PEEKS_EXPIRY, PEEKS_FOUR, PEEKS_RESTART, RELEASE, SHRINK, TAG, TAG_PEEKS, VOTERS_IN, VOTERS_OUT,
 };
 use crate::rules::Rule::{
     self, G1Majorities, G1UnderView, G2Expiry, G3Fenced, G3Newer, G3Older, G3Self, G3Sending, G4Report,
@@ -10,7 +10,7 @@ use crate::rules::Rule::{
     K1Forget, K1Generation, K1OneStep, K2Join, K2JoinLater, K2Keep, K2Peek, K3Join, K3Keep, K3Young, K4View,
     K4Window, K5Copies, K5Flights, K5Generation, K6Forward, K6Hot, K6Serve, R1InTime, R1Learn, R1Views,
     R1Wait, R2Learn, R2Unreached, R2Views, R2Wait, R3Confirm, R3InTime, R3Learn, R3Round, R4LateAck, R4Own,
-    R4Restart, R5Deadline, R5Renew,
+    R4Restart, R5Deadline, R5Renew, T2Load, T3Join, T4HotCopy, T5Handoff,
 };
 use crate::scenario::Scenario;
 
@@ -50,6 +50,10 @@ pub const NEEDED: &[Finding] = &[
     breaks(&[K5Copies], ONE_VIEW, 13),
     breaks(&[K5Generation], ONE_VIEW, 15),
     breaks(&[K5Flights], ONE_VIEW, 13),
+    breaks(&[T2Load], TAG, 6),
+    breaks(&[T3Join], TAG, 5),
+    breaks(&[T4HotCopy], TAG, 7),
+    breaks(&[T5Handoff], TAG_PEEKS, 7),
     breaks(&[G1Majorities], VOTERS_IN, 13),
     breaks(&[G3Sending], LATE_LEASES, 14),
     breaks(&[G3Older], LEAVE, 8),

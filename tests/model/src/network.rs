@@ -24,7 +24,7 @@ impl Model {
         let answers = match copy {
             OldCopy::Nothing => false,
             OldCopy::Hot => !self.rules.has(Rule::K6Hot),
-            OldCopy::Main => true,
+            OldCopy::Main | OldCopy::Untagged => true,
         };
         answers && (self.serves(world, node) || !self.rules.has(Rule::K6Serve))
     }

@@ -45,15 +45,24 @@ impl Model {
         }
     }
 
-    /// K1 and K2: a purge reaches the node.
+    /// Whether the rule for the kind of Remove is enabled. A purge of a tag cannot tell which flights it affects, so
+    /// rules T2 to T4 decide when the result arrives. For a result with the tag, they must do what K1 and K2 do.
+    fn has_rule(&self, by_key: Rule, by_tag: Rule) -> bool {
+        self.rules.has(if self.scenario.by_tag { by_tag } else { by_key })
+    }
+
+    /// K1 and K2, or T1 to T4: a purge reaches the node.
     pub(crate) fn purge(&self, world: &mut World, node: usize) {
-        world.nodes[node].copy = OldCopy::Nothing;
+        if world.nodes[node].copy != OldCopy::Untagged {
+            world.nodes[node].copy = OldCopy::Nothing;
+        }
         world.nodes[node].window = self.scenario.window;
         for flight in world.flights.iter_mut().filter(|flight| usize::from(flight.at) == node) {
-            if self.rules.has(Rule::K1Generation) {
+            let by_tag = if flight.kind == FlightKind::Load { Rule::T2Load } else { Rule::T4HotCopy };
+            if self.has_rule(Rule::K1Generation, by_tag) {
                 flight.keep = false;
             }
-            if self.rules.has(Rule::K1Forget) {
+            if self.has_rule(Rule::K1Forget, Rule::T3Join) {
                 flight.join = Joinable::Never;
             }
         }
@@ -126,8 +135,8 @@ impl Model {
         let windowed =
             kind == FlightKind::Fetch || (kind == FlightKind::Peek && self.rules.has(Rule::K2Peek));
         if windowed && world.nodes[node].window > 0 {
-            keep &= !self.rules.has(Rule::K2Keep);
-            if self.rules.has(Rule::K2Join) && join == Joinable::Always {
+            keep &= !self.has_rule(Rule::K2Keep, Rule::T4HotCopy);
+            if self.has_rule(Rule::K2Join, Rule::T3Join) && join == Joinable::Always {
                 join =
                     if self.rules.has(Rule::K2JoinLater) { Joinable::Never } else { Joinable::AfterWindow };
             }
@@ -157,6 +166,9 @@ impl Model {
         world.flights[slot] = Flight::EMPTY;
         if flight.keep || checked {
             let kept = match flight.kind {
+                FlightKind::Peek if self.scenario.by_tag && !self.rules.has(Rule::T5Handoff) => {
+                    OldCopy::Untagged
+                }
                 FlightKind::Load | FlightKind::Peek => OldCopy::Main,
                 _ => OldCopy::Hot,
             };

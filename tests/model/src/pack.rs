@@ -126,7 +126,7 @@ fn pack_node(number: usize, node: &Node) -> u64 {
 fn unpack_node(number: usize, value: u64) -> Node {
     let mut from = Register { value, at: 0 };
     let mut node = Node::new(from.take(2));
-    node.copy = [OldCopy::Nothing, OldCopy::Hot, OldCopy::Main][usize::from(from.take(2))];
+    node.copy = [OldCopy::Nothing, OldCopy::Hot, OldCopy::Main, OldCopy::Untagged][usize::from(from.take(2))];
     node.window = from.take(2);
     node.lease_expires_in = from.take(2);
     node.restart_wait = from.take(2);

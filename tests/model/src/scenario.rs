@@ -39,6 +39,8 @@ pub struct Scenario {
     pub restarting: u8,
     /// The node whose process may stop gracefully, once, before a restart.
     pub stopping: Option<usize>,
+    /// Whether the Remove names a tag of the old value instead of its key.
+    pub by_tag: bool,
     /// Whether a new owner peeks at the previous one.
     pub peeks: bool,
     /// Whether lease renewals for the nodes in `free` may arrive late.
@@ -73,6 +75,7 @@ impl Scenario {
         restarts: 0,
         restarting: 0b1111,
         stopping: None,
+        by_tag: false,
         peeks: false,
         late_leases: false,
         early_owners: false,

@@ -22,6 +22,8 @@ pub enum OldCopy {
     Hot,
     /// A copy from a load or a peek, in the main cache: it also answers other nodes.
     Main,
+    /// A copy in the main cache that has lost its tags (only with a rule disabled).
+    Untagged,
 }
 
 /// One node, as a cache and as a voter.

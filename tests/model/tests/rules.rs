@@ -35,6 +35,11 @@ fn every_needed_rule_of_nodes_has_its_counterexample() {
 }
 
 #[test]
+fn every_needed_rule_of_tags_has_its_counterexample() {
+    check(needed('T'));
+}
+
+#[test]
 fn every_needed_rule_of_leases_and_views_has_its_counterexample() {
     check(needed('G'));
 }

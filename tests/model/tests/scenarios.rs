@@ -2,7 +2,7 @@
 
 use groupcache_model::catalogue::{
     FENCE_EXPIRY, FIRST, JOIN_EARLY, JOIN_ONE_VOTER, LEAVE, ONE_VIEW, ONE_VIEW_FLIGHTS, ONE_VIEW_WIDE, PEEKS,
-    PEEKS_EXPIRY, PEEKS_RESTART, RELEASE, TWO_NODES, VOTERS_IN,
+    PEEKS_EXPIRY, PEEKS_RESTART, RELEASE, TAG, TAG_PEEKS, TWO_NODES, VOTERS_IN,
 };
 use groupcache_model::model::Model;
 use groupcache_model::rules::Rules;
@@ -29,6 +29,11 @@ fn one_settled_view_holds() {
 #[test]
 fn a_changed_owner_that_peeks_holds() {
     check(&[PEEKS, PEEKS_RESTART, PEEKS_EXPIRY]);
+}
+
+#[test]
+fn a_remove_by_tag_holds() {
+    check(&[TAG, TAG_PEEKS]);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::group::{GetError, Source};
+use groupcache_group::selector::Selector;
 use groupcache_group::value::{Key, Outcome};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -26,6 +27,13 @@ pub trait Client: Send + Sync {
 
     /// Removes keys.
     fn remove(&self, keys: Vec<Key>, deadline: Instant) -> impl Future<Output = Result<(), Failure>> + Send;
+
+    /// Removes the entries with certain tags or key prefixes.
+    fn remove_matching(
+        &self,
+        selector: Selector,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// Sets a key.
     fn set(
@@ -258,6 +266,9 @@ impl Call {
         let keys = || write.record.keys.iter().map(|(key, _)| self.shared.keys[*key].clone());
         let result = match self.spec.operation {
             Operation::Flush => client.flush(deadline).await,
+            Operation::RemoveMatching(selection) => {
+                client.remove_matching(selection.selector(), deadline).await
+            }
             Operation::Set => {
                 // Recorded here and not in `begin`: a frozen node receives the Set only now.
                 self.shared.checker.lock().record_set(key, counter);

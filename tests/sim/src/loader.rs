@@ -14,6 +14,7 @@ use tokio::time::sleep;
 
 use crate::database::{LoadOutcome, RunningLoad};
 use crate::shared::Shared;
+use crate::tags;
 
 /// The loader of one node.
 #[derive(Debug)]
@@ -96,7 +97,9 @@ impl Loader for SourceLoader {
         cached: Metadata,
     ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
         Box::pin(async move {
+            let metadata = tags::metadata(&self.shared.plan, self.shared.key_index(&request.key));
             let mut answer = SourceAnswer::from(self.load(request).await?);
+            answer.metadata = metadata;
             if cached.has_validators() {
                 return Ok(SourceAnswer::not_modified(None, cached));
             }

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use groupcache_sim::mutations::{self, MutationResult, OWNED_RULES, REPLICATED_RULES, RULES};
+use groupcache_sim::mutations::{self, MutationResult, OWNED_RULES, REPLICATED_RULES, RULES, TAG_RULES};
 use groupcache_sim::stats::RunStats;
 use groupcache_sim::world::{Options, Outcome, RunSeed};
 use groupcache_sim::{linearizable, messages};
@@ -39,6 +39,9 @@ struct Arguments {
     /// Run over the node's real transport
     #[arg(long, conflicts_with = "mutations")]
     wire: bool,
+    /// Remove by tag and by key prefix
+    #[arg(long, conflicts_with_all = ["wire", "replicated", "owned", "linearizable"])]
+    tags: bool,
     /// Simulate a replicated key-value group, in which every node holds all entries
     #[arg(long, conflicts_with = "wire")]
     replicated: bool,
@@ -75,6 +78,7 @@ fn main() -> ExitCode {
         (false, true) => messages::run_replicated,
         (false, false) if arguments.owned => messages::run_owned,
         (false, false) if arguments.linearizable => linearizable::run,
+        (false, false) if arguments.tags => messages::run_tagged,
         (false, false) => messages::run,
     };
     let passed = if arguments.mutations {
@@ -170,6 +174,7 @@ fn print_violations(outcome: &Outcome, arguments: &Arguments) {
         (false, true) => " --replicated",
         (false, false) if arguments.owned => " --owned",
         (false, false) if arguments.linearizable => " --linearizable",
+        (false, false) if arguments.tags => " --tags",
         (false, false) => "",
     };
     println!("  replay it: {COMMAND}{network} --seed {} --seeds 1 --journal", outcome.seed);
@@ -192,6 +197,8 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
         OWNED_RULES
     } else if arguments.replicated {
         REPLICATED_RULES
+    } else if arguments.tags {
+        TAG_RULES
     } else {
         RULES
     };

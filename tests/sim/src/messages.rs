@@ -50,6 +50,12 @@ pub fn run_owned(seed: u64, options: &Options) -> Outcome {
     world::run_planned::<MessageNetwork>(Plan::owned_key_value(seed), options)
 }
 
+/// Runs one seed on the message network, with removals by tag and by prefix.
+#[must_use]
+pub fn run_tagged(seed: u64, options: &Options) -> Outcome {
+    world::run_planned::<MessageNetwork>(Plan::tagged(seed), options)
+}
+
 /// Runs one seed on the message network.
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {

@@ -28,6 +28,14 @@ pub const RULES: &[(Rule, &str)] = &[
     (Rule::WaitOut, "a Remove does not wait for the leases of unreachable members to expire"),
 ];
 
+/// The mutations for removal by tag and by prefix.
+pub const TAG_RULES: &[(Rule, &str)] = &[
+    (Rule::TaggedLoad, "the result of a load is kept although its tag was purged meanwhile"),
+    (Rule::TaggedJoin, "a Get that joins a flight after the purge of a tag gets the old result"),
+    (Rule::TaggedHotCopy, "a hot copy is kept although it was fetched in the window of its tag"),
+    (Rule::TaggedHandoff, "entries lose their tags when they are handed off"),
+];
+
 /// The mutations for replicated key-value groups.
 pub const REPLICATED_RULES: &[(Rule, &str)] = &[
     (Rule::LaterStays, "the write that arrives last wins"),

@@ -61,6 +61,8 @@ pub struct Plan {
     pub deletes: u64,
     /// How long "no such key" is cached; `None` if it is not.
     pub negative_ttl: Option<u64>,
+    /// Whether values have tags, and most Removes name a tag or a prefix.
+    pub has_tags: bool,
     /// Whether the group is a key-value group.
     pub is_key_value: bool,
     /// The number of replicas of each entry in a key-value group; `None` for all nodes.
@@ -94,9 +96,17 @@ impl Plan {
             late_purges: rng.one_of(&[0, 0, 150, 400]),
             deletes: rng.one_of(&[0, 3, 5]),
             negative_ttl: rng.one_of(&[None, None, Some(2000)]),
+            has_tags: false,
             is_key_value: false,
             copies: None,
         }
+    }
+
+    /// The plan for removal by tag and by prefix. There are fewer Removes, because each affects several keys.
+    #[must_use]
+    pub fn tagged(seed: u64) -> Self {
+        let plan = Plan::of(seed);
+        Plan { has_tags: true, removes: plan.removes / 3, ..plan }
     }
 
     /// The plan for a replicated key-value group. Such a group does not survive the loss of a majority, so there is one

@@ -2,6 +2,7 @@
 
 use crate::plan::Plan;
 use crate::rng::SeededRng;
+use crate::tags::Selection;
 
 /// Timeouts of Gets and of Removes, in milliseconds.
 const GET_TIMEOUTS: [u64; 8] = [5, 20, 100, 1000, 5000, 5000, 30_000, 30_000];
@@ -29,6 +30,8 @@ pub enum Operation {
     Get,
     /// A Remove, or a RemoveMany for several keys.
     Remove,
+    /// A removal by tag or by prefix, which matches the call's keys.
+    RemoveMatching(Selection),
     /// A Set.
     Set,
     /// A Flush, which removes all keys.
@@ -65,6 +68,7 @@ pub struct Workload {
     removes: u64,
     /// The fraction of Gets (per mille) whose callers fill a missing key.
     fills: u64,
+    has_tags: bool,
     /// Gets that follow a Remove: their times and keys.
     follow_ups: Vec<(u64, usize)>,
     /// The times of Removes that are called because the membership changes.
@@ -85,6 +89,7 @@ impl Workload {
             gets,
             removes,
             fills,
+            has_tags: plan.has_tags,
             follow_ups: Vec::new(),
             extra_removes: Vec::new(),
         }
@@ -169,6 +174,13 @@ impl Workload {
             0..5 => (Operation::Flush, (0..self.keys).collect()),
             5..120 => (Operation::Remove, self.several_keys(3)),
             120..280 => (Operation::Set, vec![self.key()]),
+            400.. if self.has_tags => {
+                let selection = Selection::with_key(self.key(), &mut self.rng);
+                (
+                    Operation::RemoveMatching(selection),
+                    (0..self.keys).filter(|key| selection.matches(*key)).collect(),
+                )
+            }
             _ => (Operation::Remove, vec![self.key()]),
         };
         let retries = cancels_after.is_none() && self.retry_rng.permille(RETRIED);

@@ -69,7 +69,7 @@ const PROCESS: &[Entry] = &[
     always(
         "existing_api",
         Behavior,
-        "nginx and Express work unchanged as sources, and so do the commands of docs/existing-api.md",
+        "nginx and Express work unchanged as sources, and so do the commands of docs/existing-api.md and docs/tags.md",
     )
     .waits(),
     always(

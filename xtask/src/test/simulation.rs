@@ -14,9 +14,14 @@ const SEEDS: u64 = 10;
 /// The number of seeds over the node's real transport, without `--all`.
 const WIRE_SEEDS: u64 = 3;
 
-/// The flags for each kind of group, with its number of seeds: read-through, then the two kinds of key-value group.
-const KINDS: [(Option<&str>, u64); 3] =
-    [(None, SEEDS), (Some(sim::REPLICATED), SEEDS / 2), (Some(sim::OWNED), SEEDS / 2)];
+/// The flags for each kind of group, with its number of seeds: read-through, by key and by tag, then the two kinds of
+/// key-value group.
+const KINDS: [(Option<&str>, u64); 4] = [
+    (None, SEEDS),
+    (Some(sim::TAGS), SEEDS / 4),
+    (Some(sim::REPLICATED), SEEDS / 2),
+    (Some(sim::OWNED), SEEDS / 2),
+];
 
 /// Runs seeds over simulated messages. With `--all`, also disables one rule at a time, and expects a violation.
 ///

@@ -190,7 +190,9 @@ fn of_feeds(nodes: &[StatusResponse]) -> Vec<Check> {
 
 fn failed_remove(node: &str, group: &GroupStatus) -> Option<String> {
     let failed = group.last_failed_remove.as_ref().filter(|failed| failed.age_ms <= RECENT_REMOVE_MS)?;
-    let call = failed.key.as_ref().map_or("Flush".to_owned(), |key| format!("Remove of {}", printable(key)));
+    let call = failed.key.as_ref().map_or("Flush, or Remove by tag or prefix,".to_owned(), |key| {
+        format!("Remove of {}", printable(key))
+    });
     Some(format!(
         "{call} in group {}, {} ago at {node}: {}",
         group.name,

@@ -75,6 +75,9 @@ pub(super) async fn explain(
     nodes.show_failures(&mut screen);
     screen.item("Key:        ", &format!("{} in group {group}", printable(key)));
     screen.item("Cached:     ", &describe_state(not_cached.as_ref(), &nodes.answers));
+    if let Some(tags) = nodes.answers.iter().find_map(describe_tags) {
+        screen.item("Tags:       ", &tags);
+    }
     screen.item("Owner:      ", &if owners.is_empty() { "none".to_owned() } else { owners.join(", then ") });
     screen.item("Last load:  ", &last_load.map_or("none recorded".to_owned(), describe_load));
     let loading_node = nodes.answers.iter().find(|node| last_load.is_some_and(|(name, _)| name == node.node));
@@ -103,6 +106,14 @@ fn describe_state(not_cached: Option<&NotCached>, nodes: &[ExplainResponse]) -> 
         }
         Some(reason) => format!("no: {}", reason.message),
     }
+}
+
+fn describe_tags(node: &ExplainResponse) -> Option<String> {
+    if node.tags_unknown {
+        return Some("unknown, so removing any tag removes it".to_owned());
+    }
+    let tags: Vec<String> = node.tags.iter().map(|tag| printable(tag.as_bytes())).collect();
+    (!tags.is_empty()).then(|| tags.join(", "))
 }
 
 fn describe_load((node, load): (&str, &LastLoad)) -> String {
@@ -149,7 +160,13 @@ fn reason_json(reason: &NotCached) -> Value {
 fn node_json(node: &ExplainResponse) -> Value {
     let copy = node.copy.map(|copy| {
         let cache = if copy.is_hot { "hot" } else { "main" };
-        json!({ "cache": cache, "value_bytes": copy.value_bytes, "age_ms": copy.age_ms, "ttl_ms": copy.ttl_ms })
+        json!({
+            "cache": cache,
+            "value_bytes": copy.value_bytes,
+            "age_ms": copy.age_ms,
+            "ttl_ms": copy.ttl_ms,
+            "tags": (!node.tags_unknown).then_some(&node.tags),
+        })
     });
     let last_load = node.last_load.as_ref().map(|load| {
         let took_ms = load.micros.map(|micros| micros as f64 / 1000.0);

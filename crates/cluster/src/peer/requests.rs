@@ -9,6 +9,7 @@ use groupcache_store::value::{Entry, Key};
 use crate::answer::Served;
 use crate::loader::SourceError;
 use crate::replica::Change;
+use crate::selector::Selector;
 
 /// See [`crate::peer::Request::Fetch`].
 #[derive(Clone, Debug)]
@@ -49,6 +50,8 @@ pub enum PurgeTarget {
     Keys(Arc<[Key]>),
     /// Every key of the group.
     Group,
+    /// The entries with these tags or key prefixes. Only for read-through groups.
+    Matching(Selector),
 }
 
 /// See [`crate::peer::Request::Purge`].
@@ -89,6 +92,8 @@ pub struct PurgeAck {
     pub refused: bool,
     /// True if the peer's release supports atomic operations.
     pub checks_basis: bool,
+    /// True if the peer's release supports [`PurgeTarget::Matching`]. An older one acknowledges it, but drops nothing.
+    pub knows_tags: bool,
     /// For a value in an Owned key-value group: true if the peer counts as one of its replicas.
     pub holds: bool,
     /// True if the peer applied the write as the latest one for its keys (W9).

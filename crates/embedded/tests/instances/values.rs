@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use groupcache_embedded::{
     AddError, Bytes, Cache, Definition, Error, Expiring, Group, Json, Load, LoadMany, Mode, Protobuf, Raw,
-    Settings, UpdateError,
+    Settings, Tagged, UpdateError,
 };
 use parking_lot::Mutex;
 use tokio::time::{Instant, advance};
@@ -129,4 +129,35 @@ async fn atomic_operations_depend_on_the_present_value() {
     assert_eq!(numbers.swap("n", &7, None).await.unwrap(), Some(42));
     assert_eq!((numbers.take("n").await.unwrap(), numbers.take("n").await.unwrap()), (Some(7), None));
     assert!(!numbers.expire("n", None).await.unwrap());
+}
+
+#[tokio::test]
+async fn values_are_removed_by_the_tags_of_their_loader_or_set_and_by_prefix() {
+    let mut cache = Cache::new("app");
+    let load = |load: Load| async move { Ok::<_, Infallible>(Tagged::new(0, load.key.split('+'))) };
+    let load_many = |load: LoadMany| async move {
+        let tagged = load.keys.iter().map(|key| (key.clone(), Tagged::new(0, key.split('+'))));
+        Ok::<_, Infallible>(tagged.collect::<HashMap<_, _>>())
+    };
+    let one: Group<u8> = cache.add_group(Definition::with_tagged_loader(settings("one"), Json, load));
+    let many = cache.add_group(Definition::with_tagged_loader_of_many(settings("many"), Json, load_many));
+    let key_value: Group<u8> = cache.add_group(Definition::without_loader(replicated("values"), Json));
+    let _running = cache.start().await.unwrap();
+    for group in [one, many] {
+        let loads = async || {
+            group.get_many(["a+b", "b", "c"]).await.unwrap();
+            group.stats().unwrap().loads
+        };
+        assert_eq!(loads().await, 3);
+        group.remove_tags(["b"]).await.unwrap();
+        assert_eq!(loads().await, 5);
+        group.remove_prefix("a").await.unwrap();
+        assert_eq!(loads().await, 6);
+        group.set_tagged("c", &1, ["d"], None).await.unwrap();
+        assert_eq!(group.get("c").await.unwrap(), Some(1));
+        group.remove_tags(["d"]).await.unwrap();
+        assert_eq!(group.get("c").await.unwrap(), Some(0));
+        assert!(group.remove_prefix("").await.is_err());
+    }
+    assert!(key_value.set_tagged("k", &1, ["a"], None).await.is_err());
 }

@@ -49,7 +49,7 @@ impl KeyValueGroup {
         }
         let (applied, keys) = match what {
             PurgeTarget::Group if self.apply_flush(whole, change.number) => (Applied::Holds, 0),
-            PurgeTarget::Group => (Applied::Refused, 0),
+            PurgeTarget::Group | PurgeTarget::Matching(_) => (Applied::Refused, 0),
             PurgeTarget::Keys(keys) => {
                 let apply = |worst: Applied, key| match worst {
                     Applied::Refused => worst,

@@ -68,7 +68,7 @@ impl UnfinishedChanges {
         // The keys are copied, so that they do not keep the received message in memory.
         let what = match what {
             PurgeTarget::Keys(keys) => PurgeTarget::Keys(keys.iter().map(Key::compact).collect()),
-            PurgeTarget::Group => PurgeTarget::Group,
+            other => other.clone(),
         };
         let mut applied = self.applied.lock();
         let effect = match step {
@@ -173,7 +173,7 @@ impl KeyValueGroup {
                     None => return whole.unfinished.remove_all(&[number]),
                 }
             }
-            PurgeTarget::Group => return,
+            PurgeTarget::Group | PurgeTarget::Matching(_) => return,
         };
         // A member that lacks the entry stores it, also if it is copying the group or has evicted the entry: this node
         // would know a later change that has succeeded.

@@ -54,6 +54,7 @@ impl KeyValueGroup {
                 self.drop_everything();
                 self.counters.add(Count::Flushes);
             }
+            PurgeTarget::Matching(_) => {}
             PurgeTarget::Keys(keys) => {
                 keys.iter().for_each(|key| self.state.load().caches.remove(key.as_bytes()));
                 self.counters.add_many(Count::PurgedKeys, keys.len() as u64);

@@ -64,6 +64,9 @@ impl Peers for NetworkPeers {
             if let Ok(Reply { answer: Answer::FetchMany(outcomes), .. }) = &mut answer {
                 outcomes.truncate(self.network.max_fetch_results.load(Ordering::SeqCst));
             }
+            if let Ok(Reply { answer: Answer::Purge(ack), .. }) = &mut answer {
+                ack.knows_tags &= !self.network.without_tags.lock().contains(&peer.name);
+            }
             answer
         })
     }

@@ -41,6 +41,8 @@ mod source;
 mod stale;
 mod stress;
 mod superseded;
+mod tags;
+mod tags_and_flights;
 mod updates;
 mod volume;
 mod waiting;

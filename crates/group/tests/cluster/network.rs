@@ -77,6 +77,8 @@ pub(crate) struct Network {
     clocks: Mutex<HashMap<String, Arc<PausableClock>>>,
     /// The maximum number of results that an owner returns for one call with several keys.
     pub(crate) max_fetch_results: AtomicUsize,
+    /// Nodes whose acknowledgements are those of a release without tags.
+    pub(crate) without_tags: Mutex<BTreeSet<String>>,
 }
 
 impl Default for Network {
@@ -88,6 +90,7 @@ impl Default for Network {
             isolated: Mutex::default(),
             random_delays: AtomicBool::new(false),
             max_fetch_results: AtomicUsize::new(usize::MAX),
+            without_tags: Mutex::default(),
             max_delays: Mutex::default(),
             clocks: Mutex::default(),
         }

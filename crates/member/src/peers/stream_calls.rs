@@ -130,7 +130,9 @@ impl StreamCalls {
                 let pending = state.pending.remove(&response.id);
                 drop(state);
                 // If the caller has stopped waiting, it has cancelled the call.
-                pending.map(|pending| pending.answer.send(Ok(answer)));
+                if let Some(pending) = pending {
+                    pending.answer.send(Ok(answer)).ok();
+                }
             }
         }
     }

@@ -7,6 +7,7 @@ use groupcache_group::peer::{
     RemoveId, Reply, StoreRequest,
 };
 use groupcache_group::replica::{Basis, Change, Step};
+use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
 use groupcache_proto::cluster::{self as wire, beat_response, change};
 use groupcache_proto::convert;
@@ -26,15 +27,18 @@ impl RequestMessage for wire::PurgeRequest {
     type Answer = wire::PurgeResponse;
 
     fn new(Head { caller, group, .. }: Head, request: &PurgeRequest, now: Instant) -> Self {
-        let (keys, whole_group) = match &request.what {
-            PurgeTarget::Keys(keys) => (keys.iter().map(Key::to_bytes).collect(), false),
-            PurgeTarget::Group => (Vec::new(), true),
+        let (keys, selector) = match &request.what {
+            PurgeTarget::Keys(keys) => (keys.iter().map(Key::to_bytes).collect(), None),
+            PurgeTarget::Group => (Vec::new(), None),
+            PurgeTarget::Matching(selector) => (Vec::new(), Some(selector)),
         };
         wire::PurgeRequest {
             caller,
             group,
             keys,
-            whole_group,
+            whole_group: request.what == PurgeTarget::Group,
+            tags: selector.map(Selector::tags).unwrap_or_default().to_vec(),
+            prefixes: selector.map(Selector::prefixes).unwrap_or_default().to_vec(),
             window_ms: millis(request.window),
             round: request.round,
             purge_id: request.id.0,
@@ -50,6 +54,9 @@ impl RequestMessage for wire::PurgeRequest {
         let request = PurgeRequest {
             what: if self.whole_group {
                 PurgeTarget::Group
+            } else if !self.tags.is_empty() || !self.prefixes.is_empty() {
+                let selector = Selector::new(self.tags, self.prefixes);
+                PurgeTarget::Matching(selector.map_err(|error| invalid(error.to_string()))?)
             } else {
                 // A key that no group allows cannot be cached.
                 PurgeTarget::Keys(self.keys.into_iter().filter_map(any_key).collect())
@@ -66,8 +73,17 @@ impl RequestMessage for wire::PurgeRequest {
     }
 
     fn new_answer(Reply { version, answer }: Reply<PurgeAck>, _: Instant) -> wire::PurgeResponse {
-        let PurgeAck { boot, barred: fenced, generation, highest, refused, checks_basis, holds, is_latest } =
-            answer;
+        let PurgeAck {
+            boot,
+            barred: fenced,
+            generation,
+            highest,
+            refused,
+            checks_basis,
+            holds,
+            is_latest,
+            knows_tags,
+        } = answer;
         let (version, is_latest) = (Some(convert::version_to_wire(version)), Some(is_latest));
         wire::PurgeResponse {
             version,
@@ -79,6 +95,7 @@ impl RequestMessage for wire::PurgeRequest {
             checks_basis,
             holds,
             is_latest,
+            knows_tags,
         }
     }
 
@@ -93,10 +110,20 @@ impl RequestMessage for wire::PurgeRequest {
             checks_basis,
             holds,
             is_latest,
+            knows_tags,
         } = answer;
         let is_latest = is_latest.unwrap_or(holds);
-        let answer =
-            PurgeAck { boot, barred: fenced, generation, highest, refused, checks_basis, holds, is_latest };
+        let answer = PurgeAck {
+            boot,
+            barred: fenced,
+            generation,
+            highest,
+            refused,
+            checks_basis,
+            holds,
+            is_latest,
+            knows_tags,
+        };
         Some(Reply { version: convert::version(version.as_ref()), answer })
     }
 }

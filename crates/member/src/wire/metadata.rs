@@ -19,13 +19,17 @@ pub(super) fn metadata_to_wire(metadata: &Metadata) -> Option<Box<wire::Metadata
             max_age_ms: metadata.max_age().map(millis),
             stale_while_revalidate_ms: metadata.stale_while_revalidate().map(millis),
             stale_if_error_ms: metadata.stale_if_error().map(millis),
+            tags: metadata.tags().map(str::to_owned).collect(),
         })
     })
 }
 
-/// Empty and invalid texts are left out: the value is still useful without them.
-pub(super) fn metadata_from_wire(wire: Option<Box<wire::Metadata>>) -> Metadata {
+/// Empty and invalid texts are left out: the value is still useful without them. Invalid tags count as unknown.
+pub(super) fn metadata_from_wire(wire: Option<Box<wire::Metadata>>, tags_known: bool) -> Metadata {
     let mut metadata = Metadata::NONE;
+    if !tags_known {
+        metadata.set_unknown_tags();
+    }
     let Some(wire) = wire else { return metadata };
     metadata.set_content_type(&wire.content_type).ok();
     metadata.set_etag(&wire.etag).ok();
@@ -36,6 +40,9 @@ pub(super) fn metadata_from_wire(wire: Option<Box<wire::Metadata>>) -> Metadata 
     metadata.set_max_age(wire.max_age_ms.map(Duration::from_millis));
     metadata.set_stale_while_revalidate(wire.stale_while_revalidate_ms.map(Duration::from_millis));
     metadata.set_stale_if_error(wire.stale_if_error_ms.map(Duration::from_millis));
+    if tags_known {
+        metadata.set_source_tags(&wire.tags);
+    }
     metadata
 }
 

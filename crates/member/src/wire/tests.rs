@@ -96,6 +96,7 @@ async fn values_and_negative_entries_keep_their_metadata() {
     metadata.set_max_age(Some(Duration::from_secs(1)));
     metadata.set_stale_while_revalidate(Some(Duration::ZERO));
     metadata.set_stale_if_error(Some(Duration::from_secs(3)));
+    metadata.set_tags(["product:1", "país"]).unwrap();
     let value = entry(Instant::now(), Some(Duration::from_secs(1)));
     let absent = Entry { outcome: Outcome::NotFound, source_version: None, ..value.clone() };
     for (entry, is_hit) in [(value, true), (absent, false)] {
@@ -107,6 +108,20 @@ async fn values_and_negative_entries_keep_their_metadata() {
         assert_eq!(answered::<wire::FetchRequest>(found.clone()), found);
         assert_eq!(answered::<wire::FetchManyRequest>(vec![found.clone()]), [found]);
     }
+}
+
+/// An older node drops the tags of the entries that it loads or passes on.
+#[tokio::test(start_paused = true)]
+async fn the_tags_of_an_entry_from_an_older_node_are_unknown_at_every_later_node() {
+    let now = Instant::now();
+    for item in [item_from_wire(wire::Entry::default(), now), not_found_from_wire(Default::default(), now)] {
+        let passed_on = answered::<wire::PeekRequest>(Some(item)).unwrap();
+        assert!(passed_on.metadata.has_unknown_tags());
+    }
+    let untagged = answered::<wire::PeekRequest>(Some(entry(now, None).into())).unwrap();
+    assert_eq!(untagged.metadata, Metadata::NONE);
+    let ack = wire::PurgeRequest::read_answer(wire::PurgeResponse::default(), now).unwrap();
+    assert!(!ack.answer.knows_tags);
 }
 
 #[tokio::test(start_paused = true)]
@@ -132,7 +147,7 @@ fn texts_and_statuses_that_are_invalid_in_http_are_left_out() {
         http_status,
         ..Default::default()
     };
-    assert_eq!(metadata_from_wire(Some(Box::new(metadata))), Metadata::NONE);
+    assert_eq!(metadata_from_wire(Some(Box::new(metadata)), true), Metadata::NONE);
     for location in [injected, "a".repeat(SourceStatus::MAX_LOCATION_BYTES + 1)] {
         let status = wire::SourceStatus { location, http_status, ..Default::default() };
         assert_eq!(metadata::status_from_wire(Some(Box::new(status))), SourceStatus::default());

@@ -1,4 +1,4 @@
-//! The keys that transactions have changed, by group, in bounded memory.
+//! The keys and tags that transactions have changed, by group, in bounded memory.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -25,10 +25,28 @@ pub struct Changes {
 /// The entries to invalidate in one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outdated {
-    /// These keys.
-    Keys(HashSet<Bytes>),
+    /// Those with these keys or tags.
+    Named(HashSet<Name>),
     /// All entries.
     All,
+}
+
+/// What a changed row invalidates. A tag counts as a key in the limits.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Name {
+    /// The entry with this key.
+    Key(Bytes),
+    /// The entries with this tag.
+    Tag(Bytes),
+}
+
+impl Name {
+    /// The key or tag.
+    #[must_use]
+    pub fn bytes(&self) -> &Bytes {
+        let (Name::Key(bytes) | Name::Tag(bytes)) = self;
+        bytes
+    }
 }
 
 impl Changes {
@@ -59,16 +77,17 @@ impl Changes {
         for (group, outdated) in &other.groups {
             match outdated {
                 Outdated::All => self.add_all(group),
-                Outdated::Keys(keys) => keys.iter().for_each(|key| self.add(group, key)),
+                Outdated::Named(keys) => keys.iter().for_each(|key| self.add(group, key)),
             }
         }
     }
 
-    /// Adds a key. If there are too many, marks the group for a flush instead.
-    pub(crate) fn add(&mut self, group: &Arc<str>, key: &Bytes) {
-        let is_full = self.keys >= MAX_KEYS || self.bytes + key.len() > MAX_BYTES;
-        let outdated = self.groups.entry(Arc::clone(group)).or_insert_with(|| Outdated::Keys(HashSet::new()));
-        let Outdated::Keys(keys) = outdated else { return };
+    /// Adds a key or tag. If there are too many, marks the group for a flush instead.
+    pub(crate) fn add(&mut self, group: &Arc<str>, key: &Name) {
+        let is_full = self.keys >= MAX_KEYS || self.bytes + key.bytes().len() > MAX_BYTES;
+        let outdated =
+            self.groups.entry(Arc::clone(group)).or_insert_with(|| Outdated::Named(HashSet::new()));
+        let Outdated::Named(keys) = outdated else { return };
         if keys.contains(key) {
             return;
         }
@@ -77,15 +96,15 @@ impl Changes {
         } else {
             keys.insert(key.clone());
             self.keys += 1;
-            self.bytes += key.len();
+            self.bytes += key.bytes().len();
         }
     }
 
     /// Adds all entries of a group.
     pub(crate) fn add_all(&mut self, group: &Arc<str>) {
-        if let Some(Outdated::Keys(keys)) = self.groups.insert(Arc::clone(group), Outdated::All) {
+        if let Some(Outdated::Named(keys)) = self.groups.insert(Arc::clone(group), Outdated::All) {
             self.keys -= keys.len();
-            self.bytes -= keys.iter().map(Bytes::len).sum::<usize>();
+            self.bytes -= keys.iter().map(|key| key.bytes().len()).sum::<usize>();
         }
     }
 
@@ -111,20 +130,20 @@ mod tests {
         let groups: [Arc<str>; 2] = ["orders".into(), "users".into()];
         let mut changes = Changes::default();
         for number in 0..MAX_KEYS {
-            changes.add(&groups[number % 2], &Bytes::from(number.to_string()));
-            changes.add(&groups[0], &Bytes::from("0"));
+            changes.add(&groups[number % 2], &Name::Key(number.to_string().into()));
+            changes.add(&groups[0], &Name::Key("0".into()));
         }
         assert_eq!(changes.keys, MAX_KEYS);
-        changes.add(&groups[0], &Bytes::from("one more"));
+        changes.add(&groups[0], &Name::Tag("0".into()));
         assert!(changes.have_all(&groups[..1]) && !changes.have_all(&groups));
         assert_eq!(changes.keys, MAX_KEYS / 2, "the keys of the other group stay");
 
         let large = Bytes::from(vec![b'x'; MAX_BYTES / 2]);
         let mut merged = Changes::default();
-        merged.add(&groups[1], &large);
+        merged.add(&groups[1], &Name::Key(large.clone()));
         merged.merge(&changes);
         assert!(merged.have_all(&groups[..1]) && merged.size() < 2 * MAX_BYTES);
-        merged.add(&groups[1], &large.slice(1..));
+        merged.add(&groups[1], &Name::Tag(large.slice(1..)));
         assert!(merged.have_all(&groups) && merged.size() == 0);
     }
 }

@@ -1,11 +1,11 @@
-//! Maps changed rows to the cache keys that depend on them.
+//! Maps changed rows to the cache keys and tags that depend on them.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use groupcache_settings::change_feed::KeyPart;
 
-use crate::feed::changes::Changes;
+use crate::feed::changes::{Changes, Name};
 use crate::feed::pgoutput::{Relation, Row, RowChange, Value};
 use crate::feed::sources::Source;
 
@@ -24,6 +24,8 @@ struct Dependent {
     groups: Arc<[Arc<str>]>,
     /// `None` if every change flushes the groups, or the table lacks a key column.
     key: Option<Key>,
+    /// Whether the template builds keys or tags.
+    name: fn(Bytes) -> Name,
 }
 
 /// A key template.
@@ -55,14 +57,15 @@ impl Dependents {
     pub(super) fn of(relation: &Relation, sources: &[Source]) -> Self {
         let dependent = |Source { table, has_old_keys }: &Source| Dependent {
             groups: table.groups.iter().map(|group| Arc::from(group.as_str())).collect(),
-            key: table.key_parts().and_then(|parts| Key::new(parts, relation, *has_old_keys)),
+            key: table.template_parts().and_then(|parts| Key::new(parts, relation, *has_old_keys)),
+            name: if table.tag.is_some() { Name::Tag } else { Name::Key },
         };
         Dependents(sources.iter().map(dependent).collect())
     }
 
     /// Adds the entries of a changed row.
     pub(crate) fn add_row(&self, row: &RowChange, changes: &mut Changes) {
-        for Dependent { groups, key } in &self.0 {
+        for Dependent { groups, key, name } in &self.0 {
             if changes.have_all(groups) {
                 continue;
             }
@@ -72,7 +75,7 @@ impl Dependents {
             };
             for found in found {
                 match found {
-                    Found::Key(key) => groups.iter().for_each(|group| changes.add(group, &key)),
+                    Found::Key(key) => groups.iter().for_each(|group| changes.add(group, &name(key.clone()))),
                     Found::None => {}
                     Found::Unknown => groups.iter().for_each(|group| changes.add_all(group)),
                 }
@@ -174,7 +177,8 @@ mod tests {
         };
         let columns = ["a", "b", "c"].map(column).into();
         let relation = Relation { id: 1, columns };
-        let table = Table { name: "t".into(), groups: vec!["g".into()], key: Some(key.to_owned()) };
+        let table =
+            Table { name: "t".into(), groups: vec!["g".into()], key: Some(key.to_owned()), tag: None };
         let value = |text: &str| match text {
             "-" => Value::Null,
             "=" => Value::Unchanged,
@@ -185,8 +189,8 @@ mod tests {
         let source = Source { table: Arc::new(table), has_old_keys: None };
         Dependents::of(&relation, &[source]).add_row(&RowChange { is_new, old, new }, &mut changes);
         let mut keys: Vec<String> = match changes.into_groups().next() {
-            Some((_, Outdated::Keys(keys))) => {
-                keys.into_iter().map(|key| String::from_utf8(key.into()).unwrap()).collect()
+            Some((_, Outdated::Named(keys))) => {
+                keys.into_iter().map(|key| String::from_utf8(key.bytes().to_vec()).unwrap()).collect()
             }
             Some((_, Outdated::All)) => vec!["all".to_owned()],
             None => Vec::new(),

@@ -57,8 +57,8 @@ impl Sources {
     }
 }
 
-/// The columns in the key of a table.
+/// The columns in the key or tag of a table.
 pub(super) fn key_columns(table: &Table) -> Vec<String> {
     let column = |part| if let KeyPart::Column(name) = part { Some(name) } else { None };
-    table.key_parts().unwrap_or_default().into_iter().filter_map(column).collect()
+    table.template_parts().unwrap_or_default().into_iter().filter_map(column).collect()
 }

@@ -114,6 +114,7 @@ impl<'a> TableSetup<'a> {
 
     fn check_key(&self, table: &Table, found: &Relation, leaves: &[&Relation], findings: &mut Findings) {
         let (name, key, Findings { faults, advice }) = (&table.name, key_columns(table), findings);
+        let what = if table.tag.is_some() { "tag" } else { "key" };
         let mut is_sound = true;
         for column in &key {
             let mut republish = self.repair();
@@ -124,15 +125,15 @@ impl<'a> TableSetup<'a> {
                 }
             }
             match found.columns.iter().find(|other| other.name == *column) {
-                None => faults.push(format!("{name} has no column {column}, which is in the key")),
+                None => faults.push(format!("{name} has no column {column}, which is in the {what}")),
                 Some(found) if found.is_unfit => faults.push(format!(
-                    "the column {column} of {name} has a domain as its type, which a key cannot have: leave the key out, so that each change empties the groups"
+                    "the column {column} of {name} has a domain as its type, which a {what} cannot have: leave the {what} out, so that each change empties the groups"
                 )),
                 Some(found) if !self.is_sent(found.origin) => advice.push(format!(
-                    "each change of {name} empties its groups, because the generated column {column} is not sent: build the key from other columns"
+                    "each change of {name} empties its groups, because the generated column {column} is not sent: build the {what} from other columns"
                 )),
                 Some(_) if !republish.is_empty() => faults.push(format!(
-                    "the publication leaves out the column {column} of {name}, which is in the key: {}",
+                    "the publication leaves out the column {column} of {name}, which is in the {what}: {}",
                     republish.advice(None)
                 )),
                 Some(_) => continue,

@@ -31,8 +31,8 @@ async fn outdated(reader: &mut Reader, sources: &Arc<Sources>) -> String {
     for (group, outdated) in changes.into_groups() {
         match outdated {
             Outdated::All => found.push(format!("{group}:*")),
-            Outdated::Keys(keys) => {
-                found.extend(keys.iter().map(|key| format!("{group}:{}", key.escape_ascii())));
+            Outdated::Named(keys) => {
+                found.extend(keys.iter().map(|key| format!("{group}:{}", key.bytes().escape_ascii())));
             }
         }
     }

@@ -20,6 +20,7 @@ pub(crate) fn feed(publication: &str, tables: &[(&str, &str)]) -> ChangeFeed {
         name: (*name).to_owned(),
         groups: vec![(*name).to_owned()],
         key: Some((*key).to_owned()),
+        tag: None,
     };
     let (database, publication) = ("shop".to_owned(), publication.to_owned());
     ChangeFeed { database, publication, tables: tables.iter().map(table).collect() }

@@ -52,11 +52,11 @@ impl Inspector {
     async fn inspect(&self, query: &str, followed: &str, intended: &Value) -> Result<Vec<String>, Error> {
         let table = |entry: &str| {
             let (name, key) = entry.split_once('=').map_or((entry, None), |(name, key)| (name, Some(key)));
-            Table { name: name.to_owned(), groups: Vec::new(), key: key.map(str::to_owned) }
+            Table { name: name.to_owned(), groups: Vec::new(), key: key.map(str::to_owned), tag: None }
         };
         let followed = (followed != "-").then(|| followed.split_terminator(',').map(table).collect());
         let intended = serde_json::from_value(intended.clone()).unwrap();
-        self.database.inspect(query, &Expectations { followed, intended }).await
+        self.database.inspect(query, &Expectations { followed, intended, tag_column: None }).await
     }
 }
 

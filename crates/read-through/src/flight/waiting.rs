@@ -3,9 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use groupcache_store::timestamp::Timestamp;
+use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
 use crate::flight::{Flight, Flights, WaitError};
+use crate::tombstones::Checkpoint;
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::trace;
 
@@ -16,12 +19,32 @@ pub struct Waiter<T: Clone + Send + Sync + 'static> {
     pub(super) result: watch::Receiver<Option<T>>,
     /// True if another Get started the flight.
     pub joined: bool,
+    /// When the Get joined or started the flight.
+    pub(crate) checkpoint: Checkpoint,
+}
+
+/// A Get that waits for a flight that is older than itself, so that a purge may lie between the two.
+pub(crate) struct LateJoin {
+    pub(crate) key: Key,
+    pub(crate) flight: Timestamp,
+    pub(crate) get: Checkpoint,
 }
 
 impl<T: Clone + Send + Sync + 'static> Waiter<T> {
-    pub(super) fn new(flights: Arc<Flights<T>>, flight: Arc<Flight<T>>, joined: bool) -> Self {
+    pub(super) fn new(
+        flights: Arc<Flights<T>>,
+        flight: Arc<Flight<T>>,
+        checkpoint: Checkpoint,
+        joined: bool,
+    ) -> Self {
         let result = flight.result.clone();
-        Waiter { flights, flight, result, joined }
+        Waiter { flights, flight, result, joined, checkpoint }
+    }
+
+    /// `None` unless the flight started before `get`, the start of the Get.
+    pub(crate) fn late_join(&self, get: Checkpoint) -> Option<LateJoin> {
+        let flight = self.flight.checkpoint;
+        (flight < get.at).then(|| LateJoin { key: self.flight.key.clone(), flight, get })
     }
 
     /// Tells the flight that its result is of use until `deadline`. The Get that starts a flight calls this before the

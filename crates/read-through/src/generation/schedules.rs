@@ -20,6 +20,7 @@ const BOUNDS: PurgeEffect = PurgeEffect {
     lag: Duration::ZERO,
     min_version: None,
     store_follows: true,
+    at: Timestamp::MIN,
 };
 
 /// Random schedules per test.

@@ -3,8 +3,13 @@
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
-const BOUNDS: PurgeEffect =
-    PurgeEffect { window: SECOND, lag: Duration::ZERO, min_version: None, store_follows: false };
+const BOUNDS: PurgeEffect = PurgeEffect {
+    window: SECOND,
+    lag: Duration::ZERO,
+    min_version: None,
+    store_follows: false,
+    at: Timestamp::MIN,
+};
 const OF_A_SET: PurgeEffect = PurgeEffect { store_follows: true, ..BOUNDS };
 
 fn after_the_first_window() -> (Generations, Instant) {

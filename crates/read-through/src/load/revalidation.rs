@@ -43,6 +43,7 @@ impl Revalidation {
     pub(super) fn complete(&self, answer: &mut SourceAnswer) {
         answer.outcome = Some(self.cached.outcome.clone());
         answer.version = answer.version.or(self.cached.source_version);
+        answer.metadata.inherit_tags(&self.cached.metadata);
     }
 
     /// False if all entries were dropped since the lookup. The generation check is not enough here: a Flush raises the

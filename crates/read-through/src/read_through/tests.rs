@@ -18,6 +18,7 @@ use proptest::prelude::*;
 use tokio::sync::Semaphore;
 
 use super::*;
+use crate::cache::Asked;
 use crate::generation::PurgeState;
 use crate::miss::key_requests;
 use crate::state::CacheKind;
@@ -131,7 +132,7 @@ impl Model {
             &key(load.key),
             hash,
             &entry.into(),
-            load.purge_state.generation,
+            Asked::Source(load.purge_state),
         );
         assert_eq!(kept, !load.overtaken);
         if kept {
@@ -205,7 +206,7 @@ async fn a_flight_looks_up_the_cache_again_before_it_loads_or_fetches() {
     let purge_state = group.cache.generations.purge_state(hash, Instant::now());
     let entry =
         Entry { outcome: Outcome::NotFound, loaded: Instant::now(), expires: None, source_version: None };
-    assert!(group.cache.keep(CacheKind::Main, &key, hash, &entry.into(), purge_state.generation));
+    assert!(group.cache.keep(CacheKind::Main, &key, hash, &entry.into(), Asked::Source(purge_state)));
     let state = group.cache.state.load_full();
     let in_a_second = Instant::now() + Duration::from_secs(1);
     let request = &key_requests(&group.cache, [key])[0];
@@ -301,7 +302,7 @@ fn the_count_of_evictions_never_goes_back_while_budgets_change() {
                         &key(n),
                         n.into(),
                         &entry.into(),
-                        purge_state.generation,
+                        Asked::Source(purge_state),
                     );
                 }
                 group.configure(small(round), loader.clone());

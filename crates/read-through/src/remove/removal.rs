@@ -45,6 +45,11 @@ impl Removal {
         self.rounds.generation_at(node)
     }
 
+    /// The nodes that have ignored the purge because their release does not know its kind.
+    pub(crate) fn older_nodes(&self) -> Vec<String> {
+        self.rounds.older_nodes.iter().cloned().collect()
+    }
+
     /// Runs the Remove, and unfences the nodes that it fenced.
     pub(crate) async fn coordinate(&mut self) -> Result<(), RemoveError> {
         let result = self.run_everywhere().await;

@@ -39,11 +39,19 @@ pub(super) struct Rounds {
     store_follows: bool,
     /// The generations that the purges of the last round returned, by node.
     generations: HashMap<String, u64>,
+    /// The nodes that have ignored a purge of tags or prefixes. They are healthy, so they are not fenced.
+    pub(super) older_nodes: BTreeSet<String>,
 }
 
 impl Rounds {
     pub(super) fn new(what: PurgeTarget, source_version: Option<u64>, store_follows: bool) -> Self {
-        Rounds { what, source_version, store_follows, generations: HashMap::new() }
+        Rounds {
+            what,
+            source_version,
+            store_follows,
+            generations: HashMap::new(),
+            older_nodes: BTreeSet::new(),
+        }
     }
 
     /// Purges this node, then all members concurrently. Members in `optional` are purged but not waited for.
@@ -222,6 +230,9 @@ impl Rounds {
             Ok(Reply { version, answer: ack }) => {
                 scope.note_version(&node, version);
                 self.note_generation(&node, ack.generation);
+                if !ack.knows_tags && matches!(self.what, PurgeTarget::Matching(_)) {
+                    self.older_nodes.insert(node.clone());
+                }
                 if !ack.barred.is_empty() {
                     round.confirmed.insert(node.clone(), ack.barred);
                 }

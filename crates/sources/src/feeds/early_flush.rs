@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::groups::Groups;
+use groupcache_group::peer::PurgeTarget;
 use groupcache_postgres::feed::observer::Observer;
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -38,7 +39,7 @@ pub(super) async fn flush_early(
         }
         for name in &outdated {
             if let Some(group) = groups.get(&**name) {
-                remove_from(groups, &group, None).await?;
+                remove_from(groups, &group, PurgeTarget::Group).await?;
             }
         }
         if !outdated.is_empty() {

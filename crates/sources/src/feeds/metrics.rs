@@ -16,7 +16,7 @@ groupcache_process::metrics! {
         keys: Counter(
             "groupcache_feed_keys_total",
             &[DATABASE],
-            "Keys that this node invalidated cluster-wide because their rows changed",
+            "Keys and tags that this node invalidated cluster-wide because their rows changed",
         ),
         flushes: Counter(
             "groupcache_feed_flushes_total",

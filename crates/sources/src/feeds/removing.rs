@@ -1,14 +1,18 @@
 //! Invalidates stale entries on all nodes.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
+use groupcache_group::peer::PurgeTarget;
+use groupcache_group::selector::{MAX_SELECTED, RemoveMatchingError, Selector};
+use groupcache_group::tags::check_tag;
 use groupcache_group::value::Key;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_member::configuration::MAX_KEY_BYTES;
-use groupcache_postgres::feed::changes::Outdated;
+use groupcache_postgres::feed::changes::{Name, Outdated};
 use tokio::time::Instant;
 
 use crate::feeds::Feed;
@@ -29,46 +33,61 @@ pub(super) async fn remove(
     groups: &Arc<Groups>,
     outdated: Vec<(Arc<str>, Outdated)>,
 ) -> Result<(), Failures> {
-    // The keys per call, or `None` for a Flush.
-    let mut calls: Vec<(Arc<Group>, Option<Vec<Key>>)> = Vec::new();
+    let mut calls: Vec<(Arc<Group>, PurgeTarget)> = Vec::new();
     for (name, outdated) in outdated {
         // It is missing only while the configuration is being applied.
         let group =
             groups.get(&*name).ok_or_else(|| Failures(vec![format!("there is no group {name} yet")]))?;
         match outdated {
-            Outdated::All => calls.push((group, None)),
-            Outdated::Keys(keys) => {
-                // A key that exceeds every group's limit cannot be cached.
-                let keys = keys.into_iter().filter_map(|key| Key::new(key, MAX_KEY_BYTES as usize).ok());
-                let keys: Vec<Key> = keys.collect();
-                calls.extend(keys.chunks(MAX_KEYS).map(|keys| (Arc::clone(&group), Some(keys.to_vec()))));
+            Outdated::All => calls.push((group, PurgeTarget::Group)),
+            Outdated::Named(names) => {
+                calls.extend(batches(names).into_iter().map(|what| (Arc::clone(&group), what)));
             }
         }
     }
-    let calls = calls.into_iter().map(async |(group, keys)| {
-        let count = keys.as_ref().map(Vec::len);
-        remove_from(groups, &group, keys).await?;
-        match count {
-            Some(count) => feed.state.keys.inc_by(count as u64),
-            None => feed.state.flushes.inc(),
+    let calls = calls.into_iter().map(async |(group, what)| {
+        match remove_from(groups, &group, what).await? {
+            PurgeTarget::Keys(keys) => feed.state.keys.inc_by(keys.len() as u64),
+            PurgeTarget::Matching(selector) => feed.state.keys.inc_by(selector.tags().len() as u64),
+            PurgeTarget::Group => feed.state.flushes.inc(),
         };
         Ok(())
     });
     stream::iter(calls).buffer_unordered(CONCURRENT_REMOVES).try_collect().await
 }
 
-/// Removes keys from one group, or flushes it if `keys` is `None`. Does not update the metrics.
+/// Splits keys and tags into calls. One that is over the limits is left out, because no cached entry can have it.
+fn batches(names: HashSet<Name>) -> Vec<PurgeTarget> {
+    let (mut keys, mut tags) = (Vec::new(), Vec::new());
+    for name in names {
+        match name {
+            Name::Key(key) => keys.extend(Key::new(key, MAX_KEY_BYTES as usize).ok()),
+            Name::Tag(tag) => tags.extend(check_tag(&tag).ok().map(str::to_owned)),
+        }
+    }
+    let tags = tags.chunks(MAX_SELECTED).map(|tags| Selector::new(tags.to_vec(), Vec::new()));
+    let tags = tags.map(|selector| selector.map_or(PurgeTarget::Group, PurgeTarget::Matching));
+    keys.chunks(MAX_KEYS).map(|keys| PurgeTarget::Keys(keys.into())).chain(tags).collect()
+}
+
+/// Removes entries from one group, and returns what it has removed: the whole group instead of tags, if the cluster
+/// cannot remove those. Does not update the metrics.
 pub(super) async fn remove_from(
     groups: &Groups,
     group: &Arc<Group>,
-    keys: Option<Vec<Key>>,
-) -> Result<(), Failures> {
+    what: PurgeTarget,
+) -> Result<PurgeTarget, Failures> {
     let settings = group.settings();
     // Allow time for the read lease of an unreachable node to expire.
-    let deadline = Instant::now() + groups.leases().bound() + settings.purge_timeout * 4;
-    let removed = match keys {
-        Some(keys) => group.remove(keys, None, deadline).await,
-        None => group.flush(deadline).await,
+    let deadline = || Instant::now() + groups.leases().bound() + settings.purge_timeout * 4;
+    let removed = match &what {
+        PurgeTarget::Keys(keys) => group.remove(keys.to_vec(), None, deadline()).await.map(|()| what),
+        PurgeTarget::Group => group.flush(deadline()).await.map(|()| what),
+        PurgeTarget::Matching(selector) => match group.remove_matching(selector.clone(), deadline()).await {
+            Ok(()) => Ok(what),
+            Err(RemoveMatchingError::Remove(error)) => Err(error),
+            Err(_) => group.flush(deadline()).await.map(|()| PurgeTarget::Group),
+        },
     };
     removed
         .map_err(|error| Failures(vec![format!("changes cannot be removed from {}: {error}", settings.name)]))

@@ -305,6 +305,7 @@ pub fn loaded(loader: &str, response: wire::LoadResponse) -> Result<SourceAnswer
         let invalid = |error| failure(loader, UNKNOWN, format!("its content_type is not valid: {error}"));
         metadata.set_content_type(&response.content_type).map_err(invalid)?;
     }
+    metadata.set_source_tags(&response.tags);
     let ttl = response.ttl_ms.map(Duration::from_millis);
     Ok(SourceAnswer::new(Loaded { outcome, ttl, version: response.version }, metadata))
 }

@@ -153,12 +153,15 @@ impl HttpLoader {
                 let freshness = Freshness::revalidated(headers, cached);
                 Ok(SourceAnswer::not_modified(
                     freshness.ttl(limits.ttl),
-                    metadata::revalidated(cached, &freshness),
+                    metadata::revalidated(cached, headers, &freshness),
                 ))
             }
             StatusCode::NOT_FOUND | StatusCode::GONE => {
                 let ttl = freshness::ttl(headers, limits.negative_ttl);
-                Ok(SourceAnswer::new(Loaded { ttl, ..Loaded::not_found() }, metadata::of_status(status)))
+                Ok(SourceAnswer::new(
+                    Loaded { ttl, ..Loaded::not_found() },
+                    metadata::of_result(status, headers),
+                ))
             }
             _ => Err(self.status_failure(response, url, sent).await),
         }

@@ -78,7 +78,18 @@ impl SqlLoader {
         }
         let outcome = match answer {
             RowResult::Value(value) | RowResult::Json(value) => Outcome::Value(value),
-            RowResult::NoRow => Outcome::NotFound,
+            RowResult::Tagged(row, tags) => {
+                let mut answer = self.loaded(*row)?;
+                answer.metadata.set_source_tags(tags);
+                return Ok(answer);
+            }
+            RowResult::NoRow => {
+                // A change of a joined table can make the row appear, and there is no row to name that table's tag.
+                if self.query.has_tags() {
+                    metadata.set_unknown_tags();
+                }
+                Outcome::NotFound
+            }
             RowResult::Rejected(reason) => {
                 let reason = format!("the database does not accept this key: {reason}");
                 // One caller's bad key says nothing against the loader, whose query is checked separately.

@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes};
 
 use crate::cache::buffer::concat;
 use crate::freshness::Freshness;
-use crate::metadata::{Item, Metadata};
+use crate::metadata::{Item, Metadata, StoredTags};
 use crate::timestamp::Timestamp;
 use crate::value::{Entry, Key, Outcome};
 
@@ -127,6 +127,11 @@ impl StoredEntry {
             return Metadata::NONE;
         }
         Metadata::from_encoded(self.bytes.slice(self.key_len() + LENGTH_BYTES..self.value_start()))
+    }
+
+    /// The tags in the metadata.
+    pub fn tags(&self) -> StoredTags<'_> {
+        StoredTags(self.bytes.get(self.key_len() + LENGTH_BYTES..self.value_start()).unwrap_or_default())
     }
 
     #[inline]

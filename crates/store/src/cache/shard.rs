@@ -45,9 +45,14 @@ impl Shard {
         self.entries.iter()
     }
 
+    /// No entry is in this slot or a later one.
+    pub(super) fn end(&self) -> usize {
+        self.entries.capacity()
+    }
+
     /// The entries in these slots.
     pub(super) fn range(&self, slots: Range<usize>) -> impl Iterator<Item = &StoredEntry> {
-        (slots.start..slots.end.min(self.entries.capacity())).filter_map(|slot| self.entries.get(slot))
+        (slots.start..slots.end.min(self.end())).filter_map(|slot| self.entries.get(slot))
     }
 
     /// Inserts an entry. Returns its slot, and the key's previous entry, which was there.

@@ -177,12 +177,16 @@ impl Store {
         self.shards[shard].0.read().get(slot).is_some_and(|entry| entry.freshness.expires() == at)
     }
 
-    /// Removes an entry. A read that starts afterwards does not find it.
-    pub(super) fn remove(&self, key: &[u8]) -> Option<StoredEntry> {
+    /// Removes an entry if it fulfils the predicate. A read that starts afterwards does not find it.
+    pub(super) fn remove_if(
+        &self,
+        key: &[u8],
+        predicate: impl FnOnce(&StoredEntry) -> bool,
+    ) -> Option<StoredEntry> {
         let hash = self.hasher.hash_one(key);
         let mut queues = self.queues.lock();
         let mut shard = self.shards[shard_of(hash)].0.write();
-        let slot = shard.slot(hash, key)?;
+        let slot = shard.slot(hash, key).filter(|slot| shard.get(*slot).is_some_and(predicate))?;
         let entry = shard.remove(hash, slot);
         queues.remove(place(shard_of(hash), slot), entry.charge());
         Some(entry)
@@ -211,6 +215,14 @@ impl Store {
             }
         }
         starts
+    }
+
+    /// The position that is `slots` further, or else the beginning of the next shard; `None` at the end of the store.
+    pub(super) fn advance(&self, Position { shard, slot }: Position, slots: usize) -> Option<Position> {
+        if slot + slots < self.shards[shard].0.read().end() {
+            return Some(Position { shard, slot: slot + slots });
+        }
+        (shard + 1 < SHARDS).then_some(Position { shard: shard + 1, slot: 0 })
     }
 
     /// Visits the entries from one position on, up to the next one or the end. An entry keeps its position until it is

@@ -6,12 +6,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_group::group::{self, GetError, Group, Origin};
 use groupcache_group::loader::Loaded;
+use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
 use tokio::time::{Instant, sleep};
 
 use crate::calls::{Client, Failure, FillGuard, GetAnswer, GetResult};
 use crate::messages::exemption::Exemption;
 use crate::messages::node::Node;
+use crate::tags;
 
 /// An application that calls a node.
 #[derive(Debug)]
@@ -51,8 +53,16 @@ impl Client for EmbeddedClient {
         self.group.remove(keys, None, deadline).await.map(drop).map_err(|error| failure(&error))
     }
 
+    async fn remove_matching(&self, selector: Selector, deadline: Instant) -> Result<(), Failure> {
+        self.group.remove_matching(selector, deadline).await.map_err(|error| failure(&error))
+    }
+
     async fn set(&self, key: Key, value: Bytes, deadline: Instant) -> Result<(), Failure> {
-        self.group.set(key, value, None, None, deadline).await.map(drop).map_err(|error| failure(&error))
+        let metadata = tags::metadata(&self.node.shared.plan, self.node.shared.key_index(&key));
+        self.group
+            .set_with_metadata(key, value, metadata, None, None, deadline)
+            .await
+            .map_err(|error| failure(&error))
     }
 
     async fn fill(

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::group::Source;
+use groupcache_group::selector::Selector;
 use groupcache_group::value::{Key, Outcome};
 use groupcache_proto::cache::cache_service_client::CacheServiceClient;
 use groupcache_proto::cache::{
-    self, FlushRequest, GetManyRequest, GetRequest, GetResponse, KeyResult, RemoveManyRequest, RemoveRequest,
-    SetRequest, get_response, key_result,
+    self, FlushRequest, GetManyRequest, GetRequest, GetResponse, KeyResult, RemoveManyRequest,
+    RemoveMatchingRequest, RemoveRequest, SetRequest, get_response, key_result,
 };
 use http::Uri;
 use parking_lot::Mutex;
@@ -95,6 +96,13 @@ impl Client for Application {
         }
         let remove = RemoveManyRequest { group, keys: keys.iter().map(Key::to_bytes).collect() };
         with_timeout(client.remove_many(request(remove, deadline)), deadline).await.map(drop)
+    }
+
+    async fn remove_matching(&self, selector: Selector, deadline: Instant) -> Result<(), Failure> {
+        let (group, mut client) = (GROUP.to_owned(), self.connect(deadline).await?);
+        let (tags, prefixes) = (selector.tags().to_vec(), selector.prefixes().to_vec());
+        let remove = RemoveMatchingRequest { group, tags, prefixes };
+        with_timeout(client.remove_matching(request(remove, deadline)), deadline).await.map(drop)
     }
 
     async fn set(&self, key: Key, value: Bytes, deadline: Instant) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
-//! Selects what is kept with a value from an HTTP response: its type, its validator and its caching directives.
+//! Selects what is kept with a value from an HTTP response: its type, its validator, its caching directives and its
+//! tags.
 //!
-//! A header that is too long or not ASCII is left out, as if the source had not sent it.
+//! A header that is too long or not ASCII is left out, as if the source had not sent it. Tags are never left out.
 
 use std::time::Duration;
 
@@ -9,10 +10,12 @@ use http::header::{CONTENT_TYPE, ETAG, LAST_MODIFIED};
 use http::{HeaderMap, StatusCode};
 
 use crate::loaders::freshness::{Freshness, date, sent_at};
+use crate::loaders::tag_headers::tags;
 
-/// The metadata of a result with this status. The usual ones need none.
-pub(super) fn of_status(status: StatusCode) -> Metadata {
+/// The metadata of any result: its tags, and its status unless that is a usual one.
+pub(super) fn of_result(status: StatusCode, headers: &HeaderMap) -> Metadata {
     let mut metadata = Metadata::default();
+    metadata.set_source_tags(tags(headers));
     if !matches!(status, StatusCode::OK | StatusCode::NOT_FOUND) {
         metadata.set_http_status(status.as_u16());
     }
@@ -26,7 +29,7 @@ pub(super) fn of_value(
     freshness: &Freshness,
     expires: bool,
 ) -> Metadata {
-    let mut metadata = of_status(status);
+    let mut metadata = of_result(status, headers);
     if let Some(content_type) = headers.get(CONTENT_TYPE) {
         metadata.set_content_type(content_type).ok();
     }
@@ -39,16 +42,16 @@ pub(super) fn of_value(
     with_directives(metadata, freshness)
 }
 
-/// The metadata of the `cached` value after a 304.
-pub(super) fn revalidated(cached: &Metadata, freshness: &Freshness) -> Metadata {
-    if freshness.may_store {
-        return with_directives(cached.clone(), freshness);
-    }
-    // Without its validator, the value is dropped once the waiting callers have it.
+/// The metadata of the `cached` value after a 304. If that has no tags, the group keeps the cached ones.
+pub(super) fn revalidated(cached: &Metadata, headers: &HeaderMap, freshness: &Freshness) -> Metadata {
     let mut metadata = Metadata::default();
-    if let Some(content_type) = cached.content_type() {
+    if freshness.may_store {
+        metadata = with_directives(cached.clone(), freshness);
+    } else if let Some(content_type) = cached.content_type() {
+        // Without its validator, the value is dropped once the waiting callers have it.
         metadata.set_content_type(content_type).ok();
     }
+    metadata.set_source_tags(tags(headers));
     metadata
 }
 
@@ -101,7 +104,7 @@ mod tests {
         let cached = of("content-type: text/csv\netag: \"1\"\ncache-control: max-age=5, must-revalidate");
         let after = |text| {
             let freshness = Freshness::revalidated(&headers(text), &cached);
-            (freshness.ttl(None).map(|ttl| ttl.as_secs()), revalidated(&cached, &freshness))
+            (freshness.ttl(None).map(|ttl| ttl.as_secs()), revalidated(&cached, &headers(text), &freshness))
         };
         assert_eq!(after("etag: \"1\""), (Some(5), cached.clone()));
         assert_eq!(after("age: 2"), (Some(3), cached.clone()));

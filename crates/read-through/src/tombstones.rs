@@ -1,0 +1,191 @@
+//! Tombstones: the recent purges of tags and key prefixes (T1 to T4).
+//!
+//! Such a purge visits no entry and no flight, because a node keeps no index of its entries, and a running load has no
+//! tags yet. It leaves a tombstone instead, against which cached entries and the results of flights are checked.
+//!
+//! Purges and the starts of flights get distinct timestamps under one lock, which orders them even if the clock stands
+//! still. Tags and prefixes are identified by a 64-bit hash. Two with the same hash share their purges, which is safe.
+//!
+//! The tables are bounded. A full one merges its older half into one tombstone that matches whatever any of them could.
+//!
+//! Lock order: the lock is taken last, also under the store's locks.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use ahash::RandomState;
+use groupcache_cluster::selector::Selector;
+use groupcache_store::cache::Invalidations;
+use groupcache_store::metadata::StoredTags;
+use groupcache_store::timestamp::{AtomicTimestamp, Timestamp};
+use parking_lot::RwLock;
+use tokio::time::Instant;
+
+/// The limit on tombstones of tags, and likewise of prefixes. A full table takes 1.6 MiB.
+pub(crate) const MAX_TOMBSTONES: usize = 50_000;
+
+/// The last of some purges. The default is that there was none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Tombstone {
+    at: Timestamp,
+    window_end: Timestamp,
+}
+
+impl Tombstone {
+    fn merge(self, other: Tombstone) -> Self {
+        Tombstone { at: self.at.max(other.at), window_end: self.window_end.max(other.window_end) }
+    }
+
+    /// True if the purge came after `start`.
+    pub(crate) fn is_after(self, start: Timestamp) -> bool {
+        self.at > start
+    }
+
+    /// True if a peer that was asked at `start` may not have been purged yet.
+    pub(crate) fn is_in_window(self, start: Timestamp) -> bool {
+        self.is_after(start) || start < self.window_end
+    }
+
+    /// True if a source with this lag that was asked at `start`, after the purge, may have returned the old value.
+    pub(crate) fn is_in_lag(self, start: Timestamp, lag: Duration) -> bool {
+        !self.is_after(start) && start < self.at.after(lag)
+    }
+}
+
+/// A place in the order of purges: the start of a Get, a flight or a Set.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Checkpoint {
+    pub(crate) at: Timestamp,
+    /// The last purge before it, of any tag or prefix.
+    last_purge: Tombstone,
+}
+
+/// The tombstones of one group.
+pub(crate) struct Tombstones {
+    tables: RwLock<Tables>,
+    clock: AtomicTimestamp,
+    hasher: RandomState,
+}
+
+#[derive(Default)]
+struct Tables {
+    tags: TombstoneTable,
+    prefixes: TombstoneTable,
+    /// The last purge for each length of a prefix. A key is looked up once for each.
+    prefix_lengths: BTreeMap<usize, Timestamp>,
+    /// The number of tags and prefixes purged so far.
+    count: usize,
+}
+
+#[derive(Default)]
+struct TombstoneTable {
+    by_hash: HashMap<u64, Tombstone, RandomState>,
+    /// Stands for the tombstones that were dropped.
+    merged: Tombstone,
+    /// Stands for all of them.
+    last: Tombstone,
+}
+
+impl Tombstones {
+    pub(crate) fn new(hasher: RandomState) -> Self {
+        Tombstones { tables: RwLock::default(), clock: AtomicTimestamp::default(), hasher }
+    }
+
+    /// A checkpoint after all purges so far, whose entries are hidden by now, and before all later ones.
+    pub(crate) fn checkpoint(&self, now: Instant) -> Checkpoint {
+        let tables = self.tables.read();
+        let last_purge = tables.tags.last.merge(tables.prefixes.last);
+        Checkpoint { at: self.clock.advance(Timestamp::of(now)), last_purge }
+    }
+
+    /// Records a purge, and calls `hide` with its time before any other call sees it. If this merges tombstones,
+    /// returns the time of the newest of them.
+    ///
+    /// `now` is read under the lock, so that the purge is no earlier than the load of any entry that has passed its
+    /// check.
+    pub(crate) fn add(
+        &self,
+        selector: &Selector,
+        window: Duration,
+        now: impl FnOnce() -> Instant,
+        hide: impl FnOnce(Timestamp),
+    ) -> Option<Timestamp> {
+        let tables = &mut *self.tables.write();
+        let now = Timestamp::of(now());
+        let tombstone = Tombstone { at: self.clock.advance(now), window_end: now.after(window) };
+        let mut merged = None;
+        for tag in selector.tags() {
+            merged = merged.max(tables.tags.insert(self.hash(tag.as_bytes()), tombstone));
+        }
+        for prefix in selector.prefixes() {
+            merged = merged.max(tables.prefixes.insert(self.hash(prefix), tombstone));
+            tables.prefix_lengths.insert(prefix.len(), tombstone.at);
+        }
+        if merged.is_some() {
+            tables.prefix_lengths.retain(|_, last| *last > tables.prefixes.merged.at);
+        }
+        tables.count += selector.tags().len() + selector.prefixes().len();
+        hide(tombstone.at);
+        merged
+    }
+
+    /// The number of tags and prefixes purged so far.
+    pub(crate) fn count(&self) -> usize {
+        self.tables.read().count
+    }
+
+    /// The last purge that matches an entry.
+    pub(crate) fn matching(&self, key: &[u8], tags: StoredTags<'_>) -> Tombstone {
+        let tables = self.tables.read();
+        let prefixes = tables.prefix_lengths.keys().map_while(|length| key.get(..*length));
+        let by_prefix = tables.prefixes.find(prefixes.map(|prefix| self.hash(prefix)));
+        if tags.is_empty() {
+            by_prefix
+        } else if tags.are_unknown() {
+            by_prefix.merge(tables.tags.last)
+        } else {
+            by_prefix.merge(tables.tags.find(tags.iter().map(|tag| self.hash(tag))))
+        }
+    }
+
+    /// Like [`Tombstones::matching`], for the purges before a checkpoint. If a later one has replaced their tombstone,
+    /// the last purge before the checkpoint stands for them.
+    pub(crate) fn matching_before(&self, key: &[u8], tags: StoredTags<'_>, before: Checkpoint) -> Tombstone {
+        let (found, last) = (self.matching(key, tags), before.last_purge);
+        Tombstone { at: found.at.min(last.at), window_end: found.window_end.min(last.window_end) }
+    }
+
+    fn hash(&self, name: &[u8]) -> u64 {
+        self.hasher.hash_one(name)
+    }
+}
+
+impl Invalidations for Tombstones {
+    fn last_invalidated(&self, key: &[u8], tags: StoredTags<'_>) -> Timestamp {
+        self.matching(key, tags).at
+    }
+}
+
+impl TombstoneTable {
+    fn find(&self, hashes: impl Iterator<Item = u64>) -> Tombstone {
+        hashes.filter_map(|hash| self.by_hash.get(&hash).copied()).fold(self.merged, Tombstone::merge)
+    }
+
+    /// Returns the time of the merged tombstone if the table was full.
+    fn insert(&mut self, hash: u64, tombstone: Tombstone) -> Option<Timestamp> {
+        self.last = self.last.merge(tombstone);
+        let present = self.by_hash.entry(hash).or_default();
+        *present = present.merge(tombstone);
+        (self.by_hash.len() > MAX_TOMBSTONES).then(|| self.merge_older_half())
+    }
+
+    fn merge_older_half(&mut self) -> Timestamp {
+        // Drained and refilled, because a table with deleted slots grows instead of reusing them.
+        let mut all: Vec<(u64, Tombstone)> = self.by_hash.drain().collect();
+        all.select_nth_unstable_by_key(MAX_TOMBSTONES / 2, |(hash, tombstone)| (tombstone.at, *hash));
+        let (older, newer) = all.split_at(MAX_TOMBSTONES / 2);
+        self.merged = older.iter().map(|(_, tombstone)| *tombstone).fold(self.merged, Tombstone::merge);
+        self.by_hash.extend(newer.iter().copied());
+        self.merged.at
+    }
+}
