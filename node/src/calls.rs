@@ -1,7 +1,6 @@
 //! Request handling shared by all protocols: group lookup, access control, key validation and deadlines.
 
 use std::borrow::Borrow;
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,9 +38,6 @@ pub mod responses;
 pub use error::CallError;
 pub use new_value::NewValue;
 pub(crate) use new_value::metadata_with;
-
-/// Timeout for counting keys before a Remove, so that an unresponsive node does not delay it.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The names of keys, with their hashes.
 pub(crate) type ListedKeys = Vec<(u64, Bytes)>;
@@ -226,14 +222,8 @@ impl CallerCalls<'_> {
         source_version: Option<u64>,
         deadline: Instant,
     ) -> Result<(), CallError> {
-        self.allow(Verb::Remove, group)?;
-        check_key_count(keys.len())?;
-        let group = self.group(group)?;
+        let (group, keys) = self.removable(group, keys)?;
         check_version(&group, source_version)?;
-        // The group's own limit may have been lowered while entries with longer keys are still cached, here or at a
-        // node that does not know the new limit.
-        let limit = MAX_KEY_BYTES as usize;
-        let keys = keys.into_iter().map(|key| Key::new(key, limit)).collect::<Result<Vec<_>, _>>()?;
         // The Remove continues even if this wait times out.
         call_result(timeout_at(with_grace(deadline), group.remove(keys, source_version, deadline)).await)
     }
@@ -395,14 +385,11 @@ impl CallerCalls<'_> {
         metadata: Metadata,
         deadline: Instant,
     ) -> Result<Effect, CallError> {
-        let decide = |present: Option<&Entry>| operation.decide(present);
-        if !matches!(operation.action, Action::Store(..)) {
-            return Ok(self.update(group, key, decide, deadline).await??);
-        }
         let (group, key) = self.updatable(group, key)?;
         check_tags(&group, &metadata)?;
-        let update = group.update_with_metadata(key, metadata, decide, deadline);
-        Ok(call_result(timeout_at(with_grace(deadline), update).await)??)
+        let metadata = matches!(operation.action, Action::Store(..)).then_some(metadata);
+        let applied = group.apply(key, operation.clone(), metadata, deadline);
+        Ok(call_result(timeout_at(with_grace(deadline), applied).await)??)
     }
 
     /// Atomically reads and replaces a key. See [`Group::update`].
@@ -496,18 +483,18 @@ impl CallerCalls<'_> {
         keys: Vec<Bytes>,
         deadline: Instant,
     ) -> Result<usize, CallError> {
-        // Counting asks other nodes, so it comes after the checks.
+        let (group, keys) = self.removable(group, keys)?;
+        call_result(timeout_at(with_grace(deadline), group.remove_and_count(keys, deadline)).await)
+    }
+
+    fn removable(&self, group: &str, keys: Vec<Bytes>) -> Result<(Arc<Group>, Vec<Key>), CallError> {
         self.allow(Verb::Remove, group)?;
         check_key_count(keys.len())?;
-        let mut count = keys.len();
-        if let Some(group) = self.calls.groups.get(group).filter(|group| group.is_key_value()) {
-            let distinct: HashSet<&Bytes> = keys.iter().collect();
-            let valid = distinct.into_iter().filter_map(|key| Key::new(key.clone(), usize::MAX).ok());
-            count =
-                group.count_present(valid.collect(), Instant::now() + COUNT_TIMEOUT).await.unwrap_or(count);
-        }
-        self.remove(group, keys, None, deadline).await?;
-        Ok(count)
+        let group = self.group(group)?;
+        // The group's own limit may have been lowered while entries with longer keys are still cached, here or at a
+        // node that does not know the new limit.
+        let keys = keys.into_iter().map(|key| Key::new(key, MAX_KEY_BYTES as usize));
+        Ok((group, keys.collect::<Result<_, _>>()?))
     }
 
     /// Gets one key or, on a miss, gives the caller the key's fill lock. Other callers of the key wait for the fill.

@@ -21,8 +21,8 @@ mod requests;
 
 pub use requests::{
     BarRequest, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatOutcome, HeartbeatReply,
-    HeartbeatRequest, KeysRequest, PeekManyRequest, PeekRequest, PurgeAck, PurgeRequest, PurgeTarget,
-    RemoveId, StoreRequest,
+    HeartbeatRequest, KeyValueAnswer, KeyValueRequest, KeysRequest, PeekManyRequest, PeekRequest, PurgeAck,
+    PurgeRequest, PurgeTarget, RemoveId, StoreRequest,
 };
 
 /// Declares each request with the type of its answer, and its name in metrics.
@@ -84,16 +84,18 @@ requests! {
     /// Asks a voter to fence or unfence nodes for a Remove. The response is how long its last renewal to any of the
     /// nodes may still be valid.
     Bar(BarRequest) -> Duration, "bar";
-    /// A request about a key-value group.
+    /// A message of a key-value group.
+    KeyValue(KeyValueRequest) -> KeyValueAnswer, "key_value";
+    /// A request about a key-value group that uses the previous release's protocol.
     Replica(ReplicaQuestion) -> ReplicaAnswer, "ask";
 }
 
 impl Request {
-    /// True if the sender acts as a member: it coordinates a Remove or requests a lease. Another process with that
+    /// True if the sender acts as a member: it coordinates a write or requests a lease. Another process with that
     /// member's name may only read.
     #[must_use]
     pub fn is_of_member(&self) -> bool {
-        matches!(self, Request::Purge(_) | Request::Heartbeat(_) | Request::Bar(_))
+        matches!(self, Request::Purge(_) | Request::Heartbeat(_) | Request::Bar(_) | Request::KeyValue(_))
     }
 
     /// The entries in the request. Their times are by the sender's clock.

@@ -94,6 +94,30 @@ pub enum Rule {
     KeepSurplus,
     /// S6: a node that has missed writes drops the entries for their keys.
     DropChanged,
+    /// O1: a write succeeds only when its backups and borrowers have acknowledged it.
+    AwaitBackups,
+    /// O1: a primary shows only committed values.
+    ShowCommitted,
+    /// O3: a write invalidates the hot copies that are lent.
+    RecallCopies,
+    /// O3: a hot copy that an invalidation has overtaken is not kept.
+    OvertakenCopies,
+    /// O4: a write that others have overtaken is applied only if its caller still waits.
+    ConfirmLateWrites,
+    /// O6: what a failed primary may have replicated only partly is replicated again.
+    RewriteDoubts,
+    /// O7: a write whose outcome is unknown is not sent again.
+    AtMostOnce,
+    /// L1: a round waits for the leases of silent members to expire.
+    FenceSilent,
+    /// L2: a node whose lease has expired serves nothing until another round.
+    ConfirmAfterExpiry,
+    /// L3: a layout is continued only if it is known to be the latest.
+    ProveLatest,
+    /// L4: a migration completes only when all entries are transferred.
+    TransferFirst,
+    /// L5: a node drops the entries of which it has not been a replica throughout.
+    SweepFormerReplicas,
     /// Loads and fetches have separate tables of flights.
     TwoTables,
     /// A Get of a key that is being loaded joins that load.

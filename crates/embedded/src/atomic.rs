@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use groupcache_group::group::Expiry;
 use groupcache_group::operation::{Action, Condition, ETag, Effect, Operation};
-use groupcache_group::value::Entry;
 
 use crate::error::{Error, UpdateError};
 use crate::format::{Format, Json};
@@ -97,8 +96,7 @@ impl<T, F: Format<T>> Group<T, F> {
 
     async fn apply(&self, key: &str, operation: Operation) -> Result<Effect, UpdateError> {
         let (group, key) = self.group_and_key(key)?;
-        let decide = |present: Option<&Entry>| operation.decide(present);
-        Ok(group.update(key, decide, self.deadline()).await??)
+        Ok(group.apply(key, operation, None, self.deadline()).await??)
     }
 }
 

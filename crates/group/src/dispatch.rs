@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_cluster::loader::SourceError;
+use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{
-    Answer, BarRequest, Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeysRequest,
-    PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request, StoreRequest,
+    Answer, BarRequest, Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeyValueAnswer,
+    KeyValueRequest, KeysRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request,
+    StoreRequest,
 };
 use groupcache_cluster::replica::{ReplicaAnswer, ReplicaQuestion};
 use groupcache_store::metadata::Item;
@@ -80,6 +82,9 @@ impl Groups {
             Request::Bar(BarRequest { id, nodes, lift: unfence }) => {
                 Answer::Bar(self.leases().fence(id, &nodes, unfence))
             }
+            Request::KeyValue(request) => {
+                Answer::KeyValue(Box::pin(answer_key_value(self, asker, &name, request, deadline)).await?)
+            }
             Request::Replica(question) => Answer::Replica(match group {
                 Some(group) => Box::pin(group.kind.answer_question(asker, question, deadline)).await,
                 None => ReplicaAnswer::NotWhole,
@@ -107,11 +112,31 @@ impl Groups {
     }
 }
 
+/// These messages name a group without its aliases.
+async fn answer_key_value(
+    groups: &Groups,
+    asker: &str,
+    name: &GroupName,
+    request: KeyValueRequest,
+    deadline: Instant,
+) -> Result<KeyValueAnswer, PeerError> {
+    match groups.get(&**name).as_ref().and_then(|group| group.kind.key_value()) {
+        Some(group) => group.engine.answer(asker, name, &request.body, deadline).await,
+        None => Ok(KeyValueAnswer::UnknownGroup),
+    }
+}
+
 /// Serves a peer's fetch as the key's owner. It is never forwarded to another owner.
 async fn answer_fetch(group: &Arc<Group>, key: Key, deadline: Instant) -> Result<FetchOutcome, PeerError> {
     check_key(group, &key)?;
     let get = group.serve(key, Origin::Peer, deadline);
-    fetch_outcome(timeout_at(deadline, get).await.unwrap_or(Err(GetError::DeadlineExceeded.into())))
+    match timeout_at(deadline, get).await.unwrap_or(Err(GetError::DeadlineExceeded.into())) {
+        // The key has another primary. An error would count against this node in the sender's circuit breaker.
+        Err(ServeError { error: GetError::NotReady, .. }) if group.is_key_value() => {
+            Ok(FetchOutcome::UnknownGroup)
+        }
+        result => fetch_outcome(result),
+    }
 }
 
 /// Serves a fetch of several keys. The results stop at the first key that fails.

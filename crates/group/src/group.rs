@@ -11,6 +11,7 @@ use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{LoadError, Loaded, Loader};
 use groupcache_cluster::named::GroupName;
+use groupcache_cluster::operation::{AddError, Effect, Operation};
 use groupcache_cluster::peer::{NoPeers, Peers, PurgeTarget};
 use groupcache_cluster::replica::Filling;
 use groupcache_cluster::selector::{RemoveMatchingError, Selector};
@@ -21,7 +22,7 @@ use groupcache_store::metadata::Metadata;
 use groupcache_store::value::{Entry, IntoKey, Key};
 use tokio::time::Instant;
 
-use crate::key_value::KeyValueGroup;
+use crate::key_value::{KeyValue, local, many};
 use crate::kind::{Kind, either};
 
 pub use groupcache_cluster::answer::{Answer, GetError, Origin, ServeError, Served, Source};
@@ -30,7 +31,7 @@ pub use groupcache_cluster::failure::{NodeFailure, RemoveError, SetError};
 pub use groupcache_cluster::operation::{Expiry, Update};
 pub use groupcache_cluster::settings::{AbandonedLoads, Mode, QuorumLoss, Settings};
 
-pub use crate::write_results::{FillError, FillLock, GetOrLock, UpdateError};
+pub use groupcache_key_value::results::{FillError, FillLock, GetOrLock, UpdateError};
 
 // These two are re-exports, which cannot warn: a type alias cannot name a trait, or import variants.
 #[deprecated(note = "renamed to `GetOrLock`")]
@@ -68,7 +69,7 @@ impl Group {
         let kind = if loader.knows_values() {
             Kind::ReadThrough(ReadThrough::new(settings, loader, peers, leases))
         } else {
-            Kind::KeyValue(KeyValueGroup::new(settings, peers, leases))
+            Kind::KeyValue(KeyValue::new(settings, peers, leases))
         };
         Arc::new(Group { kind })
     }
@@ -207,7 +208,10 @@ impl Group {
     where
         for<'k> &'k K: IntoKey,
     {
-        either!(&self.kind, group => group.serve_many(keys, origin, deadline, budget).await)
+        match &self.kind {
+            Kind::ReadThrough(group) => group.serve_many(keys, origin, deadline, budget).await,
+            Kind::KeyValue(group) => many::serve(group, keys.as_ref(), origin, deadline, budget).await,
+        }
     }
 
     /// Looks up keys like [`Group::cached`], and passes each hit to `see`, which returns whether to continue. Stops at
@@ -216,7 +220,10 @@ impl Group {
     ///
     /// `keys` is a slice of keys or an iterator of byte slices. A slice is faster, because its entries are prefetched.
     pub fn cached_first<'a>(&self, keys: impl KeyList<'a>, origin: Origin, see: impl FnMut(Answer) -> bool) {
-        either!(&self.kind, group => group.cached_first(keys, origin, see));
+        match &self.kind {
+            Kind::ReadThrough(group) => group.cached_first(keys, origin, see),
+            Kind::KeyValue(group) => many::cached_first(group, keys, origin, see),
+        }
     }
 
     /// Like [`Group::cached_first`], with the values' metadata.
@@ -228,7 +235,7 @@ impl Group {
     ) {
         match &self.kind {
             Kind::ReadThrough(group) => group.serve_cached_first(keys, origin, see),
-            Kind::KeyValue(group) => group.cached_first(keys, origin, see),
+            Kind::KeyValue(group) => many::cached_first(group, keys, origin, see),
         }
     }
 
@@ -291,7 +298,7 @@ impl Group {
     ) -> Result<(), RemoveError> {
         match &self.kind {
             Kind::ReadThrough(group) => group.remove(keys, source_version, deadline).await,
-            Kind::KeyValue(group) => group.remove(PurgeTarget::Keys(keys.into()), deadline).await,
+            Kind::KeyValue(group) => group.remove(keys, false, deadline).await.map(drop),
         }
     }
 
@@ -311,19 +318,50 @@ impl Group {
         }
     }
 
+    /// Like [`Group::remove`], and returns how many of the keys had a value. Of several callers that remove a value at
+    /// the same time, one counts it. In a read-through group every key counts, because nodes do not know the source's.
+    ///
+    /// # Errors
+    /// See [`RemoveError`].
+    pub async fn remove_and_count(
+        self: &Arc<Self>,
+        mut keys: Vec<Key>,
+        deadline: Instant,
+    ) -> Result<usize, RemoveError> {
+        let count = keys.len();
+        let Kind::KeyValue(group) = &self.kind else {
+            return self.remove(keys, None, deadline).await.map(|()| count);
+        };
+        keys.sort_unstable();
+        keys.dedup();
+        group.remove(keys, true, deadline).await
+    }
+
     /// Invalidates all keys of the group on every node; see [`Group::remove`].
     ///
     /// # Errors
     /// See [`RemoveError`].
     pub async fn flush(self: &Arc<Self>, deadline: Instant) -> Result<(), RemoveError> {
-        match &self.kind {
-            Kind::ReadThrough(group) => group.flush(deadline).await,
-            Kind::KeyValue(group) => group.remove(PurgeTarget::Group, deadline).await,
-        }
+        either!(&self.kind, group => group.flush(deadline).await)
+    }
+
+    /// Applies an atomic operation at the key's owner, in one call. A value that it stores gets `metadata`; with `None`,
+    /// a value keeps its metadata if its bytes stay the same. If this fails, the operation may have taken effect, once.
+    ///
+    /// # Errors
+    /// See [`UpdateError`]. Only groups without a loader can do this.
+    pub async fn apply(
+        self: &Arc<Self>,
+        key: Key,
+        operation: Operation,
+        metadata: Option<Metadata>,
+        deadline: Instant,
+    ) -> Result<Result<Effect, AddError>, UpdateError> {
+        self.for_updates()?.apply(key, operation, metadata, deadline).await
     }
 
     /// Reads a key and replaces it. No other change of the key comes in between. `decide` gets the present entry, and
-    /// returns what to do and the result of the call; it is called again if another change was faster.
+    /// returns what to do and the result of the call; it may be called more than once. [`Group::apply`] is faster.
     ///
     /// If this fails, the update may have taken effect, once. A value keeps its metadata only if its bytes stay the
     /// same, as when it gets a new TTL.
@@ -353,7 +391,7 @@ impl Group {
         self.for_updates()?.update(key, Some(metadata), decide, deadline).await
     }
 
-    fn for_updates(&self) -> Result<&Arc<KeyValueGroup>, UpdateError> {
+    fn for_updates(&self) -> Result<&Arc<KeyValue>, UpdateError> {
         self.kind.key_value().ok_or_else(|| UpdateError::HasLoader(self.settings().name.clone()))
     }
 
@@ -452,7 +490,10 @@ impl Group {
     ///
     /// A node that does not own the key only drops it, because peers would neither fetch nor purge it here.
     pub fn set_here(self: &Arc<Self>, key: &Key, value: Bytes, ttl: Option<Duration>) -> bool {
-        either!(&self.kind, group => group.set_here(key, value, ttl))
+        match &self.kind {
+            Kind::ReadThrough(group) => group.set_here(key, value, ttl),
+            Kind::KeyValue(group) => local::set_here(group, key, value, ttl),
+        }
     }
 
     /// Drops keys on this node and opens their windows, for a purge of this or another node (K1, K2).
@@ -471,7 +512,7 @@ impl Group {
     ) -> u64 {
         match &self.kind {
             Kind::ReadThrough(group) => group.purge(what, window, source_version, store_follows),
-            Kind::KeyValue(group) => group.purge(what, window),
+            Kind::KeyValue(group) => local::purge(group, what),
         }
     }
 
@@ -504,7 +545,10 @@ impl Group {
     ///
     /// Scans all entries on a blocking thread, while Gets continue.
     pub async fn keys_owned_by(self: &Arc<Self>, owner: &str, limit: usize) -> Option<Vec<Key>> {
-        either!(&self.kind, group => group.keys_owned_by(owner, limit).await)
+        match &self.kind {
+            Kind::ReadThrough(group) => group.keys_owned_by(owner, limit).await,
+            Kind::KeyValue(group) => local::keys_owned_by(group, owner, limit).await,
+        }
     }
 
     /// The name by which nodes refer to this group in requests to each other.
@@ -577,8 +621,8 @@ impl Group {
         either!(&self.kind, group => group.is_taking_over())
     }
 
-    /// Waits until the other members have copied the entries of this draining one that exist nowhere else. Returns at
-    /// once in other groups than Owned ones without a loader.
+    /// Waits until the other members have taken over the entries of this draining one. Returns at once in a read-through
+    /// group.
     pub async fn wait_until_handed_over(&self) {
         if let Some(group) = self.kind.key_value() {
             group.wait_until_handed_over().await;

@@ -21,6 +21,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::time::Instant;
 
 use crate::group::{Answer, Group, Origin, Served, Settings};
+use crate::roles::Roles;
 
 /// The groups of one node.
 pub struct Groups {
@@ -29,6 +30,7 @@ pub struct Groups {
     adopted: watch::Sender<Version>,
     table: ArcSwap<GroupTable>,
     purges: PurgeNotifier,
+    roles: Roles,
     /// Held while the groups or their view change.
     update_lock: Mutex<()>,
 }
@@ -69,6 +71,7 @@ impl Groups {
             adopted,
             table: ArcSwap::default(),
             purges: PurgeNotifier::default(),
+            roles: Roles::default(),
             update_lock: Mutex::new(()),
         }
     }
@@ -141,7 +144,13 @@ impl Groups {
         self.table.load().all.values().any(|group| group.is_taking_over())
     }
 
-    /// Receives every later purge on this node.
+    /// What the key-value groups know of this process.
+    #[must_use]
+    pub fn roles(&self) -> &Roles {
+        &self.roles
+    }
+
+    /// Receives every later purge on this node. For the writes to key-value groups, also call [`Roles::listen`].
     #[must_use]
     pub fn purges(&self) -> Receiver<Arc<Purge>> {
         self.purges.subscribe()
@@ -163,6 +172,7 @@ impl Groups {
             } else {
                 let group = Group::new(settings, loader, self.peers.clone(), self.leases.clone());
                 group.kind.set_notifier(self.purges.clone());
+                group.kind.key_value().inspect(|group| self.roles.add(group));
                 if let Some(view) = &table.view {
                     group.adopt(view.clone());
                 }

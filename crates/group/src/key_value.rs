@@ -1,321 +1,388 @@
-//! A key-value group: a group without a loader. All nodes apply each write together.
+//! A group without a loader. Passes each call to the engine or, during an upgrade, to the previous protocol.
 //!
-//! A node is *in sync* while it has missed no write. In a Replicated group it then has all entries and serves Gets
-//! locally. In an Owned group it has a partition (`share`).
-//!
-//! * `state`: the view, the settings and the caches.
-//! * `changes`: the order of writes. `change`: a Set, Remove or Flush on its coordinator. `removal`: its rounds, and
-//!   fencing. `apply`: the same on every node. `finish`: completes the writes of failed coordinators.
-//! * `get`: the steps of a Get. `answer`: Gets that are no hit, served locally or by a node that is in sync.
-//! * `keeper`: resyncs this node. `copy`: copies the group from another node.
-//! * `turns`: the fill and update locks that an owner grants to one caller in the cluster. `filling`: how callers
-//!   acquire a fill lock.
-//! * `update`: atomic read-modify-write operations. `key_queues`: queues their callers per key.
-//! * `scan`: lists and counts keys. `local`: calls for this node only. `inspect`: statistics and diagnostics.
-//!
-//! Names in these modules say `whole` for in sync, `change` for write and `turn` for lock.
+//! * `many`: Gets of several keys. `local`: calls for this node only. `inspect`: statistics.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use ahash::RandomState;
-use arc_swap::ArcSwap;
+use bytes::Bytes;
 use groupcache_cluster::activity::Activity;
-use groupcache_cluster::answer::{Origin, ServeError, Served};
-use groupcache_cluster::hot::RecentKeys;
+use groupcache_cluster::answer::{Answer, GetError, Origin, ServeError, Served};
+use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
+use groupcache_cluster::failure::{RemoveError, SetError};
+use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::leases::Leases;
-use groupcache_cluster::peer::{Call, Peers, PurgeTarget};
-use groupcache_cluster::purges::{Purge, PurgeNotifier};
-use groupcache_cluster::replica::{ReplicaAnswer, ReplicaQuestion};
-use groupcache_cluster::rules;
+use groupcache_cluster::loader::{LoadError, Loaded};
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::operation::{AddError, Effect, Operation, Update};
+use groupcache_cluster::peer::{Peers, PurgeTarget};
+use groupcache_cluster::purges::PurgeNotifier;
+use groupcache_cluster::replica::Filling;
 use groupcache_cluster::settings::Settings;
-use groupcache_cluster::simulation::{self, watch};
-use groupcache_cluster::stats::Counters;
-use groupcache_ring::Version;
-use parking_lot::{Mutex, MutexGuard};
-use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
+use groupcache_cluster::simulation::random_state;
+use groupcache_cluster::stats::{Count, Counters, Sizes, Stats};
+use groupcache_cluster::view::View;
+use groupcache_key_value::Engine;
+use groupcache_key_value::previous::PreviousProtocol;
+use groupcache_key_value::results::{FillError, GetOrLock, UpdateError};
+use groupcache_store::cache::{Cache, Caches};
+use groupcache_store::metadata::{Item, Metadata};
+use groupcache_store::value::{Entry, Key};
+use parking_lot::Mutex;
 use tokio::time::Instant;
-use tokio_util::task::AbortOnDropHandle;
 
-use crate::key_value::changes::ChangeLog;
-use crate::key_value::copy::OutgoingCopies;
-use crate::key_value::filling::TurnFlights;
-use crate::key_value::finish::UnfinishedChanges;
-use crate::key_value::key_queues::KeyQueues;
-use crate::key_value::share::Share;
-use crate::key_value::state::GroupState;
-use crate::key_value::turns::{GivenTurns, answer_time};
+use crate::legacy::KeyValueGroup;
+use crate::legacy::switch::Switch;
 
-mod answer;
-mod apply;
-mod change;
-mod changes;
-mod copy;
-mod filling;
-mod finish;
-mod get;
 mod inspect;
-mod keeper;
-mod key_queues;
-mod local;
-mod proposal;
-mod removal;
-mod scan;
-mod share;
-mod state;
-mod turns;
-mod update;
+pub(crate) mod local;
+pub(crate) mod many;
 
-/// The limit on concurrent key listings, each of which scans all entries.
-const CONCURRENT_LISTS: usize = 1;
+/// How long the previous protocol may take to count the keys that it is about to remove.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The result of a Get.
-type FlightResult = Result<Served, ServeError>;
-
-/// One of a group's two caches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CacheKind {
-    Main,
-    Hot,
-}
-
-/// A key-value group on one node.
-pub(crate) struct KeyValueGroup {
-    name: Arc<str>,
-    state: ArcSwap<GroupState>,
-    /// Held while the state is replaced by one that is derived from it.
-    update_lock: Mutex<()>,
-    adopted: watch::Sender<Version>,
-    engine: KeyValueEngine,
-    recent_requests: RecentKeys,
-    remove_permits: Arc<Semaphore>,
-    list_permits: Arc<Semaphore>,
-    /// The number of calls of [`KeyValueGroup::purge`].
-    local_purges: Mutex<u64>,
-    counters: Counters,
-    activity: Activity,
-    /// Evictions from caches that were replaced since.
-    previous_evictions: AtomicU64,
-    peers: Arc<dyn Peers>,
+pub(crate) struct KeyValue {
+    pub(crate) engine: Engine,
+    previous: Arc<Switch>,
     leases: Arc<Leases>,
-    hasher: RandomState,
-    /// Notifies purge listeners; unset in a standalone group.
-    purge_notifier: OnceLock<PurgeNotifier>,
+    counters: Arc<Counters>,
+    activity: Arc<Activity>,
+    /// Held while a view is adopted.
+    adopting: Mutex<()>,
+    /// The number of calls of [`local::purge`].
+    local_purges: Mutex<u64>,
 }
 
-/// The state of a key-value group apart from its entries.
-#[derive(Default)]
-struct KeyValueEngine {
-    /// Only in an Owned group.
-    share: Option<Share>,
-    /// True while this node is in sync. Valid only while it holds a lease.
-    is_whole: AtomicBool,
-    /// The number of lease expiries. A copy that spans one is incomplete.
-    lapses: AtomicU64,
-    memory: Mutex<SyncHistory>,
-    /// Locked while entries change, so that the log and the entries agree. Only a store's lock is taken inside it.
-    changes: Mutex<ChangeLog>,
-    unfinished: UnfinishedChanges,
-    outgoing_copies: OutgoingCopies,
-    turns: GivenTurns,
-    update_turns: GivenTurns,
-    /// The callers on this node that update keys.
-    updates: KeyQueues,
-    /// The nodes waiting for an update lock from this owner. Without a queue, local callers would always win.
-    update_turn_waiters: KeyQueues,
-    turn_flights: TurnFlights,
-    /// The resync task. It ends with the group.
-    keeper: Mutex<Option<AbortOnDropHandle<()>>>,
-}
-
-/// What this node knows about when it was last in sync.
-#[derive(Debug, Default)]
-struct SyncHistory {
-    /// When this node was last known to be in sync; `None`: never, or unknown.
-    complete_at: Option<Instant>,
-    /// The version of its membership at that time, or of an earlier one.
-    version: Version,
-    /// True if it has been in sync at some time since the process started.
-    remembers: bool,
-    /// What it waits for, as shown to users.
-    waits_for: String,
-}
-
-impl KeyValueEngine {
-    fn new(settings: &Settings) -> Self {
-        let share = (!settings.is_replicated()).then(|| Share::new(settings.copies));
-        KeyValueEngine { share, ..Self::default() }
-    }
-
-    /// True if this node may serve Gets locally, provided that it holds a lease (W4).
-    #[inline]
-    fn may_answer(&self) -> bool {
-        rules::may_answer_locally(self.is_whole.load(Ordering::Acquire))
-    }
-
-    /// Blocks all changes of entries until the guard is dropped.
-    fn lock_changes(&self) -> MutexGuard<'_, impl Sized> {
-        self.changes.lock()
-    }
-
-    /// Forgets everything about entries that are being dropped.
-    fn forget(&self) {
-        let mut memory = self.memory.lock();
-        (memory.complete_at, memory.remembers) = (None, false);
-        self.unfinished.clear();
-    }
-
-    fn lapse(&self) {
-        // This lock is also held when the node is marked as in sync.
-        let mut memory = self.memory.lock();
-        // In this order, so that no copy is requested as if this node were still in sync after the expiry.
-        self.is_whole.store(false, Ordering::Release);
-        self.lapses.fetch_add(1, Ordering::AcqRel);
-        "a read lease".clone_into(&mut memory.waits_for);
-    }
-}
-
-impl KeyValueGroup {
-    /// Creates an empty group. It serves Gets after the first [`KeyValueGroup::adopt`].
+impl KeyValue {
     pub(crate) fn new(settings: Settings, peers: Arc<dyn Peers>, leases: Arc<Leases>) -> Arc<Self> {
-        Arc::new(KeyValueGroup {
-            name: settings.name.clone(),
-            engine: KeyValueEngine::new(&settings),
-            state: ArcSwap::from_pointee(GroupState::new(settings, leases.clone())),
-            update_lock: Mutex::new(()),
-            adopted: watch::Sender::new(Version::PROVISIONAL),
-            recent_requests: RecentKeys::new(leases.clock().now()),
-            remove_permits: Arc::new(Semaphore::new(removal::MAX_WRITES)),
-            list_permits: Arc::new(Semaphore::new(CONCURRENT_LISTS)),
-            local_purges: Mutex::new(0),
-            counters: Counters::new(),
-            activity: Activity::new(simulation::random_state()),
-            previous_evictions: AtomicU64::new(0),
-            peers,
-            leases,
-            hasher: simulation::random_state(),
-            purge_notifier: OnceLock::new(),
+        let (counters, activity) = (Arc::new(Counters::new()), Arc::new(Activity::new(random_state())));
+        let (cluster, statistics) = ((peers, leases.clone()), (counters.clone(), activity.clone()));
+        let previous = Arc::new(Switch::new(settings.clone(), cluster.clone(), statistics.clone()));
+        let engine = Engine::new(settings, cluster, previous.clone(), statistics);
+        let (adopting, local_purges) = Default::default();
+        Arc::new(KeyValue { engine, previous, leases, counters, activity, adopting, local_purges })
+    }
+
+    /// The previous protocol for a peer that uses it. It is started unless this node has switched.
+    pub(crate) fn previous_for_peer(&self) -> Option<Arc<KeyValueGroup>> {
+        if self.previous.running().is_none() && self.engine.yields_to_previous_protocol() {
+            self.previous.start();
+            if !self.engine.yields_to_previous_protocol() {
+                self.previous.stop();
+            }
+        }
+        self.previous.running()
+    }
+
+    #[inline]
+    pub(crate) fn cached(&self, key: &[u8], origin: Origin) -> Option<Answer> {
+        self.hit(key, origin)
+    }
+
+    #[inline]
+    pub(crate) fn serve_cached(&self, key: &[u8], origin: Origin) -> Option<Served> {
+        self.hit(key, origin)
+    }
+
+    /// Not inlined into the fast path of read-through groups.
+    #[inline(never)]
+    fn hit<A: FromHit>(&self, key: &[u8], origin: Origin) -> Option<A> {
+        self.engine.cached(key, origin).or_else(|| self.previous.cached(key, origin))
+    }
+
+    pub(crate) async fn serve_uncached(
+        &self,
+        key: Key,
+        origin: Origin,
+        deadline: Instant,
+    ) -> Result<Served, ServeError> {
+        // The switch waits for the calls of clients, which wait for those of peers.
+        let previous = match origin {
+            Origin::Client => self.previous.enter(deadline).await.map(|(group, guard)| (group, Some(guard))),
+            Origin::Peer => self.previous.running().map(|group| (group, None)),
+        };
+        match previous {
+            Some((group, _guard)) => Box::pin(group.serve_uncached(key, origin, deadline)).await,
+            None => Ok(self.engine.get(&key, origin, deadline).await?),
+        }
+    }
+
+    pub(crate) async fn set(
+        &self,
+        key: Key,
+        value: Bytes,
+        metadata: Metadata,
+        ttl: Option<Duration>,
+        deadline: Instant,
+    ) -> Result<(), SetError> {
+        match self.previous.enter(deadline).await {
+            Some((group, _guard)) => Box::pin(group.set(key, value, metadata, ttl, deadline)).await,
+            None => self.engine.set(&key, value, metadata, ttl, deadline).await,
+        }
+    }
+
+    /// Removes keys. With `counts`, returns how many of them had a value.
+    pub(crate) async fn remove(
+        &self,
+        keys: Vec<Key>,
+        counts: bool,
+        deadline: Instant,
+    ) -> Result<usize, RemoveError> {
+        let result = match self.previous.enter(deadline).await {
+            Some((group, _guard)) => {
+                let counted = if counts { keys.clone() } else { Vec::new() };
+                let count = Box::pin(group.count_present(counted, Instant::now() + COUNT_TIMEOUT)).await;
+                Box::pin(group.remove(PurgeTarget::Keys(keys.as_slice().into()), deadline))
+                    .await
+                    .map(|()| count)
+            }
+            None => self.engine.remove(&keys, deadline).await,
+        };
+        self.count_remove(keys.first(), result)
+    }
+
+    pub(crate) async fn flush(&self, deadline: Instant) -> Result<(), RemoveError> {
+        let result = match self.previous.enter(deadline).await {
+            Some((group, _guard)) => Box::pin(group.remove(PurgeTarget::Group, deadline)).await,
+            None => Box::pin(self.engine.flush(deadline)).await,
+        };
+        self.count_remove(None, result)
+    }
+
+    fn count_remove<T>(&self, key: Option<&Key>, result: Result<T, RemoveError>) -> Result<T, RemoveError> {
+        self.counters.add(if result.is_ok() { Count::Removes } else { Count::RemovesPartial });
+        result.inspect_err(|error| {
+            let failed =
+                FailedRemove::new(self.leases.clock().now(), key.map(Key::compact), error.to_string());
+            self.activity.with_notes(|notes| notes.failed_remove = Some(failed));
         })
     }
 
-    #[cfg(test)]
-    fn alone(settings: Settings) -> Arc<Self> {
-        let group = Self::new(settings, Arc::new(groupcache_cluster::peer::NoPeers), Leases::standalone());
-        group.adopt(Arc::new(groupcache_cluster::view::View::alone("alone").unwrap()));
-        group
-    }
-
-    /// Sets the notifier for later writes.
-    pub(crate) fn set_notifier(&self, notifier: PurgeNotifier) {
-        // Only the `Groups` that this group belongs to set it, once.
-        let _ = self.purge_notifier.set(notifier);
-    }
-
-    /// Tells listeners of a write, after this node has applied it.
-    fn notify_listeners(&self, what: &PurgeTarget, window: Duration) {
-        let Some(notifier) = self.purge_notifier.get() else { return };
-        notifier.notify(|| {
-            let settings = self.settings();
-            let aliases = settings.aliases.iter().map(|alias| Arc::from(&**alias));
-            Purge {
-                names: [self.name.clone()].into_iter().chain(aliases).collect(),
-                what: what.clone(),
-                window,
-            }
-        });
-    }
-
-    /// A call about this group to another node.
-    fn call_to_peer<R>(&self, version: Version, deadline: Instant, request: R) -> Call<R> {
-        Call { group: self.named(), version, deadline, request }
-    }
-
-    /// What this node is waiting for in order to get in sync, as shown to users; `None` if it is in sync.
-    pub(crate) fn waiting_for(&self) -> Option<String> {
-        let engine = &self.engine;
-        if engine.is_whole.load(Ordering::Acquire) {
-            return engine.share.as_ref()?.waiting_for();
-        }
-        let waits_for = engine.memory.lock().waits_for.clone();
-        Some(if waits_for.is_empty() { "the other nodes".to_owned() } else { waits_for })
-    }
-
-    /// Records a lease expiry. The entries are retained, and verified once the lease is regained. `distrust`: this node
-    /// cannot tell when its lease ended.
-    fn note_lease_expiry(&self, engine: &KeyValueEngine, distrust: bool) {
-        engine.lapse();
-        if distrust {
-            engine.memory.lock().complete_at = None;
-        }
-    }
-
-    /// Resets the engine, because this node may cache nothing in the current view.
-    fn reset_engine(&self, engine: &KeyValueEngine) {
-        engine.lapse();
-        engine.forget();
-        engine.changes.lock().forget();
-    }
-
-    /// Starts the resync task, unless it is running.
-    fn start_resync(self: &Arc<Self>) {
-        let engine = &self.engine;
-        if self.leases.is_standalone() {
-            // A standalone process cannot miss a write.
-            engine.is_whole.store(true, Ordering::Release);
-            engine.share.iter().for_each(Share::complete_alone);
-            return;
-        }
-        let mut task = engine.keeper.lock();
-        if task.is_none()
-            && let Ok(runtime) = Handle::try_current()
-        {
-            let group = Arc::downgrade(self);
-            *task = Some(AbortOnDropHandle::new(runtime.spawn(async move {
-                futures::join!(keeper::keep(group.clone()), share::keep(group));
-            })));
-        }
-    }
-
-    /// Handles a peer's request about this key-value group.
-    pub(crate) async fn answer_question(
-        self: &Arc<Self>,
-        asker: &str,
-        question: ReplicaQuestion,
+    pub(crate) async fn apply(
+        &self,
+        key: Key,
+        operation: Operation,
+        metadata: Option<Metadata>,
         deadline: Instant,
-    ) -> ReplicaAnswer {
-        let engine = &self.engine;
-        match question {
-            ReplicaQuestion::Standing => ReplicaAnswer::Standing(self.standing(engine, asker)),
-            ReplicaQuestion::Part { copy, part, share } => {
-                let part = self.copy_part(copy, part, (asker, share.as_ref()));
-                part.map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Part)
+    ) -> Result<Result<Effect, AddError>, UpdateError> {
+        match self.previous.enter(deadline).await {
+            Some((group, _guard)) => {
+                Box::pin(group.update(key, metadata, |present| operation.decide(present), deadline)).await
             }
-            ReplicaQuestion::Read(key) => {
-                self.leases.wait_after_change(deadline).await;
-                self.read_here(engine, &key).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Reading)
-            }
-            ReplicaQuestion::ChangesWithin(time) => {
-                self.changes_within(engine, time).map_or(ReplicaAnswer::NotWhole, ReplicaAnswer::Changes)
-            }
-            ReplicaQuestion::List(range) => {
-                self.leases.wait_after_change(deadline).await;
-                self.list_here(range).await
-            }
-            ReplicaQuestion::Turn(key) => self.turn_here(&key, Origin::Peer, answer_time(deadline)).await,
-            ReplicaQuestion::UpdateTurn(key) => self.update_turn_here(&key, answer_time(deadline)).await,
-            ReplicaQuestion::Fill(filling) => self.fill_here(filling, deadline).await,
-            ReplicaQuestion::Extend { key, token } => self.extend_here(&key, &token),
-            ReplicaQuestion::Finished(numbers) => {
-                engine.unfinished.remove_all(&numbers);
-                ReplicaAnswer::Done
-            }
+            None => Ok(self.engine.apply(&key, operation, metadata, deadline).await?),
         }
     }
 
-    /// The longest time that a purge of this group may take on one node.
-    fn window(&self) -> Duration {
-        self.state.load().settings.purge_timeout
+    pub(crate) async fn update<T>(
+        &self,
+        key: Key,
+        metadata: Option<Metadata>,
+        decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        deadline: Instant,
+    ) -> Result<T, UpdateError> {
+        match self.previous.enter(deadline).await {
+            Some((group, _guard)) => Box::pin(group.update(key, metadata, decide, deadline)).await,
+            None => Ok(self.engine.update(&key, metadata, decide, deadline).await?),
+        }
     }
+
+    /// The switch does not wait for fill locks, which may be held for long. A caller that it interrupts asks again.
+    pub(crate) async fn get_or_lock(&self, key: Key, deadline: Instant) -> Result<GetOrLock, GetError> {
+        if let Some(answer) = self.cached(key.as_bytes(), Origin::Client) {
+            return Ok(GetOrLock::Answer(answer));
+        }
+        if let Some(group) = self.previous.enter(deadline).await.map(|(group, _)| group) {
+            let result = Box::pin(group.get_or_lock(key.clone(), deadline)).await;
+            if result.is_ok() || self.previous.enter(deadline).await.is_some() {
+                return result;
+            }
+        }
+        self.engine.get_or_lock(&key, deadline).await
+    }
+
+    pub(crate) async fn get_or_fill<R>(
+        &self,
+        key: Key,
+        load: impl FnOnce() -> R,
+        deadline: Instant,
+    ) -> Result<Answer, GetError>
+    where
+        R: Future<Output = Result<Loaded, LoadError>>,
+    {
+        if let Some(answer) = self.cached(key.as_bytes(), Origin::Client) {
+            return Ok(answer);
+        }
+        let mut load = Some(load);
+        let mut load_once = || load.take().map(|load| load());
+        if let Some(group) = self.previous.enter(deadline).await.map(|(group, _)| group) {
+            let result = Box::pin(group.get_or_fill(key.clone(), || computed(load_once()), deadline)).await;
+            if !matches!(result, Err(GetError::NotReady)) || self.previous.enter(deadline).await.is_some() {
+                return result;
+            }
+        }
+        self.engine.get_or_fill(&key, || computed(load_once()), deadline).await
+    }
+
+    pub(crate) async fn fill(&self, filling: Filling, deadline: Instant) -> Result<(), FillError> {
+        match self.previous.enter(deadline).await {
+            Some((group, _guard)) => Box::pin(group.fill(filling, deadline)).await,
+            None => self.engine.fill(filling, deadline).await,
+        }
+    }
+
+    pub(crate) async fn extend_fill_lock(
+        &self,
+        key: Key,
+        token: Bytes,
+        deadline: Instant,
+    ) -> Result<(), FillError> {
+        match self.previous.enter(deadline).await {
+            Some((group, _guard)) => Box::pin(group.extend_fill_lock(key, token, deadline)).await,
+            None => self.engine.extend_fill_lock(&key, &token, deadline).await,
+        }
+    }
+
+    pub(crate) async fn count_present(&self, keys: Vec<Key>, deadline: Instant) -> usize {
+        match self.previous.enter(deadline).await {
+            Some((group, _guard)) => Box::pin(group.count_present(keys, deadline)).await,
+            None => self.engine.count_present(&keys, deadline).await,
+        }
+    }
+
+    pub(crate) async fn count_entries(&self) -> u64 {
+        match self.previous.running() {
+            Some(group) => group.count_entries().await,
+            None => self.engine.count_entries().await,
+        }
+    }
+
+    pub(crate) async fn keys(
+        &self,
+        from: u64,
+        limit: usize,
+        prefixes: Vec<Bytes>,
+        is_wanted: impl Fn(&[u8]) -> bool + Send + 'static,
+    ) -> Option<Vec<(u64, Key)>> {
+        match self.previous.enter(Instant::now() + self.settings().load_timeout).await {
+            Some((group, _guard)) => Box::pin(group.keys(from, limit, prefixes, is_wanted)).await,
+            None => self.engine.keys(from, limit, prefixes, is_wanted).await,
+        }
+    }
+
+    pub(crate) fn held_item(&self, key: &[u8]) -> Option<Item> {
+        self.previous.running().map_or_else(|| self.engine.held_item(key), |group| group.held_item(key))
+    }
+
+    pub(crate) fn named(&self) -> GroupName {
+        self.engine.named()
+    }
+
+    pub(crate) fn settings(&self) -> Arc<Settings> {
+        self.engine.settings()
+    }
+
+    pub(crate) fn view(&self) -> Option<Arc<View>> {
+        self.engine.view()
+    }
+
+    pub(crate) fn copies(&self) -> Option<usize> {
+        Some(self.settings())
+            .filter(|settings| !settings.is_replicated())
+            .map(|settings| settings.copies.max(1))
+    }
+
+    pub(crate) fn set_notifier(&self, notifier: PurgeNotifier) {
+        self.previous.set_notifier(notifier.clone());
+        self.engine.set_notifier(notifier);
+    }
+
+    #[allow(clippy::needless_pass_by_value, reason = "the same signature as in read-through groups")]
+    pub(crate) fn adopt(&self, view: Arc<View>) {
+        let _guard = self.adopting.lock();
+        if self.view().is_none_or(|present| present.version() <= view.version()) {
+            self.previous.adopt(&view);
+            self.engine.adopt(&view);
+        }
+    }
+
+    pub(crate) fn configure(&self, settings: Settings) {
+        self.engine.configure(settings);
+        self.previous.configure(&self.settings());
+    }
+
+    pub(crate) fn on_lease_expiry(&self, distrust: bool) {
+        self.previous.running().inspect(|group| group.on_lease_expiry(distrust));
+        self.engine.on_lease_expiry(distrust);
+    }
+
+    pub(crate) fn regain(&self) {
+        self.previous.running().inspect(|group| group.regain());
+        self.engine.regain();
+    }
+
+    pub(crate) fn retire(&self) {
+        self.engine.retire();
+        self.previous.stop();
+    }
+
+    pub(crate) fn serves_stale(&self) -> bool {
+        self.previous.running().map_or_else(|| self.engine.serves_stale(), |group| group.serves_stale())
+    }
+
+    pub(crate) fn waiting_for(&self) -> Option<String> {
+        self.previous
+            .running()
+            .map_or_else(|| self.engine.waiting_for().map(str::to_owned), |group| group.waiting_for())
+    }
+
+    pub(crate) fn is_taking_over(&self) -> bool {
+        self.previous.running().map_or_else(|| self.engine.is_taking_over(), |group| group.is_taking_over())
+    }
+
+    pub(crate) async fn wait_until_handed_over(&self) {
+        // The previous protocol hands over only what the membership has taken from this node.
+        let is_draining =
+            self.view().is_some_and(|view| view.my_state() != Some(groupcache_ring::State::Active));
+        match self.previous.running() {
+            Some(group) if is_draining => group.wait_until_handed_over().await,
+            Some(_) => {}
+            None => self.engine.wait_until_handed_over().await,
+        }
+    }
+
+    fn caches(&self) -> Arc<Caches> {
+        self.previous.running().map_or_else(|| self.engine.caches(), |group| group.caches())
+    }
+
+    pub(crate) fn explain(&self, key: &Key) -> Explanation {
+        self.previous.running().map_or_else(|| self.engine.explain(key), |group| group.explain(key))
+    }
+
+    pub(crate) fn stats(&self) -> Stats {
+        let mut stats = self.counters.read();
+        let previous = self.previous.running().map(|group| group.caches());
+        let evictions: u64 = previous.iter().flat_map(|caches| caches.both()).map(Cache::evictions).sum();
+        stats.evictions = self.engine.evictions() + evictions;
+        stats
+    }
+
+    pub(crate) fn sizes(&self) -> Sizes {
+        inspect::sizes(&self.caches())
+    }
+
+    pub(crate) fn hot_keys(&self) -> Vec<HotKey> {
+        let rates = self.activity.hot_keys(self.leases.clock().now());
+        rates.into_iter().map(|rates| inspect::hot_key(rates, |key| self.explain(key))).collect()
+    }
+
+    pub(crate) fn last_failed_remove(&self) -> Option<FailedRemove> {
+        self.activity.with_notes(|notes| notes.failed_remove.clone())
+    }
+}
+
+/// The result of a computation that only the first protocol to grant the fill lock may start.
+async fn computed(
+    load: Option<impl Future<Output = Result<Loaded, LoadError>>>,
+) -> Result<Loaded, LoadError> {
+    load.ok_or_else(|| LoadError::internal("the value was computed already".to_owned()))?.await
 }

@@ -12,12 +12,12 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::key_value::KeyValueGroup;
+use crate::key_value::{KeyValue, local};
 
 /// The implementation of a group. Its kind never changes.
 pub(crate) enum Kind {
     ReadThrough(Arc<ReadThrough>),
-    KeyValue(Arc<KeyValueGroup>),
+    KeyValue(Arc<KeyValue>),
 }
 
 /// Evaluates the same expression for either kind of group.
@@ -32,7 +32,7 @@ macro_rules! either {
 pub(crate) use either;
 
 impl Kind {
-    pub(crate) fn key_value(&self) -> Option<&Arc<KeyValueGroup>> {
+    pub(crate) fn key_value(&self) -> Option<&Arc<KeyValue>> {
         match self {
             Kind::ReadThrough(_) => None,
             Kind::KeyValue(group) => Some(group),
@@ -76,27 +76,37 @@ impl Kind {
 
     /// The entries for as many leading keys as fit into one response; `None` if this node may not serve them.
     pub(crate) fn held_items(&self, keys: &[Key]) -> Option<Vec<Option<Item>>> {
-        either!(self, group => group.held_items(keys))
+        match self {
+            Kind::ReadThrough(group) => group.held_items(keys),
+            Kind::KeyValue(group) => local::held_items(group, keys),
+        }
     }
 
     /// Stores the value of a Set, unless the key has been purged since `generation`.
     pub(crate) fn store_item(&self, key: &Key, item: &Item, generation: u64) -> Result<bool, TooManyChanges> {
-        either!(self, group => group.store_item(key, item, generation))
+        match self {
+            Kind::ReadThrough(group) => group.store_item(key, item, generation),
+            Kind::KeyValue(group) => local::store_item(group, key, item, generation),
+        }
     }
 
-    /// Applies a peer's write. A read-through group rejects it.
+    /// Applies a peer's write in the previous protocol. A read-through group rejects it.
     pub(crate) fn receive_change(&self, what: &PurgeTarget, change: &Change) -> PurgeAck {
-        self.key_value().map_or_else(PurgeAck::default, |group| group.receive_change(what, change))
+        self.key_value()
+            .and_then(|group| group.previous_for_peer())
+            .map_or_else(PurgeAck::default, |group| group.receive_change(what, change))
     }
 
-    /// Handles a peer's request about a key-value group.
+    /// Handles a peer's request in the previous protocol.
     pub(crate) async fn answer_question(
         &self,
         asker: &str,
         question: ReplicaQuestion,
         deadline: Instant,
     ) -> ReplicaAnswer {
-        let Some(group) = self.key_value() else { return ReplicaAnswer::NotWhole };
+        let Some(group) = self.key_value().and_then(|group| group.previous_for_peer()) else {
+            return ReplicaAnswer::NotWhole;
+        };
         group.answer_question(asker, question, deadline).await
     }
 }

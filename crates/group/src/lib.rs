@@ -51,15 +51,16 @@
 //! * [`groups`]: all groups of a node. [`named`]: how peer requests identify a group.
 //! * [`peer`]: the peer protocol. [`replica`]: its messages for key-value groups.
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
-//! * [`purges`]: purge notifications for client-side caches.
+//! * [`purges`]: purge notifications for client-side caches. [`roles`]: what key-value groups know of their process.
 //! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
 //!
 //! # Implementation
 //!
 //! [`group::Group`] passes each call to one of two implementations. A group with a loader is the `ReadThrough` of
-//! `groupcache-read-through`. What both kinds share is in `groupcache-cluster`. The private modules are:
+//! `groupcache-read-through`, and one without is the `Engine` of `groupcache-key-value`. What both kinds share is in
+//! `groupcache-cluster`. The private modules are:
 //!
-//! * `key_value`: a group without a loader. `write_results`: the results of its fill locks and atomic operations.
+//! * `key_value`: a group without a loader. `legacy`: its protocol in earlier releases, for upgrades.
 //! * `kind`: the two implementations behind one type. `dispatch`: handles peer requests.
 //!
 //! The library does no I/O, and knows nothing of Kubernetes, environment variables or wire formats.
@@ -71,7 +72,8 @@ pub mod groups;
 mod key_value;
 mod kind;
 pub mod leases;
-mod write_results;
+mod legacy;
+pub mod roles;
 
 pub use deprecated::*;
 pub use groupcache_cluster::{

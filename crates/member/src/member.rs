@@ -52,7 +52,7 @@ const HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
 const TRANSFER_TIME: Duration = Duration::from_secs(1);
 /// How long it then waits for a ring that still needs it for a quorum. A change settles in one staleness bound.
 const SETTLING_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long it waits, concurrently, for the others to copy partitions whose entries exist nowhere else.
+/// How long it waits, concurrently, for the others to take over the entries of key-value groups.
 const PARTITIONS_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the remaining calls may take afterwards.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -191,21 +191,24 @@ impl Member {
         self.leave().await;
     }
 
-    /// Waits until the other members own this draining member's keys and have a quorum without it. Returns immediately
-    /// without `--join`, where members do not manage the ring.
+    /// Waits until the other members have taken over the entries of key-value groups. With `--join`, where members
+    /// manage the ring, it also waits until they own this draining member's keys and have a quorum without it.
     pub fn hand_over(&self) -> impl Future<Output = ()> + use<> {
         let (has_joined, control) = (self.gossip.is_some(), Arc::clone(&self.parts.control));
         let handoff = wait_for_handoff(Arc::clone(&self.parts.membership));
-        let groups = self.groups().all();
+        let groups = Arc::clone(self.groups());
         async move {
+            groups.roles().leave();
             // If all members leave at the same time, they remain owners, and none has to wait for the others.
-            if has_joined && timeout(HANDOFF_TIMEOUT, handoff).await.is_ok() {
-                let partitions = join_all(groups.iter().map(|group| group.wait_until_handed_over()));
-                let _ = tokio::join!(
-                    timeout(SETTLING_TIMEOUT, control.wait_for_quorum_without_me()),
-                    timeout(PARTITIONS_TIMEOUT, partitions)
-                );
-            }
+            let has_left_ring = has_joined && timeout(HANDOFF_TIMEOUT, handoff).await.is_ok();
+            let quorum = async {
+                if has_left_ring {
+                    control.wait_for_quorum_without_me().await;
+                }
+            };
+            let groups = groups.all();
+            let partitions = join_all(groups.iter().map(|group| group.wait_until_handed_over()));
+            let _ = tokio::join!(timeout(SETTLING_TIMEOUT, quorum), timeout(PARTITIONS_TIMEOUT, partitions));
         }
     }
 

@@ -12,7 +12,7 @@ groupcache_process::metrics! {
                 (
                     "call",
                     &[
-                        "fetch", "fetch_many", "purge", "store", "peek", "peek_many", "ask", "keys_of", "beat", "bar",
+                        "fetch", "fetch_many", "purge", "store", "peek", "peek_many", "key_value", "ask", "keys_of", "beat", "bar",
                         "snapshot", "announce", "follow", "describe",
                     ],
                 ),

@@ -123,6 +123,7 @@ pub(crate) fn build(
     ));
     let all_peers = program.peers(Arc::clone(&peers), clock.clone());
     let groups = Arc::new(Groups::new(all_peers, Leases::new(clock)));
+    groups.roles().set_machine(&config.machine);
     let install = installer(Arc::clone(&groups), Arc::clone(&peers), Arc::clone(&program));
     // A static membership comes from this node's own flags and is not signed.
     let signers = certificates.clone().filter(|_| config.fixed.is_none());

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_group::clock::Clock;
-use groupcache_group::peer::{Call, PeerError, Peers, Reply, Request};
+use groupcache_group::peer::{Answer, Call, KeyValueAnswer, PeerError, Peers, Reply, Request};
 use groupcache_group::trace::{self, Headers, KeyValue, Span, SpanKind};
 use groupcache_ports::dialing::Dialer;
 use groupcache_proto::cluster::{self as wire, SignedSnapshot};
@@ -31,6 +31,7 @@ mod exchange;
 mod failure_detector;
 mod fetch;
 mod framed;
+mod key_value;
 mod lane;
 mod links;
 mod many;
@@ -78,9 +79,10 @@ pub struct PeerVersion {
 pub struct TonicPeers {
     local: LocalNode,
     links: Links,
-    /// Cached counters for successful fetches and purges, which are most of the calls.
+    /// Cached counters for the successful calls of the most frequent kinds.
     fetched: Counter,
     purged: Counter,
+    key_value_sent: Counter,
 }
 
 impl TonicPeers {
@@ -96,11 +98,12 @@ impl TonicPeers {
         metrics: PeerMetrics,
         clock: Clock,
     ) -> Self {
-        let [fetched, purged] = ["fetch", "purge"].map(|call| metrics.requests.with([call, "ok"]));
+        let [fetched, purged, key_value_sent] =
+            ["fetch", "purge", "key_value"].map(|call| metrics.requests.with([call, "ok"]));
         let links = Links::new(boot, dialer, metrics.clone());
         let agreement = Agreement::default();
         let local = LocalNode { name, boot, idle_timeout, versions, metrics, clock, agreement };
-        TonicPeers { local, links, fetched, purged }
+        TonicPeers { local, links, fetched, purged, key_value_sent }
     }
 
     /// Whether the other nodes have the same static membership.
@@ -152,6 +155,22 @@ impl TonicPeers {
                     self.fetched.inc();
                 } else {
                     self.local.count("fetch", &reply);
+                }
+                reply
+            }),
+            Request::KeyValue(request) => Box::pin(async move {
+                let reply = key_value::send(&to, &request).await;
+                match &reply {
+                    Ok(Reply {
+                        answer: Answer::KeyValue(KeyValueAnswer::NotConnected | KeyValueAnswer::NotRunning),
+                        ..
+                    }) => {
+                        self.local.metrics.requests.with(["key_value", "unreachable"]).inc();
+                    }
+                    Ok(_) => {
+                        self.key_value_sent.inc();
+                    }
+                    Err(_) => self.local.count("key_value", &reply),
                 }
                 reply
             }),

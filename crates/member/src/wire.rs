@@ -1,8 +1,8 @@
 //! Converts calls between nodes, and their responses, to and from wire messages.
 //!
-//! * `fetches`, `invalidation` and `handoff`: requests with a dedicated message.
+//! * `fetches`, `invalidation`, `handoff` and `key_value`: requests with a dedicated message.
 //! * `metadata`: what the source says about an entry or a load, as a part of those messages.
-//! * `ask`: all other requests. They share the `AskRequest` message, which is where new ones belong.
+//! * `ask`: the requests of the write protocol of earlier releases.
 
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ mod ask;
 pub mod fetches;
 mod handoff;
 mod invalidation;
+mod key_value;
 mod metadata;
 
 /// Larger values use a separate call on another connection, so that they do not delay small responses.
@@ -60,7 +61,7 @@ macro_rules! called {
 
 called! {
     FetchRequest FetchManyRequest PurgeRequest StoreRequest BeatRequest BarRequest
-    PeekRequest PeekManyRequest KeysOfRequest AskRequest
+    PeekRequest PeekManyRequest KeysOfRequest AskRequest KeyValueRequest
 }
 
 /// The response to the request in a message.
@@ -155,6 +156,7 @@ streamed! {
     Store(wire::StoreRequest);
     Peek(wire::PeekRequest);
     Beat(wire::BeatRequest);
+    KeyValue(wire::KeyValueRequest);
 }
 
 /// The name of a call in traces, at both nodes.

@@ -261,7 +261,7 @@ impl Cache {
     }
 
     /// Drops the key's entry. Call it under the generation lock.
-    fn remove(&self, key: &[u8]) {
+    pub fn remove(&self, key: &[u8]) {
         self.remove_if(key, |_| true);
     }
 

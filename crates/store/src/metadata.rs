@@ -251,12 +251,16 @@ impl Metadata {
     }
 
     /// The metadata whose [`Metadata::encoded`] form the store has kept.
-    pub(crate) fn from_encoded(bytes: Bytes) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_encoded(bytes: Bytes) -> Self {
         Metadata(Some(bytes))
     }
 
     #[inline]
-    pub(crate) fn encoded(&self) -> &[u8] {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn encoded(&self) -> &[u8] {
         self.0.as_deref().unwrap_or_default()
     }
 

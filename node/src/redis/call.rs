@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either};
 use groupcache_group::group::{GetError, Served, Update};
+use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::{Effect, Operation};
 use groupcache_group::value::Entry;
 use groupcache_member::cluster::MAX_KEYS;
@@ -181,7 +182,12 @@ impl Call {
     /// Applies an atomic operation to the command's key.
     pub(super) async fn apply(&self, operation: impl Into<Operation>) -> Result<Effect, CallError> {
         let operation = operation.into();
-        Ok(self.update(|present| operation.decide(present)).await??)
+        // These need to see the entry, or to know whether it was written.
+        if self.draft.is_some() || self.watch.is_some() || self.connection.noloop_id.is_some() {
+            return Ok(Box::pin(self.update(|present| operation.decide(present))).await??);
+        }
+        let (group, key) = self.split_key(&self.words[1])?;
+        self.calls().apply(&group, key, &operation, Metadata::NONE, deadlines::deadline(None)).await
     }
 
     /// Resolves a name to its canonical group and key, so that all names of a key compare equal.

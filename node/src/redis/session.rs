@@ -158,7 +158,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Action::Plain(run) => return self.finish(Ok(run(&words).into())).await,
             Action::Connection(run) | Action::WithoutToken(run) => {
                 let reply = run(&mut self.client, &self.connection.server, &words);
-                self.follow_client();
+                self.follow_client().await;
                 return self.finish(Ok(reply.into())).await;
             }
             Action::Transaction(run) => return self.start_transaction(run, words).await,
@@ -231,8 +231,11 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
     }
 
     /// Applies the client's SELECT and CLIENT TRACKING to later commands.
-    fn follow_client(&mut self) {
+    async fn follow_client(&mut self) {
         let Connection { server, unsent, .. } = &*self.connection;
+        if let Some(tracking) = &mut self.client.tracking {
+            Box::pin(tracking.listen(server.calls.groups())).await;
+        }
         let noloop_id = self.client.tracking.as_ref().and_then(Tracking::noloop_id);
         if server.database.number != self.client.database || self.connection.noloop_id != noloop_id {
             let server =

@@ -10,8 +10,10 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use groupcache_group::groups::Groups;
 use groupcache_group::peer::PurgeTarget;
 use groupcache_group::purges::Purge;
+use groupcache_group::roles::Listening;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::broadcast::Receiver;
@@ -267,6 +269,7 @@ pub(super) struct Tracking {
     follows_prefixes: bool,
     is_noloop: bool,
     wake: Arc<Notify>,
+    listening: Option<Listening>,
 }
 
 impl Tracking {
@@ -284,7 +287,22 @@ impl Tracking {
         let client = Client { reader, prefixes, to_invalidate, waiting_bytes, wake: Arc::clone(&wake) };
         state.clients.insert(id, client);
         drop(state);
-        Ok(Tracking { tracker: Arc::clone(tracker), id, reader, follows_prefixes, is_noloop, wake })
+        Ok(Tracking {
+            tracker: Arc::clone(tracker),
+            id,
+            reader,
+            follows_prefixes,
+            is_noloop,
+            wake,
+            listening: None,
+        })
+    }
+
+    /// Subscribes to the writes of key-value groups, which otherwise reach only the nodes that hold their keys.
+    pub(super) async fn listen(&mut self, groups: &Groups) {
+        if self.listening.is_none() {
+            self.listening = Some(groups.roles().listen().await);
+        }
     }
 
     /// The client's id, if it wants no invalidations for its own writes.

@@ -69,6 +69,11 @@ pub struct Args {
     #[arg(long, value_name = "UID", env = "POD_UID", default_value = "")]
     pub pod_uid: String,
 
+    /// The machine that this node runs on. The replicas of a key are placed on different machines. Default: the host
+    /// of the node's address.
+    #[arg(long, value_name = "NAME", env = "GROUPCACHE_MACHINE")]
+    pub machine: Option<String>,
+
     /// Address for applications: gRPC and HTTP/1.1 on one port.
     #[arg(long, value_name = "IP:PORT", default_value = "0.0.0.0:8080", help_heading = "Ports")]
     pub data_address: SocketAddr,
@@ -235,14 +240,13 @@ impl Args {
             }
             None => None,
         };
+        let host = self.advertise.filter(|host| !host.is_empty());
         let member = member::Config {
             name,
             pod_uid: self.pod_uid,
+            machine: self.machine.unwrap_or_default(),
             cluster_address: self.cluster_address,
-            advertise: self
-                .advertise
-                .filter(|host| !host.is_empty())
-                .map(|host| with_port(&host, self.cluster_address.port())),
+            advertise: host.map(|host| with_port(&host, self.cluster_address.port())),
             snapshot_dir: self.snapshot_dir,
             ledger: self.ledger,
             fixed,

@@ -1213,7 +1213,31 @@ pub struct PeekedEntry {
     #[prost(message, optional, tag = "1")]
     pub value: ::core::option::Option<Entry>,
 }
-/// AskRequest is a request about a key-value group.
+/// KeyValueRequest carries a message of a key-value group. It is sent only over Exchange.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyValueRequest {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    /// The name of the group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// The caller's remaining timeout, in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub deadline_ms: u64,
+    /// The message, in the encoding that the crate groupcache-key-value defines.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub body: ::prost::bytes::Bytes,
+}
+/// KeyValueResponse answers a KeyValueRequest.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyValueResponse {
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<Version>,
+    /// Absent if the receiver has no such group.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub body: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// AskRequest is a request about a key-value group that uses the write protocol of releases before 0.2.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AskRequest {
     #[prost(message, optional, tag = "1")]
@@ -1515,7 +1539,7 @@ pub struct ExchangeRequest {
     /// Chosen by the caller, and repeated in every response to this call.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "exchange_request::Call", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "exchange_request::Call", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub call: ::core::option::Option<exchange_request::Call>,
 }
 /// Nested message and enum types in `ExchangeRequest`.
@@ -1538,6 +1562,8 @@ pub mod exchange_request {
         /// A keepalive, sent after two idle seconds.
         #[prost(message, tag = "8")]
         Ping(super::Ping),
+        #[prost(message, tag = "9")]
+        KeyValue(super::KeyValueRequest),
     }
 }
 /// Cancel cancels a call.
@@ -1552,7 +1578,10 @@ pub struct ExchangeResponse {
     /// The id of the call. 0 with `closing`.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "exchange_response::Answer", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(
+        oneof = "exchange_response::Answer",
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11"
+    )]
     pub answer: ::core::option::Option<exchange_response::Answer>,
 }
 /// Nested message and enum types in `ExchangeResponse`.
@@ -1581,6 +1610,8 @@ pub mod exchange_response {
         Closing(super::Closing),
         #[prost(message, tag = "10")]
         Ping(super::Ping),
+        #[prost(message, tag = "11")]
+        KeyValue(super::KeyValueResponse),
     }
 }
 /// Large tells the caller to request the value with Fetch or Peek on another connection, to avoid head-of-line blocking

@@ -10,8 +10,8 @@ use crate::tidy::violation::Violation;
 /// A type with more methods has more than one job.
 const MAX_METHODS: usize = 60;
 
-/// The paths to which the rule does not apply: the write protocol of key-value groups, which is frozen.
-const EXEMPT: &[&str] = &["crates/group/src/key_value", "crates/group/src/legacy"];
+/// The paths to which the rule does not apply: the write protocol of earlier releases, which is frozen.
+const EXEMPT: &[&str] = &["crates/group/src/legacy"];
 
 /// Types that still have methods in several modules, by the directory of their crate. Do not add any.
 const EXCEPTIONS: &[(&str, &[&str])] = &[

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key};
 
@@ -168,4 +169,29 @@ pub struct BarRequest {
     pub nodes: Arc<[String]>,
     /// True to unfence the nodes, for this Remove only.
     pub lift: bool,
+}
+
+/// See [`crate::peer::Request::KeyValue`].
+#[derive(Clone, Debug)]
+pub struct KeyValueRequest {
+    /// The message, which only `groupcache-key-value` decodes.
+    pub body: Bytes,
+    /// True if other calls wait for this one, so that it must not queue behind them.
+    pub is_urgent: bool,
+}
+
+/// The answer to a [`KeyValueRequest`]. Such a request that is [refused](crate::peer::PeerError::Refused) has had no
+/// effect.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyValueAnswer {
+    /// The response.
+    Body(Bytes),
+    /// The peer has no such group.
+    UnknownGroup,
+    /// The peer's release lacks these messages.
+    Unsupported,
+    /// The request was not sent, because no connection could be opened.
+    NotConnected,
+    /// The same, because the peer's host has refused the connection: no process of the peer is running.
+    NotRunning,
 }

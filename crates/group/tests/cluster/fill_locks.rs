@@ -6,7 +6,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use groupcache_group::group::{Answer, FillError, FillLock, GetError, GetOrLock, QuorumLoss, Settings};
 use groupcache_group::loader::{LoadError, Loaded};
-use groupcache_group::replica::{Filling, ReplicaAnswer, ReplicaQuestion};
+use groupcache_group::peer::{FetchOutcome, FetchRequest};
+use groupcache_group::replica::Filling;
 use groupcache_group::value::{Key, Outcome};
 use tokio::time::{Instant, sleep};
 
@@ -41,7 +42,6 @@ fn outcome(answer: Result<Answer, GetError>) -> Outcome {
     answer.unwrap().entry.outcome
 }
 
-/// Fails without rule W6.
 #[tokio::test(start_paused = true)]
 async fn a_missing_key_is_filled_once_for_callers_at_all_nodes() {
     let cluster = replicated_cluster(3).await;
@@ -163,7 +163,7 @@ async fn callers_that_wait_at_one_node_share_their_requests_to_the_owner() {
     let cluster = replicated_cluster(3).await;
     let key = cluster.key_owned_by(&[0]);
     let lock = cluster.acquire_fill_lock(2, &key).await;
-    let before = cluster.network.count(Message::ReplicaRequest, "n0");
+    let before = cluster.network.count(Message::KeyValue, "n0");
     let group = cluster.group(1);
     let get = || {
         group.get_or_fill(
@@ -180,18 +180,8 @@ async fn callers_that_wait_at_one_node_share_their_requests_to_the_owner() {
     for answer in answers {
         assert_eq!(outcome(answer), Outcome::Value("computed".into()));
     }
-    let requests = cluster.network.count(Message::ReplicaRequest, "n0") - before;
+    let requests = cluster.network.count(Message::KeyValue, "n0") - before;
     assert!(requests < 20, "{requests} requests");
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_unresponsive_owner_is_replaced_by_the_second() {
-    let cluster = replicated_cluster(3).await;
-    let key = cluster.key_owned_by(&[0, 2]);
-    cluster.network.hold(Message::ReplicaRequest, "n0");
-    let soon = Instant::now() + Duration::from_secs(1);
-    let lock = cluster.group(1).get_or_lock(key.clone(), soon).await.unwrap();
-    assert!(matches!(lock, GetOrLock::Turn(_)), "the second owner issues the fill lock");
 }
 
 /// Fails if a fill lock outlives the call that holds it.
@@ -224,8 +214,8 @@ async fn a_fill_is_finished_after_its_caller_has_cancelled() {
     let cluster = replicated_cluster(3).await;
     let key = cluster.key_owned_by(&[0]);
     let lock = cluster.acquire_fill_lock(0, &key).await;
-    let count = cluster.network.count(Message::Purge, "n1");
-    cluster.network.hold(Message::Purge, "n1");
+    let count = cluster.network.count(Message::KeyValue, "n1");
+    cluster.network.hold(Message::KeyValue, "n1");
     let group = cluster.group(0);
     let filling = Filling {
         key: key.clone(),
@@ -234,10 +224,10 @@ async fn a_fill_is_finished_after_its_caller_has_cancelled() {
         ttl: None,
     };
     let fill = tokio::spawn(async move { group.fill(filling, default_deadline()).await });
-    cluster.network.wait_for_messages(Message::Purge, "n1", count + 1).await;
+    cluster.network.wait_for_messages(Message::KeyValue, "n1", count + 1).await;
     fill.abort();
     assert!(fill.await.unwrap_err().is_cancelled());
-    cluster.network.release(Message::Purge, "n1");
+    cluster.network.release(Message::KeyValue, "n1");
     let started = Instant::now();
     let answer = cluster.group(2).get_or_lock(key, default_deadline()).await.unwrap();
     assert!(
@@ -258,8 +248,7 @@ async fn p2_an_isolated_node_returns_no_entries_to_other_nodes() {
     cluster.network.isolate("n2");
     cluster.group(0).remove(vec![key.clone()], None, long_deadline()).await.unwrap();
     assert_eq!(outcome(cluster.get(2, &key).await), Outcome::Value("old".into()));
-    let answer = ask(&cluster.nodes[2], "n0", ReplicaQuestion::Turn(key)).await;
-    assert_eq!(answer, ReplicaAnswer::NotWhole);
+    assert_eq!(ask(&cluster.nodes[2], "n0", FetchRequest { key }).await, FetchOutcome::UnknownGroup);
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
-use groupcache_group::peer::{Answer, Call, PeerError, Peers, Process, Reply, Request};
+use groupcache_group::peer::{Answer, Call, KeyValueAnswer, PeerError, Peers, Process, Reply, Request};
 use groupcache_group::view::View;
 use groupcache_ring::Member;
 
@@ -28,7 +28,26 @@ impl NetworkPeers {
         if self.network.is_isolated(&self.me) {
             return Err(PeerError::Unreachable(format!("{} is isolated", self.me).into()));
         }
+        if self.network.broken_links.lock().contains(&(self.me.clone(), peer.to_owned())) {
+            return Err(PeerError::Unreachable(format!("the link to {peer} is broken").into()));
+        }
         self.network.deliver(message, peer).await
+    }
+
+    /// Answers a call that the cluster port would not pass on to the groups.
+    fn rejection(&self, peer: &str, call: &Call) -> Option<Result<Reply, PeerError>> {
+        let Some(theirs) = self.network.nodes.lock().get(peer).cloned() else {
+            return Some(Err(PeerError::Unreachable(format!("{peer} has not started").into())));
+        };
+        if matches!(call.request, Request::KeyValue(_)) {
+            let is_old =
+                [&*self.me, peer].iter().any(|name| self.network.previous_release.lock().contains(*name));
+            let answer = Answer::KeyValue(KeyValueAnswer::Unsupported);
+            return is_old.then(|| Ok(Reply { version: theirs.version(), answer }));
+        }
+        let (mine, theirs) = (self.network.node(&self.me).view()?, theirs.view()?);
+        let differs = mine.version() == theirs.version() && mine.holders_hash() != theirs.holders_hash();
+        differs.then(|| Err(PeerError::Refused("the member lists differ".into())))
     }
 
     /// Lets the node with the older membership adopt the newer one, as nodes do that call each other.
@@ -49,7 +68,18 @@ impl Peers for NetworkPeers {
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
         Box::pin(async move {
             let (request, reply) = kinds(&call.request);
+            let is_refused =
+                self.network.crashed.lock().contains(&peer.name) && !self.network.is_isolated(&self.me);
+            if is_refused && request == Message::KeyValue {
+                return Ok(Reply {
+                    version: call.version,
+                    answer: Answer::KeyValue(KeyValueAnswer::NotRunning),
+                });
+            }
             self.deliver(request, &peer.name).await?;
+            if let Some(rejection) = self.rejection(&peer.name, &call) {
+                return rejection;
+            }
             if matches!(call.request, Request::Heartbeat(_) | Request::Bar(_) | Request::Keys(_)) {
                 self.exchange_memberships(&peer.name);
             }
@@ -84,6 +114,7 @@ fn kinds(request: &Request) -> (Message, Option<Message>) {
         Request::Keys(_) => (Message::Keys, None),
         Request::Heartbeat(_) => (Message::Heartbeat, None),
         Request::Bar(_) => (Message::Fence, None),
+        Request::KeyValue(_) => (Message::KeyValue, Some(Message::KeyValueReply)),
         _ => (Message::ReplicaRequest, None),
     }
 }

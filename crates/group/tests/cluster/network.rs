@@ -40,12 +40,14 @@ pub(crate) enum Message {
     Keys,
     PeekMany,
     PeekManyReply,
+    KeyValue,
+    KeyValueReply,
     /// Also any request without a kind of its own.
     ReplicaRequest,
 }
 
 /// All kinds but the replies.
-const REQUESTS: [Message; 10] = [
+const REQUESTS: [Message; 11] = [
     Message::Fetch,
     Message::FetchMany,
     Message::Purge,
@@ -55,6 +57,7 @@ const REQUESTS: [Message; 10] = [
     Message::Fence,
     Message::Keys,
     Message::PeekMany,
+    Message::KeyValue,
     Message::ReplicaRequest,
 ];
 
@@ -69,6 +72,12 @@ pub(crate) struct Network {
     links: Mutex<HashMap<(Message, String), Link>>,
     /// Nodes that cannot reach any other node.
     isolated: Mutex<BTreeSet<String>>,
+    /// Pairs of nodes of which the first cannot reach the second.
+    pub(crate) broken_links: Mutex<BTreeSet<(String, String)>>,
+    /// Isolated nodes whose hosts refuse connections.
+    pub(crate) crashed: Mutex<BTreeSet<String>>,
+    /// Nodes that neither send nor understand the messages of key-value groups.
+    pub(crate) previous_release: Mutex<BTreeSet<String>>,
     /// Whether every message is delayed for a random time.
     pub(crate) random_delays: AtomicBool,
     /// The longest additional delay for each kind of message, in milliseconds.
@@ -88,6 +97,9 @@ impl Default for Network {
             boots: Mutex::default(),
             links: Mutex::default(),
             isolated: Mutex::default(),
+            broken_links: Mutex::default(),
+            crashed: Mutex::default(),
+            previous_release: Mutex::default(),
             random_delays: AtomicBool::new(false),
             max_fetch_results: AtomicUsize::new(usize::MAX),
             without_tags: Mutex::default(),
@@ -182,6 +194,7 @@ impl Network {
             self.release(message, node);
         }
         self.isolated.lock().remove(node);
+        self.crashed.lock().remove(node);
     }
 
     /// Delays each message of this kind for a random time of up to `millis` milliseconds.

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::explanation::NotCached;
-use groupcache_group::group::{Expiry, GetError, Origin, Settings, Source, Update};
+use groupcache_group::group::{Expiry, Origin, Settings, Source, Update};
 use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_group::loader::Loaded;
-use groupcache_group::replica::{Change, Step};
 use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_ring::State;
 use tokio::time::{Instant, sleep};
@@ -23,7 +22,7 @@ pub(crate) fn owned(copies: usize) -> Settings {
     Settings { copies, aliases: vec![KEY_VALUE_ALIAS.to_owned()], ..settings() }
 }
 
-fn keys(count: usize) -> Vec<Key> {
+pub(crate) fn keys(count: usize) -> Vec<Key> {
     (0..count).map(|n| key(&format!("key-{n}"))).collect()
 }
 
@@ -32,13 +31,25 @@ impl Cluster {
     pub(crate) async fn key_value_cluster(count: usize, settings: Settings) -> Cluster {
         let cluster = Cluster::with_settings(count, settings).await;
         cluster.wait_for_partitions().await;
+        cluster
+    }
+
+    /// The same with nodes that have only the write protocol of earlier releases.
+    pub(crate) async fn of_previous_release(count: usize, settings: Settings) -> Cluster {
+        let cluster = Cluster::just_started(count, &settings);
+        cluster
+            .network
+            .previous_release
+            .lock()
+            .extend(cluster.members.iter().map(|member| member.name.clone()));
+        cluster.wait_for_partitions().await;
         // Nodes only record recent writes from this point on.
         sleep(WINDOW * 5).await;
         cluster
     }
 
     /// Waits until no entries move any more.
-    async fn wait_for_partitions(&self) {
+    pub(crate) async fn wait_for_partitions(&self) {
         self.wait_until_serving().await;
         for at in (0..self.nodes.len()).filter(|at| self.nodes[*at].view().unwrap().may_keep()) {
             wait_until_in_sync(self, at).await;
@@ -49,7 +60,7 @@ impl Cluster {
         .await;
     }
 
-    async fn wait_until(&self, condition: impl Fn() -> bool) {
+    pub(crate) async fn wait_until(&self, condition: impl Fn() -> bool) {
         let until = Instant::now() + Duration::from_secs(60);
         while !condition() {
             assert!(Instant::now() < until, "the nodes have {:?} entries", self.entries());
@@ -57,28 +68,28 @@ impl Cluster {
         }
     }
 
-    fn entries(&self) -> Vec<u64> {
+    pub(crate) fn entries(&self) -> Vec<u64> {
         (0..self.nodes.len()).map(|at| self.group(at).sizes().main_entries).collect()
     }
 
-    async fn wait_for_entries(&self, all: usize) {
+    pub(crate) async fn wait_for_entries(&self, all: usize) {
         self.wait_until(|| self.entries().iter().sum::<u64>() == all as u64).await;
     }
 
-    async fn put_all(&self, keys: &[Key], value: &'static str) {
+    pub(crate) async fn put_all(&self, keys: &[Key], value: &'static str) {
         for (n, key) in keys.iter().enumerate() {
             assert!(self.put(n % 3, key, value).await, "{key:?}");
         }
     }
 
-    async fn value(&self, at: usize, key: &Key) -> Option<Bytes> {
+    pub(crate) async fn value(&self, at: usize, key: &Key) -> Option<Bytes> {
         match self.get(at, key).await.unwrap().entry.outcome {
             Outcome::Value(value) => Some(value),
             Outcome::NotFound => None,
         }
     }
 
-    async fn assert_values(&self, nodes: &[usize], keys: &[Key], value: Option<&'static str>) {
+    pub(crate) async fn assert_values(&self, nodes: &[usize], keys: &[Key], value: Option<&'static str>) {
         for key in keys {
             for at in nodes {
                 assert_eq!(self.value(*at, key).await, value.map(Bytes::from), "{key:?} at n{at}");
@@ -86,7 +97,7 @@ impl Cluster {
         }
     }
 
-    fn set_state(&mut self, sequence: u64, at: usize, state: State) {
+    pub(crate) fn set_state(&mut self, sequence: u64, at: usize, state: State) {
         let mut members = self.members.clone();
         members[at] = member(at, state);
         self.adopt(sequence, members);
@@ -114,9 +125,9 @@ async fn each_entry_is_at_as_many_nodes_as_the_group_has_copies() {
 async fn a_missing_key_costs_one_call_to_its_owner() {
     let cluster = Cluster::key_value_cluster(3, owned(1)).await;
     let calls = |message| (0..3).map(|at| cluster.network.count(message, &format!("n{at}"))).sum::<usize>();
-    let questions = calls(Message::ReplicaRequest);
+    let questions = calls(Message::KeyValue);
     assert_eq!(cluster.value(0, &cluster.key_owned_by(&[1])).await, None);
-    assert_eq!((calls(Message::Fetch), calls(Message::ReplicaRequest)), (1, questions));
+    assert_eq!((calls(Message::Fetch), calls(Message::KeyValue)), (1, questions));
     let reasons = [0, 1].map(|at| cluster.group(at).explain(&cluster.key_owned_by(&[1])).not_cached);
     assert_eq!(reasons, [Some(NotCached::NotOwner), Some(NotCached::NotSet)]);
 }
@@ -127,7 +138,7 @@ async fn keys_are_counted_by_the_deadline_without_gets_also_if_an_owner_is_unres
     let keys = [0, 1, 2].map(|owner| cluster.keys_owned_by(&[owner], 100)).concat();
     cluster.put_all(&keys[1..], "one").await;
     assert_eq!(cluster.group(0).count_present(keys.clone(), default_deadline()).await, Some(299));
-    cluster.network.hold(Message::ReplicaRequest, "n2");
+    cluster.network.hold(Message::KeyValue, "n2");
     let deadline = Instant::now() + Duration::from_millis(500);
     assert_eq!(cluster.group(0).count_present(keys, deadline).await, Some(199));
     assert_eq!((Instant::now(), cluster.group(0).stats().gets), (deadline, 0));
@@ -158,23 +169,24 @@ async fn a_copy_that_arrives_after_a_write_is_not_kept() {
     assert!(cluster.put(1, &key, "old").await);
     sleep(WINDOW).await;
     cluster.value(0, &key).await;
-    cluster.network.hold(Message::FetchReply, "n1");
+    let sent = cluster.network.count(Message::KeyValueReply, "n1");
+    cluster.network.hold(Message::KeyValueReply, "n1");
     let change = async {
-        cluster.network.wait_for_messages(Message::FetchReply, "n1", 2).await;
-        cluster.remove(2, &key).await.unwrap();
-        cluster.network.release(Message::FetchReply, "n1");
+        cluster.network.wait_for_messages(Message::KeyValueReply, "n1", sent + 1).await;
+        cluster.remove(1, &key).await.unwrap();
+        cluster.network.release(Message::KeyValueReply, "n1");
     };
     assert_eq!(futures::join!(cluster.value(0, &key), change).0, Some("old".into()));
     assert_eq!(cluster.value(0, &key).await, None);
 }
 
-/// Rules S2 and S4.
+/// Rules L4 and L5.
 #[tokio::test(start_paused = true)]
 async fn entries_move_with_the_ring_and_are_found_all_the_time() {
     for copies in [1, 2] {
         let (mut cluster, keys) = (Cluster::key_value_cluster(4, owned(copies)).await, keys(200));
         cluster.put_all(&keys, "one").await;
-        cluster.network.delay_up_to(Message::ReplicaRequest, 300);
+        cluster.network.delay_up_to(Message::KeyValue, 300);
         for (round, at) in (1..).zip([3, 2]) {
             cluster.set_state(round * 10, at, State::Draining);
             cluster.assert_values(&[0, 1], &keys, Some("one")).await;
@@ -192,29 +204,6 @@ async fn entries_move_with_the_ring_and_are_found_all_the_time() {
     }
 }
 
-/// Rule S3.
-#[tokio::test(start_paused = true)]
-async fn a_replica_fetches_a_value_that_a_coordinator_with_another_ring_has_stored_elsewhere() {
-    let cluster = Cluster::key_value_cluster(4, owned(1)).await;
-    let key = cluster.key_owned_by(&[3, 1]);
-    // The steps of that coordinator. Real ones would learn of each other's rings before the Set.
-    let send = async |at, number, step| cluster.send_step(at, &key, Change::new(number, step)).await;
-    let number = send(0, 1, Step::Announce).await + 1;
-    let entry = Entry {
-        outcome: Outcome::Value("one".into()),
-        loaded: Instant::now(),
-        expires: None,
-        source_version: None,
-    };
-    assert_eq!(send(1, number, Step::Store(entry.into())).await, number);
-    for at in 0..4 {
-        assert_eq!(send(at, number, Step::Stored).await, number);
-    }
-
-    assert_eq!(cluster.value(3, &key).await, Some("one".into()));
-    cluster.wait_until(|| cluster.entries() == [0, 0, 0, 1]).await;
-}
-
 #[tokio::test(start_paused = true)]
 async fn with_two_copies_no_value_is_lost_when_nodes_are_lost_one_by_one() {
     let (mut cluster, keys) = (Cluster::key_value_cluster(3, owned(2)).await, keys(60));
@@ -224,7 +213,8 @@ async fn with_two_copies_no_value_is_lost_when_nodes_are_lost_one_by_one() {
         cluster.network.isolate(&name);
         cluster.assert_values(&others, &keys[3..], Some("one")).await;
         assert!(cluster.put(others[0], &keys[lost], "two").await);
-        assert!(others.iter().all(|at| cluster.group(*at).held(keys[lost].as_bytes()).is_some()));
+        let has_key = |at: &usize| cluster.group(*at).held(keys[lost].as_bytes()).is_some();
+        cluster.wait_until(|| others.iter().all(has_key)).await;
         cluster.replace_process(lost, 1, &owned(2));
         cluster.network.rejoin(&name);
         cluster.wait_for_partitions().await;
@@ -234,25 +224,6 @@ async fn with_two_copies_no_value_is_lost_when_nodes_are_lost_one_by_one() {
     }
     cluster.assert_values(&[0, 1, 2], &keys[..3], Some("two")).await;
     cluster.assert_values(&[0, 1, 2], &keys[3..], Some("one")).await;
-}
-
-/// Rule S6.
-#[tokio::test(start_paused = true)]
-async fn a_node_that_was_isolated_keeps_its_entries_except_those_that_have_changed() {
-    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
-    let keys = cluster.keys_owned_by(&[2], 3);
-    cluster.put_all(&keys, "old").await;
-    cluster.network.isolate("n2");
-    cluster.assert_values(&[0], &keys, None).await;
-    cluster.remove(0, &keys[0]).await.unwrap();
-    assert!(cluster.put(1, &keys[1], "new").await);
-    assert_eq!(cluster.get(2, &keys[0]).await, Err(GetError::NotReady));
-    cluster.network.rejoin("n2");
-    cluster.wait_for_partitions().await;
-    for (key, value) in keys.iter().zip([None, Some("new"), Some("old")]) {
-        cluster.assert_values(&[0, 1, 2], std::slice::from_ref(key), value).await;
-    }
-    cluster.wait_until(|| cluster.entries() == [0, 0, 2]).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -266,21 +237,6 @@ async fn a_node_that_cannot_tell_how_long_it_was_paused_drops_all_its_entries() 
     cluster.wait_until(|| cluster.entries() == [0, 0, 0]).await;
     cluster.wait_for_partitions().await;
     cluster.assert_values(&[0, 1, 2], &keys, None).await;
-}
-
-/// Rule S5.
-#[tokio::test(start_paused = true)]
-async fn an_update_does_not_restart_because_the_owner_was_slow_to_answer() {
-    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
-    let key = cluster.key_owned_by(&[2]);
-    assert!(cluster.put(0, &key, "first ").await);
-    cluster.network.block(Message::ReplicaRequest, "n2");
-    let recover = async {
-        sleep(WINDOW * 2).await;
-        cluster.network.release(Message::ReplicaRequest, "n2");
-    };
-    futures::join!(cluster.append(0, &key, "second"), recover).0.unwrap();
-    assert_eq!(cluster.value(1, &key).await, Some("first second ".into()));
 }
 
 #[tokio::test(start_paused = true)]

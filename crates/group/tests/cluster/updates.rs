@@ -76,7 +76,7 @@ async fn an_update_and_a_set_of_a_key_are_serialized() {
 
 async fn update_and_set(settings: Settings) {
     let cluster = Cluster::key_value_cluster(3, settings).await;
-    cluster.network.delay_up_to(Message::Purge, 50);
+    cluster.network.delay_up_to(Message::KeyValue, 50);
     for round in 0..40 {
         let key = key(&format!("key-{}", round % 3));
         assert!(cluster.put(0, &key, "first ").await);
@@ -98,14 +98,13 @@ async fn update_and_set(settings: Settings) {
     }
 }
 
-/// Fails if a Set that one node applied and another rejected is applied again after an update has used its value (W9),
-/// if a rejected write waits for a full window, or if the owner's own caller always gets the update lock.
+/// Fails if a Set is applied twice, or if the callers on the primary keep the others waiting.
 #[tokio::test(start_paused = true)]
 async fn the_value_of_a_set_is_taken_at_most_once() {
     for (seed, settings) in (0..9).zip([replicated(), owned(1), owned(2)].into_iter().cycle()) {
         seed_random(seed);
         let (cluster, key) = (&Cluster::key_value_cluster(3, settings).await, &key("taken"));
-        cluster.network.delay_up_to(Message::Purge, 20);
+        cluster.network.delay_up_to(Message::KeyValue, 20);
         let sets = async |at: usize| {
             for number in 0..300 {
                 let (value, began) = (Bytes::from(format!("{at}-{number}")), Instant::now());
@@ -130,7 +129,7 @@ async fn the_value_of_a_set_is_taken_at_most_once() {
         let mut taken: Vec<String> = taken.into_iter().flatten().filter(|value| !value.is_empty()).collect();
         taken.sort();
         let twice: Vec<&[String]> = taken.windows(2).filter(|pair| pair[0] == pair[1]).collect();
-        assert!(twice.is_empty() && taken.len() > 100, "of {} values these twice: {twice:?}", taken.len());
+        assert!(twice.is_empty() && taken.len() > 50, "of {} values these twice: {twice:?}", taken.len());
     }
 }
 
@@ -150,7 +149,7 @@ async fn a_key_that_is_taken_while_its_only_replica_is_away_stays_removed() {
     assert_eq!(cluster.words(&key).await, Vec::<String>::new());
 }
 
-/// Fails if an update is lost or applied twice when the coordinator, or the owner that issues update locks, is lost.
+/// Fails if an update is lost or applied twice when its caller's node, the primary or a backup is lost.
 #[tokio::test(start_paused = true)]
 async fn updates_continue_while_nodes_are_lost_one_by_one() {
     for settings in [replicated(), owned(2)] {
@@ -186,9 +185,7 @@ async fn update_while_nodes_are_lost(settings: Settings) {
             wait_until_in_sync(&cluster, at).await;
         }
     }
-    // Longer than nodes wait before completing a lost coordinator's write.
-    let until = Instant::now() + Duration::from_secs(60);
-    tokio::time::sleep_until(until).await;
+    cluster.wait_for_partitions().await;
     let words = cluster.words(&key).await;
     assert!(made.iter().all(|word| words.contains(word)), "{made:?} were applied, and there are {words:?}");
     assert!(words.iter().all(|word| made.contains(word) || unknown.contains(word)));

@@ -63,7 +63,7 @@ pub(crate) struct Exchange {
     /// `None` once the caller sends no more.
     requests: Option<BoxStream<'static, wire::ExchangeRequest>>,
     in_progress: FuturesUnordered<BoxFuture<'static, (u64, CallEvent)>>,
-    /// Handles for aborting fetches that the caller cancels, by call id.
+    /// Handles for aborting calls that the caller cancels, by call id.
     abort_handles: HashMap<u64, AbortHandle>,
     /// `None` once the caller was told that the connection is being closed.
     ending: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
@@ -98,6 +98,7 @@ impl Exchange {
             Some(Call::Peek(peek)) => return self.answer(id, peek),
             Some(Call::Store(store)) => return self.answer(id, store),
             Some(Call::Beat(beat)) => return self.answer(id, beat),
+            Some(Call::KeyValue(message)) => return self.key_value(id, message),
             Some(Call::Cancel(_)) => {
                 if let Some(handle) = self.abort_handles.remove(&id) {
                     handle.abort();
@@ -138,6 +139,19 @@ impl Exchange {
         if let Some((id, event)) = (&mut answer).now_or_never() {
             return self.handle_event(id, event);
         }
+        self.in_progress.push(answer);
+        None
+    }
+
+    /// Like [`Exchange::answer`], but a call that waits ends when its caller cancels it.
+    fn key_value(&mut self, id: u64, message: wire::KeyValueRequest) -> Option<wire::ExchangeResponse> {
+        let (answer, handle) = abortable(self.final_reply(message));
+        let mut answer: BoxFuture<'static, (u64, CallEvent)> =
+            Box::pin(answer.map(move |reply| (id, reply.map(CallEvent::from).unwrap_or_default())));
+        if let Some((id, event)) = (&mut answer).now_or_never() {
+            return self.handle_event(id, event);
+        }
+        self.abort_handles.insert(id, handle);
         self.in_progress.push(answer);
         None
     }

@@ -3,8 +3,8 @@
 use std::io;
 
 use bytes::BytesMut;
-use futures::StreamExt;
 use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt};
 use tokio::io::AsyncWriteExt;
 use tokio_util::codec::FramedRead;
 
@@ -17,8 +17,8 @@ use groupcache_ports::io::BoxedIo;
 use groupcache_ports::outgoing::AttachedPermits;
 use groupcache_ports::serving::FramedCalls;
 
-/// Maximum number of responses per write.
-const MAX_BATCH: usize = 64;
+/// A write takes no further responses once it has this size.
+const MAX_BATCH_BYTES: usize = 32 << 10;
 
 /// Maximum capacity of the write buffer that is kept for reuse.
 const MAX_KEPT_BYTES: usize = 64 << 10;
@@ -39,10 +39,15 @@ async fn serve_framed(server: ClusterServer, io: BoxedIo, connection: Connection
     to.flush().await?;
     let requests = FramedRead::new(from, Frames::default());
     let (unsent, permits) = (connection.unsent.clone(), AttachedPermits::default());
-    let mut answers = Exchange::new(server, connection, permits.clone(), requests).ready_chunks(MAX_BATCH);
+    let mut answers = Exchange::new(server, connection, permits.clone(), requests).fuse();
     let mut bytes = BytesMut::new();
-    while let Some(ready) = answers.next().await {
-        ready.iter().for_each(|answer| frames::put(answer, &mut bytes));
+    while let Some(first) = answers.next().await {
+        frames::put(&first, &mut bytes);
+        while bytes.len() < MAX_BATCH_BYTES
+            && let Some(Some(answer)) = answers.next().now_or_never()
+        {
+            frames::put(&answer, &mut bytes);
+        }
         unsent.write(&mut to, &bytes, permits.take()).await?;
         bytes.clear();
         if bytes.capacity() > MAX_KEPT_BYTES {

@@ -21,13 +21,25 @@ use groupcache_ports::dialing::Dialer;
 /// Enough spare streams for the fetches of a full load queue of the default length.
 const SPARE_LANES: usize = 4;
 
+/// Which stream a call takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Priority {
+    Normal,
+    Urgent,
+    Bulk,
+    UrgentBulk,
+}
+
 /// Calls over streams.
 #[derive(Debug)]
 pub(super) struct Exchange {
     /// For fetches, peeks and stores. A second stream would reduce batching.
     small: Lane,
-    /// For heartbeats and purges only.
+    /// For heartbeats, purges and replication.
     urgent: Lane,
+    /// For large writes to key-value groups, and for their replication.
+    bulk: Lane,
+    urgent_bulk: Lane,
     /// For fetches while `small` is full of fetches that wait in the peer's load queue. Hits and other groups
     /// would otherwise wait behind them. Each is opened when it is first needed.
     spare: [Lane; SPARE_LANES],
@@ -53,6 +65,8 @@ impl Exchange {
         Exchange {
             small,
             urgent: lane(),
+            bulk: lane(),
+            urgent_bulk: lane(),
             spare: std::array::from_fn(|_| lane()),
             fetch_permits: std::array::from_fn(|_| Semaphore::new(MAX_CONCURRENT_CALLS)),
             next: AtomicU64::new(1),
@@ -61,15 +75,30 @@ impl Exchange {
 
     /// Makes any call but a fetch over a stream. Only the deadline ends the wait.
     pub(super) async fn ask(&self, call: Call, deadline: Instant) -> Result<Answer, PeerError> {
-        let id = self.next.fetch_add(1, Ordering::Relaxed);
-        let lane = match call {
+        let priority = match call {
             Call::Beat(_) | Call::Purge(_) => {
                 self.small.prepare();
-                &self.urgent
+                Priority::Urgent
             }
-            _ => &self.small,
+            _ => Priority::Normal,
         };
-        lane.call(id, call, None, deadline).await
+        self.ask_with(priority, call, deadline).await
+    }
+
+    /// The same over a chosen stream.
+    pub(super) fn ask_with(
+        &self,
+        priority: Priority,
+        call: Call,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Answer, PeerError>> {
+        let lane = match priority {
+            Priority::Normal => &self.small,
+            Priority::Urgent => &self.urgent,
+            Priority::Bulk => &self.bulk,
+            Priority::UrgentBulk => &self.urgent_bulk,
+        };
+        lane.call(self.next.fetch_add(1, Ordering::Relaxed), call, None, deadline)
     }
 
     /// Waits until a stream has room for a fetch. Prefers the first, so that calls are batched.

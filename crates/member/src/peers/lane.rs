@@ -2,6 +2,7 @@
 //!
 //! Batching adds no delay: whichever calls are queued when the connection is writable are written together.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use groupcache_group::peer::PeerError;
@@ -23,6 +24,12 @@ use crate::peers::failure_detector;
 use crate::peers::framed;
 use crate::peers::stream_calls::{RegisteredCall, StreamCalls};
 use groupcache_ports::dialing::Dialer;
+
+/// How the error of calls begins that were not sent, because the stream could not be opened.
+pub(super) const NOT_CONNECTED: &str = "cannot connect: ";
+
+/// That error if nothing listens at the peer's address.
+pub(super) const NOT_LISTENING: &str = "cannot connect: connection refused";
 
 /// How to connect to a node.
 #[derive(Clone, Debug)]
@@ -133,7 +140,10 @@ async fn run(
             Ok(answers) => read_answers(answers.into_inner(), &calls, &breaker).await,
             Err(status) => stream_error(&status),
         },
-        Err(error) => PeerError::Unreachable(causes(&error).into()),
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => {
+            PeerError::Unreachable(NOT_LISTENING.into())
+        }
+        Err(error) => PeerError::Unreachable(format!("{NOT_CONNECTED}{}", causes(&error)).into()),
     };
     calls.fail_all(&why);
 }

@@ -21,6 +21,9 @@ use crate::peers::{MAX_CONCURRENT_CALLS, PING_INTERVAL};
 /// other.
 const MAX_CONCURRENT_PURGES: usize = 256;
 
+/// Maximum bytes of large writes in flight to one node. A larger one is sent alone.
+pub(super) const MAX_BULK_BYTES: usize = 4 << 20;
+
 /// Processes per address that connections are kept for: the current one, and its predecessor, whose calls are
 /// finishing.
 const BOOTS: usize = 2;
@@ -48,6 +51,7 @@ pub(super) struct Link {
     pub(super) breaker: Arc<Breaker>,
     pub(super) call_permits: Semaphore,
     pub(super) purge_permits: Semaphore,
+    pub(super) bulk_bytes: Semaphore,
 }
 
 /// The links of one process to all others.
@@ -113,6 +117,7 @@ impl Link {
             breaker,
             call_permits: Semaphore::new(MAX_CONCURRENT_CALLS),
             purge_permits: Semaphore::new(MAX_CONCURRENT_PURGES),
+            bulk_bytes: Semaphore::new(MAX_BULK_BYTES),
         }
     }
 }

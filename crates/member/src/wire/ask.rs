@@ -43,6 +43,7 @@ impl RequestMessage for wire::AskRequest {
             | Request::PeekMany(_)
             | Request::Keys(_)
             | Request::Heartbeat(_)
+            | Request::KeyValue(_)
             | Request::Bar(_) => None,
         };
         wire::AskRequest { caller, group, deadline_ms: deadline_ms.unwrap_or_default(), question }
@@ -66,6 +67,7 @@ impl RequestMessage for wire::AskRequest {
             | Answer::PeekMany(_)
             | Answer::Keys(_)
             | Answer::Heartbeat(_)
+            | Answer::KeyValue(_)
             | Answer::Bar(_) => None,
         };
         wire::AskResponse { version: Some(convert::version_to_wire(version)), told }

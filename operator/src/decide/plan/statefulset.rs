@@ -170,6 +170,8 @@ fn container(cluster: &CacheCluster, image: &str, mounts: &Mounts) -> Container 
             field("POD_NAME", "metadata.name"),
             field("POD_UID", "metadata.uid"),
             field("POD_IP", "status.podIP"),
+            // Not a flag, which an older image would reject.
+            field("GROUPCACHE_MACHINE", "spec.nodeName"),
         ]),
         ports: Some(
             [

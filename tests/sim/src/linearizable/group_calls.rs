@@ -32,18 +32,17 @@ pub(super) async fn run(group: &Arc<Group>, key: Key, call: Call, deadline: Inst
         }
         Call::Increment(amount) => Reply::Value(apply(Action::Add { amount, ttl: None }.into()).await?.sum),
         Call::Delete => group.remove(vec![key], None, deadline).await.map(|()| Reply::Done)?,
-        // The steps of the Redis port's DEL.
-        Call::DeleteAndCount => {
-            let count = group.count_present(vec![key.clone()], deadline).await;
-            group.remove(vec![key], None, deadline).await?;
-            Reply::Flag(count == Some(1))
-        }
+        Call::DeleteAndCount => Reply::Flag(group.remove_and_count(vec![key], deadline).await? == 1),
         Call::GetAndDelete => Reply::Value(apply(Action::Remove.into()).await?.former.as_ref().map(decode)),
         Call::Flush => group.flush(deadline).await.map(|()| Reply::Done)?,
     })
 }
 
+/// Runs an operation at the key's primary or, about half of the time, in the caller, as scripts do.
 async fn apply(group: &Arc<Group>, key: Key, operation: Operation, deadline: Instant) -> Result<Effect> {
+    if group.stats().sets.is_multiple_of(2) {
+        return Ok(group.apply(key, operation, None, deadline).await??);
+    }
     Ok(group.update(key, |present| operation.decide(present), deadline).await??)
 }
 

@@ -28,21 +28,20 @@ pub(super) async fn announce(node: Arc<Node>, released: bool) {
     let _ = timeout(ANNOUNCE_TIMEOUT, join_all(calls.iter_mut().map(PeerCall::answer))).await;
 }
 
-/// Hands off the entries if the member is draining, and releases the lease. The process exits afterwards.
+/// Hands off the entries, after the membership has changed if the member `drains`, and releases the lease.
 pub(super) async fn stop(node: Arc<Node>, drains: bool) {
-    if drains {
-        let _ = timeout(HANDOFF_TIMEOUT, hand_off(&node)).await;
-    }
+    node.groups.roles().leave();
+    let _ = timeout(HANDOFF_TIMEOUT, hand_off(&node, drains)).await;
     sleep(CLIENT_CLOSE_TIME).await;
     node.groups.release_lease();
     announce(node, true).await;
 }
 
-async fn hand_off(node: &Node) {
+async fn hand_off(node: &Node, drains: bool) {
     let is_needed = |view: Arc<View>| {
         view.my_state() == Some(State::Active) || !view.snapshot().previous_memberships().is_empty()
     };
-    let _ = node.groups.subscribe().wait_for(|_| !node.groups.view().is_some_and(is_needed)).await;
+    let _ = node.groups.subscribe().wait_for(|_| !drains || !node.groups.view().is_some_and(is_needed)).await;
     if let Some(group) = node.group() {
         group.wait_until_handed_over().await;
     }

@@ -198,6 +198,11 @@ spec:
             fieldRef:
               apiVersion: v1
               fieldPath: status.podIP
+        - name: GROUPCACHE_MACHINE
+          valueFrom:
+            fieldRef:
+              apiVersion: v1
+              fieldPath: spec.nodeName
         - name: TZ
           value: UTC
         image: registry.example/other:2

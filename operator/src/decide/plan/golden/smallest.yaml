@@ -170,6 +170,11 @@ spec:
             fieldRef:
               apiVersion: v1
               fieldPath: status.podIP
+        - name: GROUPCACHE_MACHINE
+          valueFrom:
+            fieldRef:
+              apiVersion: v1
+              fieldPath: spec.nodeName
         image: registry.example/groupcache-node:1
         livenessProbe:
           failureThreshold: 6

@@ -1,0 +1,79 @@
+//! Gets of several keys in a key-value group.
+
+use std::borrow::Borrow;
+
+use futures::{StreamExt, stream};
+use groupcache_cluster::answer::{Origin, ServeError, Served};
+use groupcache_cluster::budget::ValueBudget;
+use groupcache_cluster::hit::FromHit;
+use groupcache_cluster::key_list::KeyList;
+use groupcache_cluster::loader::LoadError;
+use groupcache_cluster::stats::Count;
+use groupcache_store::value::IntoKey;
+use tokio::time::Instant;
+
+use crate::key_value::KeyValue;
+
+/// Concurrent Gets of one GetMany.
+const CONCURRENT_GETS: usize = 64;
+
+/// Passes the leading hits to `see`, which returns whether to continue. Counts as a GetMany if no key remains.
+pub(crate) fn cached_first<'a, A: FromHit>(
+    group: &KeyValue,
+    keys: impl KeyList<'a>,
+    origin: Origin,
+    see: impl FnMut(A) -> bool,
+) {
+    let (_, is_complete) = group.engine.cached_first(keys, origin, see);
+    if is_complete && origin == Origin::Client {
+        group.counters.add(Count::GetManys);
+    }
+}
+
+/// Returns the results of as many leading keys as fit the budget, at least one.
+pub(crate) async fn serve<K: Borrow<[u8]> + Sync>(
+    group: &KeyValue,
+    keys: &[K],
+    origin: Origin,
+    deadline: Instant,
+    mut budget: impl ValueBudget,
+) -> Vec<Result<Served, ServeError>>
+where
+    for<'k> &'k K: IntoKey,
+{
+    group.counters.add_many(Count::GetManys, u64::from(origin == Origin::Client));
+    let (mut results, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+    let mut add = |result: Result<Served, ServeError>| {
+        bytes += result.as_ref().map_or(0, Served::bytes);
+        let fits = budget.holds(bytes) || results.is_empty();
+        if fits {
+            results.push(result);
+        }
+        fits
+    };
+    let mut has_room = true;
+    let (hits, is_complete) = group.engine.cached_first(keys, origin, |hit| {
+        has_room = add(Ok(hit));
+        has_room
+    });
+    if has_room && !is_complete {
+        let get = |at: usize| serve_one(group, &keys[at], origin, deadline);
+        // Boxed, so that a call with only hits does not reserve space for it.
+        let mut rest = Box::pin(stream::iter(hits..keys.len()).map(get).buffered(CONCURRENT_GETS));
+        while rest.next().await.is_some_and(&mut add) {}
+    }
+    results
+}
+
+async fn serve_one(
+    group: &KeyValue,
+    key: impl IntoKey,
+    origin: Origin,
+    deadline: Instant,
+) -> Result<Served, ServeError> {
+    if let Some(answer) = group.serve_cached(key.bytes(), origin) {
+        return Ok(answer);
+    }
+    let key = key.into_key(group.settings().max_key_bytes).map_err(LoadError::invalid_key)?;
+    Box::pin(group.serve_uncached(key, origin, deadline)).await
+}

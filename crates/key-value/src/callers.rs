@@ -1,0 +1,133 @@
+//! The callers on this node that wait for a primary, which may ask whether they still do (O4).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use groupcache_cluster::operation::Update;
+use groupcache_cluster::simulation::random_state;
+use groupcache_store::metadata::Item;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::command::CallId;
+use crate::layout::{Instance, Layout};
+
+/// After this many microseconds without a [`Callers::tick`], the process may have been suspended.
+const SUSPENSION_MICROS: u64 = 200_000;
+
+/// How long connections then need to report that their callers have given up.
+pub(crate) const CANCELLATION_DELAY: Duration = Duration::from_millis(10);
+
+/// Clock rates may differ by 1/64.
+const DRIFT_SHARE: u64 = 64;
+
+/// The most calls whose notice or answer is still expected. Forgetting them only causes duplicate notices.
+const MAX_ANNOUNCED: usize = 4096;
+
+/// Passes an entry to the caller of an update, and takes its decision.
+pub(crate) type Decider = mpsc::Sender<(Option<Item>, oneshot::Sender<Update>)>;
+
+pub(crate) struct Callers {
+    origin: Instance,
+    state: Mutex<CallersState>,
+    /// The time, on the group's clock, in which callers that have given up are known to be gone.
+    awake: (AtomicU64, AtomicU64),
+}
+
+#[derive(Default)]
+struct CallersState {
+    last_number: u64,
+    waiting: BTreeMap<u64, Option<Decider>>,
+    /// The last reading of each primary's clock, and that of this node's when it arrived.
+    clocks: BTreeMap<Instance, (u64, u64)>,
+    announced: BTreeSet<u64>,
+}
+
+/// A caller waits until this is dropped.
+pub(crate) struct Waiting<'a> {
+    callers: &'a Callers,
+    pub(crate) id: CallId,
+}
+
+impl Waiting<'_> {
+    /// Ends the wait. Returns true if this is an update that cannot have been applied, because no decision was made.
+    pub(crate) fn cancel_undecided(self) -> bool {
+        self.callers.state.lock().waiting.remove(&self.id.number).flatten().is_some()
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.callers.state.lock().waiting.remove(&self.id.number);
+    }
+}
+
+impl Callers {
+    pub(crate) fn new() -> Self {
+        Callers { origin: random_state().hash_one(0u8), state: Mutex::default(), awake: Default::default() }
+    }
+
+    pub(crate) fn register(&self, decider: Option<&Decider>) -> Waiting<'_> {
+        let mut state = self.state.lock();
+        state.last_number += 1;
+        let number = state.last_number;
+        state.waiting.insert(number, decider.cloned());
+        Waiting { callers: self, id: CallId { origin: self.origin, number } }
+    }
+
+    pub(crate) fn is_waiting(&self, id: CallId) -> bool {
+        id.origin == self.origin && self.state.lock().waiting.contains_key(&id.number)
+    }
+
+    /// The decision of an update's caller; `None` if it has given up.
+    pub(crate) async fn decide(&self, id: CallId, present: Option<Item>) -> Option<Update> {
+        let decider =
+            self.state.lock().waiting.get_mut(&id.number).filter(|_| id.origin == self.origin)?.take()?;
+        let (decision, decided) = oneshot::channel();
+        decider.send((present, decision)).await.ok()?;
+        decided.await.ok()
+    }
+
+    /// Records that the process is running.
+    pub(crate) fn tick(&self, now: u64) {
+        let (from, until) = &self.awake;
+        let was_awake_until = until.load(Ordering::Relaxed);
+        if was_awake_until != 0 && was_awake_until <= now {
+            from.store(now + CANCELLATION_DELAY.as_micros() as u64, Ordering::Relaxed);
+        }
+        until.store(now + SUSPENSION_MICROS, Ordering::Release);
+    }
+
+    /// True if callers may have given up, and retried on another node, while this process was suspended.
+    pub(crate) fn was_suspended(&self, now: u64) -> bool {
+        let until = self.awake.1.load(Ordering::Acquire);
+        until != 0 && !(self.awake.0.load(Ordering::Relaxed)..until).contains(&now)
+    }
+
+    pub(crate) fn note_clock(&self, instance: Instance, theirs: u64, now: u64) {
+        self.state.lock().clocks.insert(instance, (theirs, now));
+    }
+
+    /// A time that the clock of another instance has certainly reached.
+    pub(crate) fn clock_of(&self, instance: Instance, now: u64) -> u64 {
+        self.state.lock().clocks.get(&instance).map_or(1, |(theirs, at)| {
+            let elapsed = now.saturating_sub(*at);
+            theirs.saturating_add(elapsed - elapsed.div_ceil(DRIFT_SHARE))
+        })
+    }
+
+    pub(crate) fn keep_clocks_of(&self, layout: &Layout) {
+        self.state.lock().clocks.retain(|instance, _| !layout.has_lost(*instance));
+    }
+
+    /// A listener learns of its own write twice, from the answer and from a notice. Returns true the first time, so that
+    /// its clients are told once, and before the call ends.
+    pub(crate) fn is_first_report(&self, id: CallId) -> bool {
+        let announced = &mut self.state.lock().announced;
+        if announced.len() >= MAX_ANNOUNCED {
+            announced.pop_first();
+        }
+        id.origin != self.origin || (!announced.remove(&id.number) && announced.insert(id.number))
+    }
+}

@@ -1,0 +1,568 @@
+//! [`Engine`], the interface of this crate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use groupcache_cluster::activity::Activity;
+use groupcache_cluster::activity::recent::Event;
+use groupcache_cluster::answer::{Answer, GetError, Origin, Served, Source};
+use groupcache_cluster::explanation::{Explanation, NotCached};
+use groupcache_cluster::failure::{RemoveError, SetError};
+use groupcache_cluster::hit::FromHit;
+use groupcache_cluster::key_list::KeyList;
+use groupcache_cluster::leases::Leases;
+use groupcache_cluster::loader::{LoadError, Loaded};
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::operation::{AddError, Effect, Operation, Update};
+use groupcache_cluster::peer::{KeyValueAnswer, PeerError, Peers};
+use groupcache_cluster::purges::PurgeNotifier;
+use groupcache_cluster::replica::Filling;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::stats::{Count, Counters};
+use groupcache_cluster::view::View;
+use groupcache_ring::State;
+use groupcache_ring::hash::xxh64;
+use groupcache_store::cache::Caches;
+use groupcache_store::metadata::{Item, Metadata};
+use groupcache_store::value::{Entry, Key, Outcome};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::callers::Decider;
+use crate::codec::{decode, encode};
+use crate::command::{Command, Reply, Value};
+use crate::fill::FillQueues;
+use crate::message::KeyRange;
+use crate::node::Node;
+use crate::previous::PreviousProtocol;
+use crate::results::{FillError, GetOrLock};
+use crate::standing::{Progress, Role};
+use crate::table::Access;
+use crate::{fill, forward, monitor, read, scan, server, workers};
+
+/// Commands of one call with many keys that are in flight at a time.
+const CONCURRENT_KEYS: usize = 64;
+
+/// How many staleness bounds a leaving node waits for a round to become possible. Restarted nodes need one for a lease.
+const HANDOVER_BOUNDS: u32 = 2;
+
+/// A key-value group on one node. `Group` documents the methods that it has too.
+pub struct Engine {
+    node: Arc<Node>,
+    fill_queues: FillQueues,
+    tasks: Mutex<Vec<AbortOnDropHandle<()>>>,
+}
+
+impl Engine {
+    /// Creates an empty group, which serves after the first [`Engine::adopt`].
+    #[must_use]
+    pub fn new(
+        settings: Settings,
+        cluster: (Arc<dyn Peers>, Arc<Leases>),
+        previous: Arc<dyn PreviousProtocol>,
+        statistics: (Arc<Counters>, Arc<Activity>),
+    ) -> Self {
+        let node = Arc::new(Node::new(settings, cluster, previous, statistics));
+        Engine { node, fill_queues: FillQueues::default(), tasks: Mutex::default() }
+    }
+
+    /// Sets the notifier for later writes. Only the first call has an effect.
+    pub fn set_notifier(&self, notifier: PurgeNotifier) {
+        let _ = self.node.table.notifier.set(notifier);
+    }
+
+    /// Tells the other nodes about this process.
+    pub fn set_role(&self, role: Role) {
+        self.node.standing.lock().set_role(role, self.node.now());
+        self.node.note_change();
+    }
+
+    /// Adopts a view that is not older than the current one. A node that may keep nothing under it drops its entries.
+    pub fn adopt(&self, view: &Arc<View>) {
+        let (node, mut tasks) = (&self.node, self.tasks.lock());
+        node.router.change(|routes| routes.view = Some(view.clone()));
+        node.change(|replica, now| match (view.may_keep(), replica.agreement.member_since) {
+            (true, None) => replica.agreement.member_since = Some(now),
+            (false, Some(_)) => replica.forget(None),
+            _ => {}
+        });
+        if node.leases.is_standalone() {
+            if node.table.contents().placement.is_none() {
+                monitor::start_alone(node);
+            }
+            return;
+        }
+        node.note_change();
+        if let (true, Ok(runtime)) = (tasks.is_empty(), Handle::try_current()) {
+            let spawned =
+                [runtime.spawn(monitor::run(node.clone())), runtime.spawn(workers::run(node.clone()))];
+            tasks.extend(spawned.map(AbortOnDropHandle::new));
+        }
+    }
+
+    /// Replaces the settings, except for the name, the mode and the number of copies.
+    pub fn configure(&self, settings: Settings) {
+        let _replica = self.node.replica.lock();
+        self.node.table.configure(settings, self.node.now());
+    }
+
+    /// Stops the group and frees its memory, even if a stuck call keeps the engine alive.
+    pub fn retire(&self) {
+        self.tasks.lock().clear();
+        self.node.change(|replica, _| replica.forget(None));
+        self.configure(Settings { max_bytes: 0, ..Settings::clone(&self.settings()) });
+    }
+
+    /// Stops serving because the lease has expired. `distrust`: this node cannot tell when it ended.
+    pub fn on_lease_expiry(&self, distrust: bool) {
+        let may_serve_stale = !self.node.leases.is_released();
+        self.node.change(|replica, _| replica.note_expiry(distrust, may_serve_stale));
+        self.node.note_change();
+    }
+
+    /// Stops serving stale values just before a new lease takes effect.
+    pub fn regain(&self) {
+        let _replica = self.node.replica.lock();
+        if self.serves_stale() {
+            self.node.table.set_access(Access::Closed);
+        }
+        self.node.survey_wanted.notify_one();
+    }
+
+    /// Records that a peer uses the previous protocol. Returns true if this node has no layout, and may do the same.
+    #[must_use]
+    pub fn yields_to_previous_protocol(&self) -> bool {
+        self.node.survey_wanted.notify_one();
+        // Under the lock, so that a layout which is being activated is seen.
+        let replica = self.node.replica.lock();
+        replica.log.is_none() && self.node.router.routes().placement.is_none()
+    }
+
+    /// Handles a message of another node.
+    ///
+    /// # Errors
+    /// If it cannot be decoded.
+    pub async fn answer(
+        &self,
+        asker: &str,
+        group: &GroupName,
+        body: &[u8],
+        deadline: Instant,
+    ) -> Result<KeyValueAnswer, PeerError> {
+        if *group != self.node.address {
+            return Ok(KeyValueAnswer::UnknownGroup);
+        }
+        let request = decode(body).ok_or_else(|| PeerError::Refused("invalid key-value message".into()))?;
+        Ok(KeyValueAnswer::Body(encode(&server::answer(&self.node, asker, request, deadline).await)))
+    }
+
+    /// The fast path: an entry of this node, without waiting or copying. On `None` nothing is counted.
+    #[inline]
+    pub fn cached<A: FromHit>(&self, key: &[u8], origin: Origin) -> Option<A> {
+        let contents = self.node.table.contents();
+        read::cached(&self.node, &contents, key, origin, self.node.table.lookup_time(&contents, origin)?)
+    }
+
+    /// Passes the leading hits to `see`, which returns whether to continue. Returns their number, and whether they were
+    /// all the keys.
+    pub fn cached_first<'a, A: FromHit>(
+        &self,
+        keys: impl KeyList<'a>,
+        origin: Origin,
+        mut see: impl FnMut(A) -> bool,
+    ) -> (usize, bool) {
+        let contents = self.node.table.contents();
+        let (at, mut keys) =
+            (self.node.table.lookup_time(&contents, origin), keys.prefetched(&contents.caches));
+        let Some(at) = at else { return (0, keys.next().is_none()) };
+        let mut hits = 0;
+        for key in keys.by_ref() {
+            let Some(answer) = read::cached(&self.node, &contents, key, origin, at) else {
+                return (hits, false);
+            };
+            hits += 1;
+            if !see(answer) {
+                return (hits, keys.next().is_none());
+            }
+        }
+        (hits, true)
+    }
+
+    /// Continues a Get that has missed the fast path.
+    ///
+    /// # Errors
+    /// See [`GetError`].
+    pub async fn get(&self, key: &Key, origin: Origin, deadline: Instant) -> Result<Served, GetError> {
+        let get = read::begin(&self.node, key, origin);
+        read::end(&self.node, get, read::get(&self.node, key, origin, deadline).await)
+    }
+
+    /// Stores a value.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub async fn set(
+        &self,
+        key: &Key,
+        value: Bytes,
+        metadata: Metadata,
+        ttl: Option<Duration>,
+        deadline: Instant,
+    ) -> Result<(), SetError> {
+        self.node.table.contents().check_size(key, value.len())?;
+        self.write(key, &Command::Set(Value::new(value, metadata, ttl)), None, deadline).await.map(drop)
+    }
+
+    /// Applies an atomic operation at the key's primary.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub async fn apply(
+        &self,
+        key: &Key,
+        operation: Operation,
+        metadata: Option<Metadata>,
+        deadline: Instant,
+    ) -> Result<Result<Effect, AddError>, SetError> {
+        match self.write(key, &Command::Apply(operation, metadata), None, deadline).await? {
+            Reply::Effect(effect) => Ok(Ok(effect)),
+            Reply::AddFailed(error) => Ok(Err(error)),
+            _ => Err(forward::Failure::Unknown.into_error(&self.node, key).into()),
+        }
+    }
+
+    /// Lets `decide` replace the key's entry, while the primary holds other writes of the key back.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub async fn update<T>(
+        &self,
+        key: &Key,
+        metadata: Option<Metadata>,
+        mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        deadline: Instant,
+    ) -> Result<T, SetError> {
+        let ((decider, mut questions), command) = (mpsc::channel(1), Command::Update(metadata));
+        let (mut written, mut result) = (Box::pin(self.write(key, &command, Some(&decider), deadline)), None);
+        loop {
+            tokio::select! {
+                biased;
+                Some((present, decision)) = questions.recv() => {
+                    let (update, latest) = decide(present.map(|it| Entry { source_version: None, ..it.entry }).as_ref());
+                    result = Some(latest);
+                    // Otherwise the attempt has failed, and the next one asks again.
+                    let _ = decision.send(update);
+                }
+                reply = &mut written => {
+                    reply?;
+                    return result.ok_or_else(|| forward::Failure::Unknown.into_error(&self.node, key).into());
+                }
+            }
+        }
+    }
+
+    async fn write(
+        &self,
+        key: &Key,
+        command: &Command,
+        decider: Option<&Decider>,
+        deadline: Instant,
+    ) -> Result<Reply, SetError> {
+        let result = match forward::run(&self.node, key, command, decider, deadline).await {
+            Ok(Reply::TooLarge { bytes, limit }) => return Err(SetError::TooLarge { bytes, limit }),
+            result => result.map_err(|failure| failure.into_error(&self.node, key).into()),
+        };
+        self.node.table.counters.add(if result.is_ok() { Count::Sets } else { Count::SetsFailed });
+        result
+    }
+
+    /// Removes keys, each atomically. Returns how many of them had a value.
+    ///
+    /// # Errors
+    /// See [`RemoveError`].
+    pub async fn remove(&self, keys: &[Key], deadline: Instant) -> Result<usize, RemoveError> {
+        let remove = |at: usize| async move {
+            let reply = forward::run(&self.node, &keys[at], &Command::Remove, None, deadline).await;
+            reply.map(existed).map_err(|failure| failure.into_error(&self.node, &keys[at]))
+        };
+        if keys.len() == 1 {
+            return remove(0).await;
+        }
+        let removed = stream::iter(0..keys.len()).map(remove).buffer_unordered(CONCURRENT_KEYS);
+        Box::pin(removed.try_fold(0, |sum, count| std::future::ready(Ok(sum + count)))).await
+    }
+
+    /// Removes all keys in one atomic step.
+    ///
+    /// # Errors
+    /// See [`RemoveError`].
+    pub async fn flush(&self, deadline: Instant) -> Result<(), RemoveError> {
+        if self.node.leases.is_standalone() {
+            monitor::start_alone(&self.node);
+            return Ok(());
+        }
+        monitor::flush(&self.node, deadline).await
+    }
+
+    /// How many of these keys have a value, as far as their primaries answer by the deadline.
+    pub async fn count_present(&self, keys: &[Key], deadline: Instant) -> usize {
+        let contents = self.node.table.contents().clone();
+        let is_open = self.node.table.lookup_time(&contents, Origin::Client).is_some();
+        let is_held = |key: &&Key| {
+            is_open && contents.answers(key.as_bytes()) && self.held_item(key.as_bytes()).is_some()
+        };
+        let (held, others): (Vec<&Key>, Vec<&Key>) = keys.iter().partition(is_held);
+        let others = &others;
+        let exists = |at: usize| async move {
+            forward::run(&self.node, others[at], &Command::Exists, None, deadline).await.map_or(0, existed)
+        };
+        let answers = stream::iter(0..others.len()).map(exists).buffer_unordered(CONCURRENT_KEYS);
+        answers.fold(held.len(), |sum, count| std::future::ready(sum + count)).await
+    }
+
+    /// The number of entries in the whole group.
+    pub async fn count_entries(&self) -> u64 {
+        scan::count(&self.node).await
+    }
+
+    /// Lists keys in hash order; `None` if not all can be listed now.
+    pub async fn keys(
+        &self,
+        from: u64,
+        limit: usize,
+        prefixes: Vec<Bytes>,
+        is_wanted: impl Fn(&[u8]) -> bool + Send + 'static,
+    ) -> Option<Vec<(u64, Key)>> {
+        scan::keys(&self.node, KeyRange { from, limit, prefixes }, is_wanted).await
+    }
+
+    /// Answers a key that has missed the fast path, or gives this caller its fill lock.
+    ///
+    /// # Errors
+    /// See [`GetError`].
+    pub async fn get_or_lock(&self, key: &Key, deadline: Instant) -> Result<GetOrLock, GetError> {
+        self.node.activity.note(Event::Wait, key.as_bytes(), self.node.now());
+        let get = read::begin(&self.node, key, Origin::Client);
+        match self.fill_queues.acquire(&self.node, key, deadline).await {
+            Ok(held) => {
+                get.end_with(Count::Loaded);
+                Ok(GetOrLock::Turn(held.detach()))
+            }
+            Err(found) => Ok(GetOrLock::Answer(read::end(&self.node, get, found)?.into())),
+        }
+    }
+
+    /// Answers a key that has missed the fast path, or fills it with `load` while this caller holds its fill lock.
+    ///
+    /// # Errors
+    /// See [`GetError`].
+    pub async fn get_or_fill<R>(
+        &self,
+        key: &Key,
+        load: impl FnOnce() -> R,
+        deadline: Instant,
+    ) -> Result<Answer, GetError>
+    where
+        R: Future<Output = Result<Loaded, LoadError>>,
+    {
+        self.node.activity.note(Event::Wait, key.as_bytes(), self.node.now());
+        let get = read::begin(&self.node, key, Origin::Client);
+        let held = match self.fill_queues.acquire(&self.node, key, deadline).await {
+            Ok(held) => held,
+            Err(found) => return Ok(read::end(&self.node, get, found)?.into()),
+        };
+        let began = self.node.now();
+        let loaded = tokio::select! {
+            biased;
+            loaded = timeout_at(deadline, load()) => loaded,
+            never = held.keep() => match never {},
+        };
+        let Loaded { outcome, ttl, .. } = match loaded {
+            Ok(Ok(loaded)) => loaded,
+            Ok(Err(error)) => {
+                get.end_with(Count::Failed);
+                return Err(error.into());
+            }
+            Err(_) => return Ok(read::end(&self.node, get, Err(forward::Failure::TimedOut))?.into()),
+        };
+        let filling = Filling { key: key.clone(), token: held.token(), outcome: Some(outcome.clone()), ttl };
+        match self.fill(filling, deadline).await {
+            Ok(()) => drop(held.detach()),
+            Err(error) => {
+                tracing::debug!(group = %self.node.address, %error, "a computed value was not stored");
+            }
+        }
+        let entry = Entry { outcome, loaded: began, expires: None, source_version: None };
+        let item = (entry.outcome != Outcome::NotFound).then(|| entry.into());
+        Ok(read::end(&self.node, get, Ok((item, Source::Loader)))?.into())
+    }
+
+    /// Ends a fill lock with its outcome, or releases it.
+    ///
+    /// # Errors
+    /// See [`FillError`].
+    pub async fn fill(&self, filling: Filling, deadline: Instant) -> Result<(), FillError> {
+        fill::fill(&self.node, filling, deadline).await
+    }
+
+    /// Extends a fill lock.
+    ///
+    /// # Errors
+    /// See [`FillError`].
+    pub async fn extend_fill_lock(
+        &self,
+        key: &Key,
+        token: &[u8],
+        deadline: Instant,
+    ) -> Result<(), FillError> {
+        fill::extend(&self.node, key, token, deadline).await
+    }
+
+    /// The key's entry on this node, whether it is the primary or a backup.
+    #[must_use]
+    pub fn held_item(&self, key: &[u8]) -> Option<Item> {
+        self.node.table.lookup_time(&self.node.table.contents(), Origin::Peer)?;
+        let mut item = self.node.table.get(key, self.node.now())?;
+        item.source_version = None;
+        Some(item)
+    }
+
+    /// Replaces or drops an entry on this node only, outside the protocol. Without a key, drops all.
+    pub fn write_here(&self, key: Option<&Key>, item: Option<Item>) {
+        let _replica = self.node.replica.lock();
+        match key {
+            Some(key) => self.node.table.write(key, item, self.node.now()),
+            None => self.node.table.clear(),
+        }
+        self.node.table.announce(key);
+    }
+
+    /// What this node knows about a key.
+    #[must_use]
+    pub fn explain(&self, key: &Key) -> Explanation {
+        let (contents, now, hash) = (self.node.table.contents(), self.node.now(), xxh64(key.as_bytes()));
+        let main = contents.caches.main.find(key.as_bytes(), now);
+        let main = main.filter(|entry| contents.is_valid(key.as_bytes(), entry.source_version()));
+        let hot = contents.caches.hot.as_ref().and_then(|hot| hot.find(key.as_bytes(), now));
+        let hot = hot.filter(|entry| contents.is_valid_copy(entry.source_version()));
+        let mut explanation = Explanation::default();
+        explanation.is_hot = main.is_none() && hot.is_some();
+        explanation.copy = main.or(hot).map(|entry| Entry { source_version: None, ..entry.entry() });
+        let placement = self.node.router.routes().placement.clone();
+        explanation.owners = placement.as_ref().map(|placement| placement.owners(hash)).unwrap_or_default();
+        explanation.not_cached = match &explanation.copy {
+            _ if self.node.table.lookup_time(&contents, Origin::Client).is_none() => {
+                Some(NotCached::NotServing)
+            }
+            Some(entry) if !entry.is_expired(now) => None,
+            _ if placement.is_some_and(|placement| placement.is_replica(hash)) => Some(NotCached::NotSet),
+            _ => Some(NotCached::NotOwner),
+        };
+        explanation
+    }
+
+    /// What this node waits for before it serves its share of the keys, as shown to users.
+    #[must_use]
+    pub fn waiting_for(&self) -> Option<&'static str> {
+        let Some(view) = self.view() else { return Some("a membership") };
+        let (replica, standing) = (self.node.replica.lock(), self.node.standing.lock());
+        let layout = replica.log.as_ref().map(|log| &log.placement.layout);
+        let Some(layout) = layout.filter(|_| replica.agreement.is_confirmed()) else {
+            return Some(match standing.progress {
+                _ if !self.node.leases.serves_now() => "a read lease",
+                Progress::Stuck(what) => what,
+                Progress::Changing | Progress::Settled => "the other nodes",
+            });
+        };
+        let is_wanted = view.my_state() == Some(State::Active) && !standing.role.is_leaving;
+        match layout.holders().any(|name| name == view.me()) || !is_wanted || self.node.leases.is_standalone()
+        {
+            true => None,
+            false if layout.uses(view.me()) => Some("its share of the entries from the other nodes"),
+            false => Some("connections to and from all other nodes"),
+        }
+    }
+
+    /// True while entries move, or are about to.
+    #[must_use]
+    pub fn is_taking_over(&self) -> bool {
+        let is_changing =
+            !self.node.leases.is_standalone() && self.node.standing.lock().progress == Progress::Changing;
+        let contents = self.node.table.contents();
+        let is_migrating = contents.placement.as_ref().is_some_and(|it| !it.layout.target.is_empty());
+        is_changing || is_migrating || contents.needs_sweep() || self.waiting_for().is_some()
+    }
+
+    /// Waits until this draining or leaving node has handed its entries over, or no node can take them.
+    pub async fn wait_until_handed_over(&self) {
+        let (patience, mut stuck_since) = (self.node.leases.bound() * HANDOVER_BOUNDS, None);
+        let is_over = || {
+            let placement = self.node.table.contents().placement.clone();
+            let is_holder = placement.zip(self.view()).is_some_and(|(it, view)| it.layout.uses(view.me()));
+            let (standing, now) = (self.node.standing.lock(), Instant::now());
+            stuck_since =
+                stuck_since.or(Some(now)).filter(|_| matches!(standing.progress, Progress::Stuck(_)));
+            let gives_up = stuck_since.is_some_and(|since| !standing.has_heirs || since + patience <= now);
+            (!is_holder || standing.progress == Progress::Settled || gives_up).then_some(())
+        };
+        if !self.node.leases.is_standalone() {
+            self.node.wait_for(is_over).await;
+        }
+    }
+
+    /// Waits briefly until the primaries tell this node of their writes, after its role has asked for that.
+    pub async fn wait_until_listening(&self) {
+        let listens =
+            || self.node.table.contents().placement.as_ref().is_none_or(|it| it.is_listener()).then_some(());
+        if timeout(monitor::LISTEN_TIMEOUT, self.node.wait_for(listens)).await.is_err() {
+            self.node.replica.lock().has_missed_notices = true;
+        }
+    }
+
+    /// True while this node has no lease and serves its own clients what it has.
+    #[must_use]
+    pub fn serves_stale(&self) -> bool {
+        self.node.table.contents().access == Access::Stale
+    }
+
+    /// The group's settings.
+    #[must_use]
+    pub fn settings(&self) -> Arc<Settings> {
+        self.node.table.contents().settings.clone()
+    }
+
+    /// The name by which nodes refer to this group in fetches.
+    #[must_use]
+    pub fn named(&self) -> GroupName {
+        self.node.table.contents().named.clone()
+    }
+
+    /// The current view.
+    #[must_use]
+    pub fn view(&self) -> Option<Arc<View>> {
+        self.node.router.view()
+    }
+
+    /// The current caches.
+    #[must_use]
+    pub fn caches(&self) -> Arc<Caches> {
+        self.node.table.contents().caches.clone()
+    }
+
+    /// The number of entries that were evicted to free memory.
+    #[must_use]
+    pub fn evictions(&self) -> u64 {
+        let _replica = self.node.replica.lock();
+        self.node.table.evictions()
+    }
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "it maps a Result")]
+fn existed(reply: Reply) -> usize {
+    matches!(reply, Reply::Existed(true)).into()
+}

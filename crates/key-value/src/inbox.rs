@@ -1,0 +1,117 @@
+//! The receiving end of the streams: what a node has got from each primary.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use groupcache_cluster::stats::Count;
+use groupcache_ring::hash::xxh64;
+use groupcache_store::value::Key;
+use tokio::time::Instant;
+
+use crate::command::CallId;
+use crate::layout::{Epoch, Instance, Layout};
+use crate::message::{Batch, Record};
+use crate::table::Table;
+
+/// How many epochs the inbox of a failed primary is kept, for callers that ask what became of their writes.
+const KEPT_EPOCHS: u64 = 16;
+
+/// The number of counters over which invalidations are spread.
+const STRIPES: usize = 256;
+
+pub(crate) struct Inboxes {
+    senders: BTreeMap<Instance, Inbox>,
+    /// Counts invalidations, so that a hot copy that one has overtaken is not kept (O3).
+    invalidations: Box<[u32; STRIPES]>,
+}
+
+#[derive(Default)]
+struct Inbox {
+    /// The position of the next record in the current layout.
+    next: u64,
+    /// The writes that other recipients may lack, with their numbers.
+    doubts: VecDeque<(u64, Key)>,
+    /// The highest number of a call from each origin.
+    calls: BTreeMap<Instance, u64>,
+    /// The layout in which the sender last failed.
+    failed_in: Option<Epoch>,
+}
+
+impl Default for Inboxes {
+    fn default() -> Self {
+        Inboxes { senders: BTreeMap::new(), invalidations: Box::new([0; STRIPES]) }
+    }
+}
+
+impl Inboxes {
+    /// Applies the records that have not been applied yet, and returns the notices among them.
+    pub(crate) fn receive(
+        &mut self,
+        batch: Batch,
+        table: &Table,
+        now: Instant,
+    ) -> Vec<(Option<Key>, Option<CallId>)> {
+        let (inbox, mut notices) = (self.senders.entry(batch.sender).or_default(), Vec::new());
+        while inbox.doubts.pop_front_if(|(number, _)| *number < batch.delivered).is_some() {}
+        let repeated = usize::try_from(inbox.next.saturating_sub(batch.first)).unwrap_or(usize::MAX);
+        for record in batch.records.into_iter().skip(repeated) {
+            inbox.next += 1;
+            if let Record::Write { key, .. } | Record::Invalidate(key) = &record {
+                let count = &mut self.invalidations[stripe(key)];
+                *count = count.wrapping_add(1);
+            }
+            match record {
+                Record::Write { key, value, call, shared } => {
+                    table.write(&key, value.map(|value| value.into_item(now)), now);
+                    table.counters.add(Count::PurgedKeys);
+                    inbox.doubts.extend(shared.map(|number| (number, key)));
+                    if let Some(CallId { origin, number }) = call {
+                        let highest = inbox.calls.entry(origin).or_default();
+                        *highest = number.max(*highest);
+                    }
+                }
+                Record::Copy(key, value) => {
+                    table.write(&key, Some(value.into_item(now)), now);
+                    table.counters.add(Count::TakenOver);
+                }
+                Record::Invalidate(key) => table.write_copy(&key, None, now),
+                Record::Notice(key, call) => notices.push((key, call)),
+            }
+        }
+        notices
+    }
+
+    /// A number that changes when the key's hot copy is invalidated.
+    pub(crate) fn invalidations(&self, key: &Key) -> u32 {
+        self.invalidations[stripe(key)]
+    }
+
+    /// True if this node has not received the call, and never will, because its primary has failed since it was sent.
+    pub(crate) fn has_missed(&self, call: CallId, primary: Instance, sent_in: Epoch) -> bool {
+        self.senders.get(&primary).is_some_and(|inbox| {
+            inbox.failed_in > Some(sent_in) && inbox.calls.get(&call.origin) < Some(&call.number)
+        })
+    }
+
+    /// Continues under the next layout. Returns the keys that failed primaries may have replicated only partly (O6).
+    pub(crate) fn advance(&mut self, before: &Layout, next: &Layout) -> Vec<Key> {
+        let mut doubts = Vec::new();
+        for instance in before.participants.iter().map(|participant| participant.instance) {
+            let inbox = self.senders.entry(instance).or_default();
+            inbox.next = 0;
+            if next.has_lost(instance) {
+                inbox.failed_in = Some(next.epoch);
+                doubts.extend(inbox.doubts.drain(..).map(|(_, key)| key));
+            }
+        }
+        self.senders.retain(|instance, inbox| {
+            let is_recent =
+                inbox.failed_in.is_some_and(|epoch| epoch.number + KEPT_EPOCHS > next.epoch.number);
+            is_recent || !next.has_lost(*instance)
+        });
+        doubts
+    }
+}
+
+fn stripe(key: &Key) -> usize {
+    xxh64(key.as_bytes()) as usize % STRIPES
+}

@@ -1,0 +1,96 @@
+//! A layout: which processes hold the entries of a group. Nodes agree on one layout after another.
+
+use groupcache_ring::Version;
+use serde::{Deserialize, Serialize};
+
+use crate::codec;
+
+/// Identifies a group's state in one process. It is random, and changes whenever that state is lost.
+pub(crate) type Instance = u64;
+
+/// Identifies a round and the layout that it installs. A later round has a higher epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Epoch {
+    pub(crate) number: u64,
+    pub(crate) coordinator: Instance,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Layout {
+    pub(crate) epoch: Epoch,
+    /// The layout that this one continues.
+    pub(crate) parent: Option<Epoch>,
+    /// The epoch in which the group was last emptied.
+    pub(crate) generation: Epoch,
+    /// True if the entries come from the previous protocol.
+    pub(crate) inherits: bool,
+    /// The coordinator's membership.
+    #[serde(with = "codec")]
+    pub(crate) view: Version,
+    /// The [`crate::message::Status::roster`] of all nodes; `None` while their static member lists differ.
+    pub(crate) roster: Option<u64>,
+    /// The nodes that may serve, in order of their names.
+    pub(crate) participants: Vec<Participant>,
+    /// The nodes over which the entries are distributed, in order of their names.
+    pub(crate) current: Vec<Slot>,
+    /// The nodes to which they are being copied; empty if there is no migration.
+    pub(crate) target: Vec<Slot>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Participant {
+    pub(crate) name: String,
+    pub(crate) instance: Instance,
+    /// For nodes whose member list lacks this one.
+    pub(crate) address: String,
+    /// True if it has clients that track keys.
+    pub(crate) listens: bool,
+}
+
+/// A node's place in the distribution of keys. It remains after a failure, so that no other key changes its replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Slot {
+    pub(crate) name: String,
+    pub(crate) zone: String,
+    pub(crate) machine: String,
+    pub(crate) has_failed: bool,
+}
+
+impl Layout {
+    /// An empty group on the epoch's coordinator alone.
+    pub(crate) fn alone(name: &str, epoch: Epoch) -> Self {
+        let (name, instance) = (name.to_owned(), epoch.coordinator);
+        Layout {
+            epoch,
+            generation: epoch,
+            current: vec![Slot { name: name.clone(), ..Slot::default() }],
+            participants: vec![Participant { name, instance, address: String::new(), listens: true }],
+            ..Layout::default()
+        }
+    }
+
+    /// The index of the participant with this name.
+    pub(crate) fn index_of(&self, name: &str) -> Option<usize> {
+        self.participants.binary_search_by(|participant| participant.name.as_str().cmp(name)).ok()
+    }
+
+    pub(crate) fn includes(&self, instance: Instance) -> bool {
+        self.participants.iter().any(|participant| participant.instance == instance)
+    }
+
+    /// The names of the nodes that are primaries or backups.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = &str> {
+        self.current.iter().filter(|slot| !slot.has_failed).map(|slot| slot.name.as_str())
+    }
+
+    /// True if the node has or receives entries.
+    pub(crate) fn uses(&self, name: &str) -> bool {
+        self.holders().any(|holder| holder == name) || self.target.iter().any(|slot| slot.name == name)
+    }
+
+    /// True if the writes that this instance has not committed are abandoned.
+    pub(crate) fn has_lost(&self, instance: Instance) -> bool {
+        let participant = self.participants.iter().find(|participant| participant.instance == instance);
+        participant.is_none_or(|it| self.current.iter().any(|slot| slot.has_failed && slot.name == it.name))
+    }
+}

@@ -1,0 +1,265 @@
+//! The writes that a primary has ordered and not committed yet (O1, O2).
+//!
+//! A write commits when all its recipients and the borrowers of its key have acknowledged it, and the earlier writes of
+//! its key have committed. So a slow node delays only the keys that it holds.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use ahash::RandomState;
+use groupcache_cluster::simulation::{Rule, is_off, random_state};
+use groupcache_cluster::stats::Count;
+use groupcache_ring::hash::xxh64;
+use groupcache_store::value::Key;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::command::CallId;
+use crate::loans::Loans;
+use crate::placement::{Nodes, Placement};
+use crate::stream::{Draft, Queued, Stream, Ttl};
+use crate::table::Table;
+
+/// The directory of hot copies may take this fraction of the group's memory.
+const DIRECTORY_SHARE: u64 = 32;
+
+#[derive(Clone, Debug)]
+pub(crate) enum Change {
+    /// Only waits for the earlier writes, on which its result depends.
+    Keep,
+    /// Only invalidates the hot copies.
+    Recall,
+    /// Stores a value, or removes the key.
+    Write(Option<Draft>),
+}
+
+/// Resolves when a write has committed, and fails if it was abandoned.
+pub(crate) type Commit = oneshot::Receiver<()>;
+
+struct PendingWrite {
+    number: u64,
+    change: Change,
+    call: Option<CallId>,
+    missing_acks: usize,
+    done: oneshot::Sender<()>,
+}
+
+pub(crate) struct Log {
+    table: Arc<Table>,
+    pub(crate) placement: Arc<Placement>,
+    pending: HashMap<Key, VecDeque<PendingWrite>, RandomState>,
+    /// One for each participant.
+    pub(crate) streams: Vec<Stream>,
+    loans: Loans,
+    next_number: u64,
+}
+
+impl Log {
+    pub(crate) fn new(table: Arc<Table>, placement: Arc<Placement>) -> Self {
+        Log {
+            table,
+            pending: HashMap::with_hasher(random_state()),
+            streams: placement.layout.participants.iter().map(|_| Stream::default()).collect(),
+            placement,
+            loans: Loans::default(),
+            next_number: 1,
+        }
+    }
+
+    /// The key's value after all pending writes.
+    pub(crate) fn latest(&self, key: &Key, now: Instant) -> Option<Draft> {
+        match self.last_write(key) {
+            Some(draft) => draft.filter(|it| it.ttl != Ttl::Running || !it.item.is_expired(now)).cloned(),
+            None => self.table.get(key.as_bytes(), now).map(|item| Draft { item, ttl: Ttl::Running }),
+        }
+    }
+
+    fn last_write(&self, key: &Key) -> Option<Option<&Draft>> {
+        self.pending.get(key)?.iter().rev().find_map(|write| match &write.change {
+            Change::Write(draft) => Some(draft.as_ref()),
+            Change::Keep | Change::Recall => None,
+        })
+    }
+
+    pub(crate) fn is_pending(&self, key: &Key) -> bool {
+        self.pending.contains_key(key)
+    }
+
+    pub(crate) fn is_drained(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    /// True if a write of the key would only fill a queue.
+    pub(crate) fn is_blocked(&self, hash: u64) -> bool {
+        self.streams.iter().any(Stream::is_blocked) && {
+            let recipients = self.placement.recipients(hash);
+            recipients.iter().chain(self.loans.borrowers(hash)).any(|node| self.streams[*node].is_blocked())
+        }
+    }
+
+    /// Orders a change after all earlier ones. Returns `None` if it has committed already.
+    pub(crate) fn append(
+        &mut self,
+        key: &Key,
+        change: Change,
+        call: Option<CallId>,
+        now: Instant,
+    ) -> Option<Commit> {
+        let number = self.next_number;
+        self.next_number += 1;
+        let missing_acks = self.send(key, &change, call, number);
+        if missing_acks == 0 && !self.is_pending(key) {
+            self.commit(key, change, call, now);
+            return None;
+        }
+        if let (Change::Write(draft), true) = (&change, is_off(Rule::ShowCommitted)) {
+            self.table.write(key, draft.clone().map(|draft| draft.into_item(now)), now);
+        }
+        let (done, commit) = oneshot::channel();
+        let write = PendingWrite { number, change, call, missing_acks, done };
+        self.pending.entry(key.clone()).or_insert_with(|| VecDeque::with_capacity(1)).push_back(write);
+        Some(commit)
+    }
+
+    /// Queues the records of a change, and returns how many must be acknowledged.
+    fn send(&mut self, key: &Key, change: &Change, call: Option<CallId>, number: u64) -> usize {
+        if matches!(change, Change::Keep) || self.streams.len() == 1 {
+            return 0;
+        }
+        let (hash, mut recipients) = (xxh64(key.as_bytes()), Nodes::new());
+        if let Change::Write(draft) = change {
+            recipients = self.placement.recipients(hash);
+            let is_shared = recipients.len() > 1;
+            for node in &recipients {
+                let write = Queued::Write { key: key.clone(), draft: draft.clone(), call, number, is_shared };
+                self.streams[*node].push(write);
+            }
+        }
+        let mut borrowers = self.loans.take(hash, key);
+        borrowers.retain(|node| !recipients.contains(node) && !is_off(Rule::RecallCopies));
+        for node in &borrowers {
+            self.streams[*node].push(Queued::Invalidate(key.clone(), number));
+        }
+        if is_off(Rule::AwaitBackups) { 0 } else { recipients.len() + borrowers.len() }
+    }
+
+    /// Records that a node has received the first `count` records of its stream.
+    pub(crate) fn acknowledge(&mut self, node: usize, count: usize, now: Instant) {
+        for _ in 0..count {
+            let Some(record) = self.streams[node].pop() else { return };
+            let Some((key, number)) = record.write() else { continue };
+            let Some(writes) = self.pending.get_mut(key) else { continue };
+            if let Ok(at) = writes.binary_search_by_key(&number, |write| write.number) {
+                writes[at].missing_acks -= 1;
+            }
+            self.commit_ready(key, now);
+        }
+    }
+
+    fn commit_ready(&mut self, key: &Key, now: Instant) {
+        while let Some(writes) = self.pending.get_mut(key)
+            && let Some(write) = writes.pop_front_if(|write| write.missing_acks == 0)
+        {
+            if let Change::Write(Some(Draft { ttl: Ttl::Own(_), .. })) = &write.change {
+                start_inherited_ttls(writes, now);
+            }
+            if writes.is_empty() {
+                self.pending.remove(key);
+            }
+            self.commit(key, write.change, write.call, now);
+            // The caller may have given up.
+            let _ = write.done.send(());
+        }
+    }
+
+    fn commit(&mut self, key: &Key, change: Change, call: Option<CallId>, now: Instant) {
+        let Change::Write(draft) = change else { return };
+        self.table.write(key, draft.map(|draft| draft.into_item(now)), now);
+        self.table.counters.add(Count::PurgedKeys);
+        for node in &self.placement.listeners {
+            if Some(*node) == self.placement.me {
+                self.table.announce(Some(key));
+            } else {
+                self.streams[*node].push(Queued::Notice(Some(key.clone()), call));
+            }
+        }
+    }
+
+    /// The number below which all writes have reached all their recipients.
+    pub(crate) fn delivered(&self) -> u64 {
+        self.streams.iter().filter_map(Stream::oldest_write).min().unwrap_or(self.next_number)
+    }
+
+    /// Records that a node keeps a hot copy. Returns false if it must not.
+    pub(crate) fn lend(&mut self, key: &Key, node: usize, now: Instant) -> bool {
+        let hash = xxh64(key.as_bytes());
+        if self.is_pending(key) {
+            return false;
+        }
+        let max_bytes = self.table.contents().settings.max_bytes / DIRECTORY_SHARE;
+        if let Some((hash, victim)) = self.loans.victim(hash, max_bytes) {
+            if self.is_blocked(hash) {
+                return false;
+            }
+            self.append(&victim, Change::Recall, None, now);
+        }
+        self.loans.lend(hash, key, node)
+    }
+
+    /// Sends an entry to the nodes that become its replicas. Returns false if their streams are busy.
+    pub(crate) fn transfer(&mut self, key: &Key, now: Instant) -> bool {
+        let hash = xxh64(key.as_bytes());
+        // A pending write is on its way to them, and this older value must not follow it.
+        if !self.placement.is_primary(hash) || self.last_write(key).is_some() {
+            return true;
+        }
+        let newcomers = self.placement.newcomers(hash);
+        if newcomers.iter().any(|node| self.streams[*node].is_busy()) {
+            return false;
+        }
+        for node in newcomers {
+            if let Some(item) = self.table.get(key.as_bytes(), now) {
+                self.streams[node].push(Queued::Copy(key.clone(), item));
+            }
+        }
+        true
+    }
+
+    /// Continues under the next layout. If the group `keeps_entries`, pending writes are replicated again, so that they
+    /// outlast the failure of a backup. All loans end.
+    pub(crate) fn advance(&mut self, next: Arc<Placement>, keeps_entries: bool, now: Instant) {
+        let next = Log { next_number: self.next_number, ..Log::new(self.table.clone(), next) };
+        let before = std::mem::replace(self, next);
+        for (participant, stream) in before.placement.layout.participants.iter().zip(before.streams) {
+            let node = self.placement.layout.index_of(&participant.name);
+            if let Some(node) = node.filter(|node| self.placement.listeners.contains(node)) {
+                stream.into_notices().for_each(|notice| self.streams[node].push(notice));
+            }
+        }
+        let stays = |key: &Key| keeps_entries && self.placement.is_primary(xxh64(key.as_bytes()));
+        let kept = before.pending.into_iter().filter(|(key, _)| stays(key));
+        let mut writes: Vec<(Key, PendingWrite)> = kept
+            .flat_map(|(key, writes)| writes.into_iter().map(move |write| (key.clone(), write)))
+            .collect();
+        writes.sort_unstable_by_key(|(_, write)| write.number);
+        let keys: Vec<Key> = writes.iter().map(|(key, _)| key.clone()).collect();
+        for (key, mut write) in writes {
+            write.missing_acks = self.send(&key, &write.change, write.call, write.number);
+            self.pending.entry(key).or_default().push_back(write);
+        }
+        keys.iter().for_each(|key| self.commit_ready(key, now));
+    }
+}
+
+/// Starts the TTL of the writes that keep the expiry of the one that commits now.
+fn start_inherited_ttls(writes: &mut VecDeque<PendingWrite>, now: Instant) {
+    for write in writes {
+        match &mut write.change {
+            Change::Write(Some(draft)) if matches!(draft.ttl, Ttl::Inherited(_)) => {
+                *draft = Draft { item: draft.clone().into_item(now), ttl: Ttl::Running };
+            }
+            Change::Write(_) => return,
+            Change::Keep | Change::Recall => {}
+        }
+    }
+}

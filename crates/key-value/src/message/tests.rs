@@ -1,0 +1,72 @@
+//! The encoding of messages must stay as it was released, and any input must be safe to decode.
+
+use groupcache_cluster::operation::{Action, Condition, ETag, Expiry};
+use groupcache_ring::hash::xxh64;
+use groupcache_store::metadata::Metadata;
+
+use super::*;
+use crate::codec::{decode, encode};
+
+fn requests() -> Vec<Request> {
+    let (key, epoch) = (Key::new("key", 3).unwrap(), Epoch { number: 7, coordinator: 9 });
+    let (id, mut metadata) = (CallId { origin: 3, number: 300 }, Metadata::NONE);
+    metadata.set_content_type("text/plain").unwrap();
+    let value = Value::new("value".into(), metadata, Some(Duration::from_millis(1500)));
+    let conditions = [Condition::Present, Condition::NoneOf(vec![ETag::of(b"a")])];
+    let operation = Action::Store("new".into(), Expiry::Keep).only_if(conditions);
+    let commands = [Command::Set(value.clone()), Command::Apply(operation, None), Command::Fill(5, None)];
+    let records = vec![
+        Record::Write { key: key.clone(), value: Some(value.clone()), call: Some(id), shared: Some(4) },
+        Record::Notice(None, None),
+    ];
+    let forwards =
+        commands.map(|command| Request::Forward(Forward { epoch, id, sent: 1, key: key.clone(), command }));
+    let others = [
+        Request::Replicate(Batch { epoch, sender: 2, first: 1, delivered: 3, records }),
+        Request::Prepare(epoch, Preparation::Switch),
+        Request::Install(Layout::alone("a", epoch)),
+        Request::Decide(id, Some(value)),
+        Request::List(epoch, KeyRange { from: 1, limit: 2, prefixes: vec!["k".into()] }),
+    ];
+    forwards.into_iter().chain(others).collect()
+}
+
+fn responses() -> Vec<Response> {
+    let active = Some(Held { epoch: Epoch::default(), gap: Some(Duration::ZERO) });
+    vec![
+        Response::Status(Box::new(Status {
+            instance: 1,
+            active,
+            serves: true,
+            entries: 5,
+            ..Status::default()
+        })),
+        Response::Forwarded(Forwarded { reply: Reply::Unknown, clock: 8, has_written: true }),
+        Response::Decision(Update::Remove),
+        Response::Listed(KeyPage { keys: vec![Key::new("k", 1).unwrap()], has_more: true }),
+    ]
+}
+
+#[test]
+fn messages_decode_to_what_was_encoded() {
+    requests().into_iter().for_each(|request| assert_eq!(decode(&encode(&request)), Some(request)));
+    responses().into_iter().for_each(|response| assert_eq!(decode(&encode(&response)), Some(response)));
+}
+
+/// If this fails, nodes of neighboring releases no longer understand each other.
+#[test]
+fn the_encoding_is_that_of_format_1() {
+    assert_eq!(xxh64(&[encode(&requests()), encode(&responses())].concat()), 0);
+}
+
+#[test]
+fn truncated_messages_are_rejected_and_damaged_ones_cause_no_panic() {
+    for bytes in requests().iter().map(encode) {
+        for at in 0..bytes.len() {
+            assert_eq!(decode::<Request>(&bytes[..at]), None);
+            let mut damaged = bytes.to_vec();
+            damaged[at] = !damaged[at];
+            assert_ne!(decode::<Request>(&damaged), decode(&bytes));
+        }
+    }
+}

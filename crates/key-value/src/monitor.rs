@@ -1,0 +1,294 @@
+//! Watches the other nodes, and starts a round when the layout no longer fits them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use groupcache_cluster::failure::{NodeFailure, RemoveError};
+use groupcache_cluster::simulation::random_state;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use crate::agreement::Installed;
+use crate::layout::{Epoch, Instance, Layout};
+use crate::lineage::{self, Base};
+use crate::message::Request;
+use crate::node::Node;
+use crate::placement::Placement;
+use crate::plan::{self, Intent};
+use crate::previous::PreviousState;
+use crate::round::{self, RoundError};
+use crate::standing::Progress;
+use crate::survey::Survey;
+
+/// The interval of the checks that need no other node, and of surveys while the layout must change.
+const TICK: Duration = Duration::from_millis(100);
+
+/// The interval of the coordinator's surveys otherwise. Other nodes take them only if it stops, so that an idle group
+/// costs one message per node and interval.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const COORDINATOR_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// The shortest time between two surveys.
+const MIN_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long silent members are waited for before the group starts empty: if no node has entries, and if some have
+/// entries that the silent ones could prove current.
+const WAIT_WITHOUT_ENTRIES: Duration = Duration::from_secs(3);
+const WAIT_WITH_ENTRIES: Duration = Duration::from_secs(10);
+
+/// How many timeouts a link must stay broken before one of its ends is excluded.
+const CONFLICT_TIMEOUTS: u32 = 2;
+
+/// The same while keys lack a replica already, so that the exclusion would lose entries.
+const DEGRADED_CONFLICT_TIMEOUTS: u32 = 10;
+
+/// How often tracking clients are told to drop their copies while this node gets no notices.
+pub(crate) const LISTEN_TIMEOUT: Duration = Duration::from_secs(1);
+
+struct Monitor {
+    node: Arc<Node>,
+    is_coordinator: bool,
+    /// Since when the group would have started empty, if all members had answered.
+    empty_since: Option<Instant>,
+    /// Since when the first of two participants has been unable to reach the second.
+    conflicts: BTreeMap<(Instance, Instance), Instant>,
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn run(node: Arc<Node>) {
+    let monitor =
+        Monitor { node: node.clone(), is_coordinator: false, empty_since: None, conflicts: BTreeMap::new() };
+    futures::join!(tick(&node), monitor.watch());
+}
+
+async fn tick(node: &Node) {
+    let mut deaf_since = None;
+    loop {
+        let (covered_until, now) = (node.leases.covered_until(), node.now());
+        node.callers.tick(node.micros(now));
+        let has_expired = {
+            let (mut replica, mut standing) = (node.replica.lock(), node.standing.lock());
+            replica.agreement.note_lease(covered_until);
+            standing.lease_age(node.leases.serves(now) || node.leases.are_awaited(), now);
+            let is_deaf =
+                standing.role.listens && replica.log.as_ref().is_some_and(|it| !it.placement.is_listener());
+            deaf_since = deaf_since.or(Some(now)).filter(|_| is_deaf);
+            if deaf_since.take_if(|since| *since + LISTEN_TIMEOUT <= now).is_some() {
+                replica.has_missed_notices = true;
+                node.table.announce(None);
+            }
+            replica.agreement.expire_round(now)
+        };
+        if has_expired {
+            node.change(|_, _| ());
+            node.note_change();
+        }
+        sleep(TICK).await;
+    }
+}
+
+impl Monitor {
+    async fn watch(mut self) {
+        let node = self.node.clone();
+        loop {
+            let is_urgent = self.check().await;
+            sleep(MIN_INTERVAL).await;
+            let interval = if is_urgent { TICK } else { IDLE_INTERVAL };
+            while timeout(interval, node.survey_wanted.notified()).await.is_err()
+                && !is_urgent
+                && self.may_rest()
+            {}
+        }
+    }
+
+    fn may_rest(&self) -> bool {
+        let is_serving = self.node.replica.lock().agreement.may_read();
+        let standing = self.node.standing.lock();
+        let is_watched = standing.polled_at.is_some_and(|at| self.node.now() < at + COORDINATOR_TIMEOUT);
+        let is_calm = standing.progress == Progress::Settled && standing.silent.is_empty();
+        is_serving && is_watched && is_calm && !self.is_coordinator
+    }
+
+    /// Takes a survey and acts on it. Returns true if the next one should follow soon.
+    async fn check(&mut self) -> bool {
+        let node = self.node.clone();
+        let _coordinating = node.coordinating.lock().await;
+        let changes = node.standing.lock().changes;
+        let Some(survey) = take_survey(&node).await else { return false };
+        let coordinator = plan::coordinator(&survey);
+        self.is_coordinator = coordinator == Some(survey.view.me());
+        let base = lineage::base(&survey);
+        let intent = self.intent(&survey, base);
+        let next = plan::next(&survey, base, Epoch::default(), intent);
+        let is_needed = plan::is_needed(&survey, base, &next);
+        let obstacle = match coordinator {
+            _ if survey.has_old_release => Some("all nodes to be upgraded"),
+            None => Some("a read lease"),
+            Some(_) => lineage::obstacle(&survey, base).or_else(|| self.wait_before_emptying(&survey, base)),
+        };
+        // All leases are suspended for a moment when the membership changes.
+        let is_passing =
+            obstacle == Some(lineage::NEWER_MEMBERSHIP) || (coordinator.is_none() && survey.own().has_lease);
+        let progress = match obstacle {
+            Some(what) if !is_passing && (is_needed || base == Base::Nothing) => Progress::Stuck(what),
+            _ if is_needed || !next.target.is_empty() => Progress::Changing,
+            _ => Progress::Settled,
+        };
+        node.standing.lock().note_progress(progress, changes);
+        node.changed.notify_waiters();
+        let is_idle = survey.answers.values().all(|status| !status.is_in_round);
+        match coordinator
+            .filter(|_| is_needed && is_idle && obstacle.is_none())
+            .map(|it| survey.members.get(it))
+        {
+            Some(None) => drop(round::run(&node, &survey, intent, || true).await),
+            Some(Some(coordinator)) => drop(node.ask(coordinator, &Request::Wake, TICK).await),
+            None => {}
+        }
+        let is_upgrading = survey.has_old_release || (base == Base::Previous && obstacle.is_some());
+        (is_needed && !is_upgrading && (coordinator.is_some() || is_passing))
+            || !self.conflicts.is_empty()
+            || (survey.is_unfenceable() && survey.bound < IDLE_INTERVAL * 3)
+    }
+
+    /// L6: one broken link is resolved at a time, so that no key loses all its replicas at once.
+    fn intent(&mut self, survey: &Survey, base: Base<'_>) -> Intent {
+        let (now, before) = (Instant::now(), std::mem::take(&mut self.conflicts));
+        let mut intent = Intent { assumes_drained: true, ..Intent::default() };
+        let Base::Layout(layout) = base else { return intent };
+        for (one, other) in plan::conflicts(survey) {
+            let pair = (survey.answers[one].instance, survey.answers[other].instance);
+            if layout.includes(pair.0) && layout.includes(pair.1) {
+                self.conflicts.insert(pair, before.get(&pair).copied().unwrap_or(now));
+            }
+        }
+        let is_degraded = layout.current.iter().any(|slot| slot.has_failed);
+        let wait = survey.timeout * if is_degraded { DEGRADED_CONFLICT_TIMEOUTS } else { CONFLICT_TIMEOUTS };
+        intent.resolves =
+            self.conflicts.iter().find(|(_, since)| **since + wait <= now).map(|(pair, _)| *pair);
+        intent
+    }
+
+    fn wait_before_emptying(&mut self, survey: &Survey, base: Base<'_>) -> Option<&'static str> {
+        let (now, is_incomplete) = (Instant::now(), base == Base::Nothing && !survey.to_fence().is_empty());
+        self.empty_since = self.empty_since.or(Some(now)).filter(|_| is_incomplete);
+        let has_entries = survey.answers.values().any(|status| status.entries > 0);
+        let wait = if has_entries { WAIT_WITH_ENTRIES } else { WAIT_WITHOUT_ENTRIES };
+        self.empty_since.filter(|since| now < *since + wait).map(|_| "the nodes that do not answer")
+    }
+}
+
+/// Takes a survey, and learns from it which nodes to avoid, which layout to route by, and which protocol to use.
+async fn take_survey(node: &Node) -> Option<Survey> {
+    let began = node.now();
+    let mut survey = Survey::poll(node, node.router.view()?).await;
+    if survey.is_unfenceable() {
+        node.replica.lock().agreement.note_unfenceable(node.now(), survey.bound_after(began));
+    }
+    let silent: Vec<String> = survey.silent.iter().cloned().collect();
+    survey.answers.get_mut(survey.view.me())?.unreachable.clone_from(&silent);
+    let has_heirs =
+        survey.answers.iter().any(|(name, status)| name != survey.view.me() && !status.is_leaving);
+    node.standing.lock().note_survey(silent, has_heirs);
+    if node.router.routes().unreachable != survey.silent {
+        node.router.change(|routes| routes.unreachable.clone_from(&survey.silent));
+    }
+    let own = survey.own();
+    if let Some(epoch) =
+        own.pending.map(|pending| pending.epoch).filter(|epoch| lineage::is_void(&survey, *epoch))
+    {
+        // The next switch may have to wait long, and the previous protocol is paused meanwhile.
+        let is_switch =
+            |pending: &mut Installed| pending.epoch() == epoch && pending.placement.layout.inherits;
+        node.change(|replica, _| replica.agreement.pending.take_if(is_switch));
+    }
+    let has_layout = own.active.is_some() || own.pending.is_some();
+    match lineage::base(&survey) {
+        Base::Layout(layout) if !survey.has_old_release => {
+            if lineage::is_active_somewhere(&survey, layout.epoch) {
+                follow(node, layout);
+            }
+        }
+        Base::Nothing if !survey.has_old_release => {}
+        // This node takes part in the previous protocol already.
+        _ if own.previous != PreviousState::Stopped && !(survey.has_old_release && has_layout) => {}
+        _ => {
+            // The previous protocol knows nothing of the writes since the switch.
+            node.previous.stop();
+            node.change(|replica, now| replica.forget(survey.view.may_keep().then_some(now)));
+            node.previous.start();
+        }
+    }
+    Some(survey)
+}
+
+/// Uses a layout that other nodes have activated.
+fn follow(node: &Node, layout: &Layout) {
+    let replica = node.lock_in(layout.epoch);
+    let is_known = node.router.routes().placement.as_ref().is_some_and(|it| it.layout.epoch == layout.epoch);
+    if !is_known && !replica.agreement.is_confirmed() && replica.agreement.pending.is_none() {
+        node.previous.stop();
+        let placement =
+            Placement::new(layout.clone(), replica.agreement.instance, &node.table.contents().settings);
+        let placement = Some(Arc::new(placement));
+        node.router.change(|routes| routes.placement.clone_from(&placement));
+    }
+}
+
+/// Empties the group in a round of its own.
+pub(crate) async fn flush(node: &Arc<Node>, deadline: Instant) -> Result<(), RemoveError> {
+    let failed = |reason: &str| {
+        let node = node.router.view().map(|view| view.me().to_owned()).unwrap_or_default();
+        RemoveError::Partial(vec![NodeFailure { node, reason: reason.to_owned() }])
+    };
+    node.notice_cancellations().await;
+    // In a task, because a round that is dropped would hold up writes until it times out.
+    let (result, done) = oneshot::channel();
+    tokio::spawn(flush_until_done(node.clone(), result));
+    match timeout_at(deadline, done).await {
+        Ok(Ok(Ok(()))) => Ok(()),
+        Ok(Ok(Err(RoundError::Aborted))) => Err(RemoveError::NotReady),
+        Ok(_) => Err(failed("outcome unknown: the group may have been flushed")),
+        Err(_) => Err(failed("timed out waiting for all nodes: the group may have been flushed")),
+    }
+}
+
+async fn flush_until_done(node: Arc<Node>, result: oneshot::Sender<Result<(), RoundError>>) {
+    let outcome = loop {
+        let coordinating = node.coordinating.lock().await;
+        if result.is_closed() || !node.is_worth_waiting() {
+            break Err(RoundError::Aborted);
+        }
+        let Some(survey) = take_survey(&node).await else { break Err(RoundError::Aborted) };
+        let base = lineage::base(&survey);
+        if matches!(base, Base::Layout(_))
+            && !survey.has_old_release
+            && lineage::obstacle(&survey, base).is_none()
+        {
+            let intent = Intent { flushes: true, ..Intent::default() };
+            match round::run(&node, &survey, intent, || !result.is_closed()).await {
+                Err(RoundError::Aborted) => {}
+                outcome => break outcome,
+            }
+        }
+        drop(coordinating);
+        // A random pause, so that one of several nodes that flush at the same time gets through.
+        sleep(MIN_INTERVAL * (1 + random_state().hash_one(0u8) as u32 % 5)).await;
+    };
+    let _ = result.send(outcome);
+}
+
+/// Gives a standalone process an empty layout. It has no other nodes to agree with.
+pub(crate) fn start_alone(node: &Node) {
+    let Some(view) = node.router.view() else { return };
+    node.change(|replica, now| {
+        let (promised, instance) = (replica.agreement.promised, replica.agreement.instance);
+        let epoch = Epoch { number: promised.number + 1, coordinator: instance };
+        replica.agreement.prepare(epoch, true, now);
+        let parent = replica.agreement.active.as_ref().map(Installed::epoch);
+        replica.install(Layout { parent, ..Layout::alone(view.me(), epoch) }, now);
+        replica.activate(epoch, now);
+    });
+    node.standing.lock().progress = Progress::Settled;
+}

@@ -1,0 +1,308 @@
+//! The entries of a group on one node, which readers use without a lock.
+//!
+//! Each stored entry gets the next *stamp* as its version. Entries that a new layout makes invalid are recognized by
+//! their stamps, so that they can be swept in the background. All changes are made under the lock of the replica.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use arc_swap::{ArcSwap, Guard};
+use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::failure::SetError;
+use groupcache_cluster::hit::FromHit;
+use groupcache_cluster::leases::Leases;
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::purges::{Purge, PurgeNotifier};
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::simulation::{Rule, USES_BLOCKING_THREADS, is_off};
+use groupcache_cluster::stats::{Count, Counters};
+use groupcache_ring::hash::xxh64;
+use groupcache_store::cache::{Cache, Caches, Hit};
+use groupcache_store::freshness::AgingPolicy;
+use groupcache_store::metadata::Item;
+use groupcache_store::timestamp::Timestamp;
+use groupcache_store::value::Key;
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+use crate::placement::Placement;
+
+pub(crate) struct Table {
+    contents: ArcSwap<Contents>,
+    /// The number of the latest contents.
+    published: AtomicU64,
+    next_stamp: AtomicU64,
+    /// Evictions from caches that were replaced since.
+    former_evictions: AtomicU64,
+    leases: Arc<Leases>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) notifier: OnceLock<PurgeNotifier>,
+}
+
+/// All that a hit needs. It is replaced as a whole.
+#[derive(Clone)]
+pub(crate) struct Contents {
+    number: u64,
+    pub(crate) named: GroupName,
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) caches: Arc<Caches>,
+    /// The layout that the entries belong to.
+    pub(crate) placement: Option<Arc<Placement>>,
+    pub(crate) access: Access,
+    /// The first stamp in that layout. Older hot copies are invalid.
+    opened: u64,
+    /// The layouts since the last sweep, each with its first stamp.
+    unswept: Vec<(u64, Arc<Placement>)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    Closed,
+    /// Entries may be served while the node holds a lease.
+    Open,
+    /// The lease has expired, and the group serves its own clients what it has.
+    Stale,
+}
+
+/// The time of a lookup. `now` is `None` in a standalone process, which reads the clock only for entries with a TTL.
+#[derive(Clone, Copy)]
+pub(crate) struct LookupTime {
+    now: Option<Timestamp>,
+    second: u32,
+}
+
+impl Contents {
+    /// L5: an entry is valid only if this node has been a replica of its key in every layout since it was stored.
+    #[inline]
+    pub(crate) fn is_valid(&self, key: &[u8], stamp: Option<u64>) -> bool {
+        self.unswept
+            .iter()
+            .all(|(began, placement)| stamp >= Some(*began) || placement.is_replica(xxh64(key)))
+    }
+
+    #[inline]
+    pub(crate) fn is_valid_copy(&self, stamp: Option<u64>) -> bool {
+        stamp >= Some(self.opened)
+    }
+
+    pub(crate) fn needs_sweep(&self) -> bool {
+        !self.unswept.is_empty()
+    }
+
+    /// True if the main cache answers reads of this key.
+    #[inline]
+    pub(crate) fn answers(&self, key: &[u8]) -> bool {
+        self.placement
+            .as_ref()
+            .is_some_and(|placement| placement.reads_all || placement.is_primary(xxh64(key)))
+    }
+
+    /// Fails if the value is too large for the group or its cache.
+    pub(crate) fn check_size(&self, key: &Key, bytes: usize) -> Result<(), SetError> {
+        let capacity = self.caches.main.max_value_bytes_for(key.as_bytes().len());
+        let limit = self.settings.max_value_bytes.min(capacity);
+        if bytes > limit { Err(SetError::TooLarge { bytes, limit }) } else { Ok(()) }
+    }
+}
+
+impl Table {
+    pub(crate) fn new(settings: Settings, leases: Arc<Leases>, counters: Arc<Counters>) -> Self {
+        let contents = Contents {
+            number: 0,
+            named: settings.named(false),
+            caches: Arc::new(settings.new_caches(true)),
+            settings: Arc::new(settings),
+            placement: None,
+            access: Access::Closed,
+            opened: 0,
+            unswept: Vec::new(),
+        };
+        Table {
+            contents: ArcSwap::from_pointee(contents),
+            published: AtomicU64::new(0),
+            next_stamp: AtomicU64::new(1),
+            former_evictions: AtomicU64::new(0),
+            leases,
+            counters,
+            notifier: OnceLock::new(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn contents(&self) -> Guard<Arc<Contents>> {
+        self.contents.load()
+    }
+
+    /// The time for the lookups of one call; `None` if nothing may be served.
+    #[inline]
+    pub(crate) fn lookup_time(&self, contents: &Contents, origin: Origin) -> Option<LookupTime> {
+        if self.leases.is_standalone() {
+            return Some(LookupTime { now: None, second: 0 });
+        }
+        let now = self.leases.clock().now();
+        let may_serve = match contents.access {
+            Access::Open => self.leases.serves(now),
+            Access::Stale => origin == Origin::Client,
+            Access::Closed => false,
+        };
+        may_serve.then(|| LookupTime { now: Some(Timestamp::of(now)), second: self.leases.second(now) })
+    }
+
+    /// The key's entry if this node may answer with it, and where it was found.
+    #[inline(always)]
+    pub(crate) fn look_up<A: FromHit>(
+        &self,
+        contents: &Contents,
+        key: &[u8],
+        origin: Origin,
+        at: LookupTime,
+    ) -> Option<((Hit, A::Extra), Source)> {
+        let now = || at.now.unwrap_or_else(|| Timestamp::of(self.leases.clock().now()));
+        let found = match contents.caches.main.get_with(key, at.second, now, A::extra) {
+            Some(found)
+                if (contents.answers(key) || contents.access == Access::Stale)
+                    && contents.is_valid(key, found.0.source_version) =>
+            {
+                (found, Source::Main)
+            }
+            _ => {
+                let hot = contents.caches.hot.as_ref().filter(|_| origin == Origin::Client)?;
+                let found = hot.get_with(key, at.second, now, A::extra)?;
+                contents.is_valid_copy(found.0.source_version).then_some((found, Source::Hot))?
+            }
+        };
+        // This node may have become a backup during the lookup, and then has values that are not committed.
+        (self.published.load(Ordering::Acquire) == contents.number).then_some(found)
+    }
+
+    /// The key's entry in the main cache, whether or not this node answers reads of it.
+    pub(crate) fn get(&self, key: &[u8], now: Instant) -> Option<Item> {
+        let contents = self.contents();
+        contents.caches.main.peek(key, now).filter(|item| contents.is_valid(key, item.source_version))
+    }
+
+    /// Replaces or removes the key's entry, and drops its hot copy.
+    pub(crate) fn write(&self, key: &Key, item: Option<Item>, now: Instant) {
+        let contents = self.contents();
+        let Caches { main, hot } = &*contents.caches;
+        if !item.is_some_and(|item| self.insert(main, key, item, now)) {
+            main.remove(key.as_bytes());
+        }
+        hot.iter().filter(|hot| hot.entries() > 0).for_each(|hot| hot.remove(key.as_bytes()));
+    }
+
+    /// Stores or drops a hot copy.
+    pub(crate) fn write_copy(&self, key: &Key, item: Option<Item>, now: Instant) {
+        if let Some(hot) = &self.contents().caches.hot
+            && !item.is_some_and(|item| self.insert(hot, key, item, now))
+        {
+            hot.remove(key.as_bytes());
+        }
+    }
+
+    fn insert(&self, cache: &Cache, key: &Key, mut item: Item, now: Instant) -> bool {
+        item.source_version = Some(self.next_stamp.fetch_add(1, Ordering::Relaxed));
+        let prepared = cache.prepare(key, &item, AgingPolicy::default(), self.leases.second(now), now);
+        if prepared.is_none() {
+            self.counters.add(Count::NoRoom);
+        }
+        prepared.is_some_and(|prepared| cache.insert(prepared, now))
+    }
+
+    pub(crate) fn set_access(&self, access: Access) {
+        if self.contents().access != access {
+            self.change(|contents| contents.access = access);
+        }
+    }
+
+    /// Continues under the next layout.
+    pub(crate) fn advance(&self, next: &Arc<Placement>) {
+        let opened = self.next_stamp.load(Ordering::Relaxed);
+        self.change(|contents| {
+            let before = contents.placement.replace(next.clone());
+            let stays = before
+                .is_some_and(|it| it.layout.target.is_empty() && it.layout.current == next.layout.current);
+            if !stays && contents.caches.main.entries() > 0 && !is_off(Rule::SweepFormerReplicas) {
+                contents.unswept.push((opened, next.clone()));
+            }
+            contents.opened = opened;
+        });
+    }
+
+    pub(crate) fn note_swept(&self) {
+        self.change(|contents| contents.unswept.clear());
+    }
+
+    /// Drops all entries.
+    pub(crate) fn clear(&self) {
+        self.inherit(Arc::new(self.contents().settings.new_caches(true)), 0);
+    }
+
+    /// Drops all entries, and the layout.
+    pub(crate) fn reset(&self) {
+        self.change(|contents| (contents.placement, contents.access) = (None, Access::Closed));
+        self.clear();
+    }
+
+    /// Replaces all entries with others, whose versions are at most `highest_version`.
+    pub(crate) fn inherit(&self, caches: Arc<Caches>, highest_version: u64) {
+        self.next_stamp.fetch_max(highest_version.saturating_add(1), Ordering::Relaxed);
+        self.former_evictions.store(self.evictions(), Ordering::Relaxed);
+        self.change(|contents| (contents.caches, contents.unswept) = (caches, Vec::new()));
+    }
+
+    /// Replaces the settings, except for the name, the mode and the number of copies. With a new budget, the entries
+    /// are copied to new caches.
+    pub(crate) fn configure(&self, settings: Settings, now: Instant) {
+        self.change(|contents| {
+            let Settings { name, mode, copies, .. } = Settings::clone(&contents.settings);
+            let settings = Settings { name, mode, copies, ..settings };
+            let budget = |settings: &Settings| (settings.max_bytes, settings.max_keys, settings.hot_percent);
+            let is_large_enough = contents.caches.main.accepts_entries_of(settings.largest_entry());
+            if budget(&settings) != budget(&contents.settings) || !is_large_enough {
+                contents.caches = Arc::new(settings.new_caches(true).with_entries_of(&contents.caches, now));
+            }
+            (contents.named, contents.settings) = (settings.named(false), Arc::new(settings));
+        });
+    }
+
+    pub(crate) fn evictions(&self) -> u64 {
+        let present: u64 = self.contents().caches.both().map(Cache::evictions).sum();
+        self.former_evictions.load(Ordering::Relaxed) + present
+    }
+
+    /// Tells this node's tracking clients that a key has changed, or any key.
+    pub(crate) fn announce(&self, key: Option<&Key>) {
+        let Some(notifier) = self.notifier.get() else { return };
+        notifier.notify(|| {
+            let settings = &self.contents().settings;
+            let aliases = settings.aliases.iter().map(|alias| Arc::from(&**alias));
+            // A read that another node has answered may still be on its way with the old value.
+            let is_local = self.contents().placement.as_ref().is_some_and(|placement| placement.reads_all);
+            Purge {
+                names: [settings.name.clone()].into_iter().chain(aliases).collect(),
+                what: key.map_or(PurgeTarget::Group, |key| PurgeTarget::Keys([key.clone()].into())),
+                window: if is_local { Duration::ZERO } else { settings.purge_timeout },
+            }
+        });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Contents)) {
+        let former = self.contents.load_full();
+        let mut next = Contents::clone(&former);
+        change(&mut next);
+        next.number = self.published.fetch_add(1, Ordering::AcqRel) + 1;
+        let replaces_caches = !Arc::ptr_eq(&former.caches, &next.caches);
+        self.contents.store(Arc::new(next));
+        // Freeing a full cache is slow.
+        if replaces_caches
+            && USES_BLOCKING_THREADS
+            && former.caches.both().any(|cache| cache.entries() > 0)
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn_blocking(move || drop(former));
+        }
+    }
+}

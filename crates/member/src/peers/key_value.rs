@@ -1,0 +1,71 @@
+//! Sends the messages of key-value groups, and tells which failures leave no doubt about their effect.
+
+use groupcache_group::peer::{Answer, KeyValueAnswer, KeyValueRequest, PeerError, Reply};
+use groupcache_proto::cluster as wire;
+use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
+use groupcache_ring::Version;
+use tokio::sync::SemaphorePermit;
+use tokio::time::timeout_at;
+use tonic::Code;
+
+use crate::peers::exchange::{Priority, unexpected_answer};
+use crate::peers::lane::{NOT_CONNECTED, NOT_LISTENING};
+use crate::peers::links::MAX_BULK_BYTES;
+use crate::peers::target::Target;
+use crate::peers::{MARGIN, acquire, call_result};
+use crate::wire::{LARGE_BYTES, StreamMessage};
+
+pub(super) async fn send(to: &Target<'_>, request: &KeyValueRequest) -> Result<Reply, PeerError> {
+    let without_body = |answer| Ok(Reply { version: Version::PROVISIONAL, answer: Answer::KeyValue(answer) });
+    // Calls that wait at the peer must not fill a stream that carries what they wait for.
+    let _permit = match request.is_urgent {
+        true => None,
+        false => Some(acquire(&to.link.call_permits, to.deadline).await?),
+    };
+    let priority = match (request.is_urgent, request.body.len() > LARGE_BYTES) {
+        (false, false) => Priority::Normal,
+        (true, false) => Priority::Urgent,
+        (false, true) => Priority::Bulk,
+        (true, true) => Priority::UrgentBulk,
+    };
+    let _bytes = match priority {
+        Priority::Bulk => Some(Box::pin(reserve_bytes(to, request.body.len())).await?),
+        _ => None,
+    };
+    let message: wire::KeyValueRequest = to.message(MARGIN, request);
+    match to.link.exchange.ask_with(priority, message.into_call(), to.deadline).await {
+        Ok(StreamAnswer::KeyValue(answer)) => to.read_answer::<wire::KeyValueRequest>(answer),
+        Ok(StreamAnswer::Failure(failure)) if Code::from(failure.code) == Code::Unimplemented => {
+            Box::pin(check_name(to)).await?;
+            without_body(KeyValueAnswer::Unsupported)
+        }
+        Ok(other) => Err(unexpected_answer(other)),
+        Err(PeerError::Unreachable(why)) if &*why == NOT_LISTENING => {
+            without_body(KeyValueAnswer::NotRunning)
+        }
+        Err(PeerError::Unreachable(why)) if why.starts_with(NOT_CONNECTED) => {
+            without_body(KeyValueAnswer::NotConnected)
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Limits the memory that large writes take at the peer while they wait.
+async fn reserve_bytes<'a>(to: &'a Target<'_>, bytes: usize) -> Result<SemaphorePermit<'a>, PeerError> {
+    let permit = to.link.bulk_bytes.acquire_many(bytes.min(MAX_BULK_BYTES) as u32);
+    timeout_at(to.deadline, permit).await.ok().and_then(Result::ok).ok_or(PeerError::DeadlineExceeded)
+}
+
+/// An earlier release rejects the message before it checks whom it is for, and a member of such a release empties the
+/// group. So a stranger at the member's address must not count as one.
+async fn check_name(to: &Target<'_>) -> Result<(), PeerError> {
+    let mut client = to.link.client.clone();
+    let name = call_result(timeout_at(to.deadline, client.describe(wire::DescribeRequest {})).await)?
+        .into_inner()
+        .node;
+    if name == to.peer {
+        Ok(())
+    } else {
+        Err(PeerError::Refused(format!("this is the node {name}, not {}", to.peer).into()))
+    }
+}
