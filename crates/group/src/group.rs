@@ -285,8 +285,8 @@ impl Group {
     /// Invalidates keys on every node by `deadline`. Values loaded later with a source version below `source_version`
     /// are not cached.
     ///
-    /// The Remove continues if the caller cancels. Concurrent Removes of a key are never merged, because the source may
-    /// have changed between them.
+    /// The Remove continues if the caller cancels. It never relies on one that has started earlier, because the source
+    /// may have changed since.
     ///
     /// # Errors
     /// See [`RemoveError`], which lists every node that may still serve a copy.

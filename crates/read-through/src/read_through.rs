@@ -332,8 +332,8 @@ impl ReadThrough {
     /// Invalidates keys on every node by `deadline`. Values loaded later with a source version below `source_version`
     /// are not cached.
     ///
-    /// The Remove continues if the caller cancels. Concurrent Removes of a key are never merged, because the source may
-    /// have changed between them.
+    /// The Remove continues if the caller cancels. It never relies on one that has started earlier, because the source
+    /// may have changed since.
     ///
     /// # Errors
     /// See [`RemoveError`], which lists every node that may still serve a copy.
@@ -343,7 +343,7 @@ impl ReadThrough {
         source_version: Option<u64>,
         deadline: Instant,
     ) -> Result<(), RemoveError> {
-        self.removes.run(PurgeTarget::Keys(keys.into()), source_version, deadline).await.map(drop)
+        self.removes.remove_keys(keys, source_version, deadline).await
     }
 
     /// Invalidates the entries with certain tags or key prefixes on every node; see [`Self::remove`].

@@ -8,14 +8,17 @@ use std::sync::Arc;
 use groupcache_cluster::failure::{NodeFailure, RemoveError};
 use groupcache_cluster::peer::PurgeTarget;
 use groupcache_cluster::trace;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use groupcache_store::value::Key;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::cache::LocalCache;
+use crate::remove::batches::{Admission, Batch, Batches};
 use crate::remove::removal::Removal;
 use crate::remove::round::Rounds;
 use crate::remove::scope::Scope;
 
+mod batches;
 pub(crate) mod cancellation;
 mod fencing;
 pub(crate) mod removal;
@@ -32,11 +35,61 @@ const MAX_REMOVES: usize = 1024;
 pub(crate) struct Removes {
     pub(crate) cache: Arc<LocalCache>,
     permits: Arc<Semaphore>,
+    batches: Batches,
 }
 
 impl Removes {
     pub(crate) fn new(cache: Arc<LocalCache>) -> Arc<Self> {
-        Arc::new(Removes { cache, permits: Arc::new(Semaphore::new(MAX_REMOVES)) })
+        Arc::new(Removes {
+            cache,
+            permits: Arc::new(Semaphore::new(MAX_REMOVES)),
+            batches: Batches::default(),
+        })
+    }
+
+    /// Removes keys, if possible together with those of other callers. It continues if the caller cancels.
+    pub(crate) async fn remove_keys(
+        self: &Arc<Self>,
+        keys: Vec<Key>,
+        source_version: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), RemoveError> {
+        // A purge has one version, and belongs to one trace.
+        if source_version.is_some() || !trace::Headers::current().parent.is_empty() {
+            return self.run(PurgeTarget::Keys(keys.into()), source_version, deadline).await.map(drop);
+        }
+        let (caller, result) = oneshot::channel();
+        match self.batches.add(Batch { keys, deadline, callers: vec![caller] }) {
+            Admission::Joined => {}
+            Admission::Open => drop(tokio::spawn(self.clone().run_batch(None))),
+            Admission::Run(batch) => drop(tokio::spawn(self.clone().run_batch(Some(batch)))),
+        }
+        result.await.unwrap_or_else(|_| Err(self.task_failed_error()))
+    }
+
+    /// Runs a batch; without one, the open batch.
+    async fn run_batch(self: Arc<Self>, mut batch: Option<Batch>) {
+        if batch.is_none() {
+            batch = self.batches.close().await;
+        }
+        if let Some(Batch { keys, deadline, callers }) = batch {
+            let what = PurgeTarget::Keys(keys.into());
+            let result = match self.new_removal(what.clone(), None, false, deadline) {
+                Ok(mut removal) => {
+                    let result = self.coordinate(&mut removal, deadline).await;
+                    callers.iter().for_each(|_| self.cache.recorder.count_remove(&what, &result));
+                    result
+                }
+                Err(error) => Err(error),
+            };
+            callers.into_iter().for_each(|caller| drop(caller.send(result.clone())));
+        }
+        self.batches.end();
+    }
+
+    async fn coordinate(&self, removal: &mut Removal, deadline: Instant) -> Result<(), RemoveError> {
+        let _permit = self.wait_for_permit(deadline).await?;
+        removal.coordinate().await
     }
 
     /// Runs a Remove in a task of its own, so that it continues if the caller cancels. Returns the nodes that have
@@ -50,10 +103,7 @@ impl Removes {
         let mut removal = self.new_removal(what.clone(), source_version, false, deadline)?;
         let removes = self.clone();
         let task = trace::spawn(async move {
-            let result = match removes.wait_for_permit(deadline).await {
-                Ok(_permit) => removal.coordinate().await,
-                Err(error) => Err(error),
-            };
+            let result = removes.coordinate(&mut removal, deadline).await;
             removes.cache.recorder.count_remove(&what, &result);
             result.map(|()| removal.older_nodes())
         });

@@ -278,3 +278,21 @@ async fn a_node_that_is_not_a_member_rejects_removes() {
     cluster.nodes[0].adopt(view("n0", 2, &others));
     assert_eq!(cluster.remove(0, &key("k")).await, Err(RemoveError::NotReady));
 }
+
+/// Fails if each Remove sends its own purges, or if one relies on a purge that was sent before it was called.
+#[tokio::test(start_paused = true)]
+async fn removes_that_arrive_while_one_runs_share_the_next_purge() {
+    let cluster = Cluster::start(3).await;
+    let (keys, before) = (cluster.keys_owned_by(&[1], 50), cluster.network.count(Message::Purge, "n1"));
+    cluster.network.hold(Message::Purge, "n2");
+    let later = async {
+        cluster.network.wait_for_messages(Message::Purge, "n1", before + 1).await;
+        cluster.get_many(1, &keys).await;
+        let release = async { cluster.network.release(Message::Purge, "n2") };
+        futures::join!(futures::future::join_all(keys.iter().map(|key| cluster.remove(0, key))), release).0
+    };
+    let (first, later) = futures::join!(cluster.remove(0, &keys[0]), later);
+    assert!(first.is_ok() && later.iter().all(Result::is_ok));
+    assert_eq!(cluster.network.count(Message::Purge, "n1"), before + 2);
+    assert_eq!((cluster.group(1).sizes().main_entries, cluster.group(0).stats().removes), (0, 51));
+}

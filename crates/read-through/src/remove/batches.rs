@@ -1,0 +1,84 @@
+//! Collects the Removes that arrive while another one runs, so that they share one purge per member.
+//!
+//! A Remove joins only a batch that has not started, so each is still purged everywhere after it was called.
+
+use std::time::Duration;
+
+use groupcache_cluster::failure::RemoveError;
+use groupcache_store::value::Key;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, timeout};
+
+/// The most keys in a batch.
+const MAX_KEYS: usize = 256;
+
+/// The longest wait for a running Remove, which takes seconds if a node is unreachable.
+const MAX_DELAY: Duration = Duration::from_millis(20);
+
+/// A batch has the deadline of its first Remove. Others join it only if theirs is at most this much later.
+const DEADLINE_SLACK: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(super) struct Batches {
+    state: Mutex<BatchState>,
+    /// Notified when a batch has ended.
+    ended: Notify,
+}
+
+#[derive(Default)]
+struct BatchState {
+    /// The batches that are running or waiting.
+    active: usize,
+    open: Option<Batch>,
+}
+
+/// The keys of several Removes.
+pub(super) struct Batch {
+    pub(super) keys: Vec<Key>,
+    pub(super) deadline: Instant,
+    pub(super) callers: Vec<oneshot::Sender<Result<(), RemoveError>>>,
+}
+
+/// What the caller of [`Batches::add`] must do.
+pub(super) enum Admission {
+    Run(Batch),
+    /// Run the result of [`Batches::close`].
+    Open,
+    Joined,
+}
+
+impl Batches {
+    /// Adds a Remove. Unless it has joined another batch, call [`Batches::end`] afterwards.
+    pub(super) fn add(&self, mut new: Batch) -> Admission {
+        let mut state = self.state.lock();
+        if let Some(open) = &mut state.open
+            && (open.deadline..=open.deadline + DEADLINE_SLACK).contains(&new.deadline)
+            && open.keys.len() + new.keys.len() <= MAX_KEYS
+        {
+            open.keys.append(&mut new.keys);
+            open.callers.append(&mut new.callers);
+            return Admission::Joined;
+        }
+        state.active += 1;
+        if state.active == 1 || state.open.is_some() || new.deadline < Instant::now() + DEADLINE_SLACK * 2 {
+            return Admission::Run(new);
+        }
+        state.open = Some(new);
+        Admission::Open
+    }
+
+    /// Waits until a running batch has ended, and returns the open one.
+    pub(super) async fn close(&self) -> Option<Batch> {
+        let ended = self.ended.notified();
+        if self.state.lock().active > 1 {
+            let _ = timeout(MAX_DELAY, ended).await;
+        }
+        self.state.lock().open.take()
+    }
+
+    pub(super) fn end(&self) {
+        self.state.lock().active -= 1;
+        self.ended.notify_waiters();
+    }
+}
