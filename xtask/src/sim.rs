@@ -20,6 +20,9 @@ pub(crate) const REPLICATED: &str = "--replicated";
 /// The same for an Owned group.
 pub(crate) const OWNED: &str = "--owned";
 
+/// The flag for the linearizability of key-value groups.
+pub(crate) const LINEARIZABLE: &str = "--linearizable";
+
 /// The options of `cargo xtask sim`.
 #[derive(Args)]
 pub(crate) struct SimCommand {

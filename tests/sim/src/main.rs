@@ -7,7 +7,9 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use groupcache_sim::mutations::{self, MutationResult, OWNED_RULES, REPLICATED_RULES, RULES, TAG_RULES};
+use groupcache_sim::mutations::{
+    self, LINEARIZABLE_RULES, MutationResult, OWNED_RULES, REPLICATED_RULES, RULES, TAG_RULES,
+};
 use groupcache_sim::stats::RunStats;
 use groupcache_sim::world::{Options, Outcome, RunSeed};
 use groupcache_sim::{linearizable, messages};
@@ -49,7 +51,7 @@ struct Arguments {
     #[arg(long, conflicts_with_all = ["wire", "replicated"])]
     owned: bool,
     /// Check that key-value groups are linearizable. The seed selects the mode and whether faults overlap
-    #[arg(long, conflicts_with_all = ["wire", "replicated", "owned", "mutations"])]
+    #[arg(long, conflicts_with_all = ["wire", "replicated", "owned"])]
     linearizable: bool,
 }
 
@@ -197,6 +199,8 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
         OWNED_RULES
     } else if arguments.replicated {
         REPLICATED_RULES
+    } else if arguments.linearizable {
+        LINEARIZABLE_RULES
     } else if arguments.tags {
         TAG_RULES
     } else {

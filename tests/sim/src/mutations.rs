@@ -37,22 +37,25 @@ pub const TAG_RULES: &[(Rule, &str)] = &[
 ];
 
 /// The mutations for replicated key-value groups.
-pub const REPLICATED_RULES: &[(Rule, &str)] = &[
-    (Rule::LaterStays, "the write that arrives last wins"),
-    (Rule::Renumber, "a write keeps its version although a member knows a higher one"),
-    (Rule::FinishForOthers, "writes of a coordinator that died are not completed"),
-    (Rule::WholeFirst, "nodes answer before they are in sync"),
-    (Rule::CopyMissed, "a node that was fenced does not resync"),
-    (Rule::OneTurn, "every caller gets the fill lock"),
-];
+pub const REPLICATED_RULES: &[(Rule, &str)] = &[(Rule::OneTurn, "every caller gets the fill lock")];
 
-/// The mutations for partitioned key-value groups. The first seeds do not detect the absence of rule S3, which is
-/// tested in `crates/group/tests/cluster/partitioned.rs`.
-pub const OWNED_RULES: &[(Rule, &str)] = &[
-    (Rule::AllCopies, "a value is stored at one node only"),
-    (Rule::ShareFirst, "a replica reports a key as missing before it has synced its partition"),
-    (Rule::KeepSurplus, "previous replicas drop entries before the current ones have them"),
-    (Rule::DropChanged, "a node that was fenced keeps the entries that have changed"),
+/// The mutations for partitioned key-value groups.
+pub const OWNED_RULES: &[(Rule, &str)] = &[(Rule::RecallCopies, "a write leaves the hot copies in place")];
+
+/// The mutations for the linearizability of key-value groups.
+pub const LINEARIZABLE_RULES: &[(Rule, &str)] = &[
+    (Rule::AwaitBackups, "a write succeeds before its backups have it"),
+    (Rule::ShowCommitted, "a primary shows values that are not committed"),
+    (Rule::RecallCopies, "a write leaves the hot copies in place"),
+    (Rule::OvertakenCopies, "a hot copy is kept although an invalidation has overtaken it"),
+    (Rule::ConfirmLateWrites, "a late write is applied although its caller has given up"),
+    (Rule::RewriteDoubts, "a write that has reached only some backups stays that way"),
+    (Rule::AtMostOnce, "a write whose outcome is unknown is sent again"),
+    (Rule::FenceSilent, "a round does not wait for the leases of silent members"),
+    (Rule::ConfirmAfterExpiry, "a node serves its old layout when it regains a lease"),
+    (Rule::ProveLatest, "a round continues any layout that it finds"),
+    (Rule::TransferFirst, "a migration completes before the entries are copied"),
+    (Rule::SweepFormerReplicas, "a former replica keeps its entries"),
 ];
 
 /// The result of the runs with a rule disabled.

@@ -108,7 +108,7 @@ const PROCESS: &[Entry] = &[
     )
     .waits(),
     with_all("joined_restarts::five", Guarantee, "P3: a gossip cluster of five can lose two nodes as soon as all are ready"),
-    with_all("key_value", Guarantee, "P9: of several concurrent DELs of a key, exactly one counts it"),
+    always("key_value", Guarantee, "P9: of several concurrent DELs of a key, exactly one counts it").waits(),
     with_all(
         "key_value::availability",
         Behavior,

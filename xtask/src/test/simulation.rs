@@ -15,12 +15,13 @@ const SEEDS: u64 = 10;
 const WIRE_SEEDS: u64 = 3;
 
 /// The flags for each kind of group, with its number of seeds: read-through, by key and by tag, then the two kinds of
-/// key-value group.
-const KINDS: [(Option<&str>, u64); 4] = [
+/// key-value group, and their linearizability.
+const KINDS: [(Option<&str>, u64); 5] = [
     (None, SEEDS),
     (Some(sim::TAGS), SEEDS / 4),
     (Some(sim::REPLICATED), SEEDS / 2),
     (Some(sim::OWNED), SEEDS / 2),
+    (Some(sim::LINEARIZABLE), SEEDS * 2),
 ];
 
 /// Runs seeds over simulated messages. With `--all`, also disables one rule at a time, and expects a violation.
