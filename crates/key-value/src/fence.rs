@@ -15,6 +15,9 @@ use crate::message::{Request, Response};
 use crate::node::{Node, RETRY_INTERVAL};
 use crate::survey::{Survey, poll_timeout};
 
+/// The transport rounds the remaining time of a lease up, so that an expired one has this much left.
+const ROUNDING: Duration = Duration::from_millis(1);
+
 /// The voters' fences on the silent members. Dropping it lifts them: a node whose lease has expired serves nothing
 /// until it has been in a round.
 pub(crate) struct Fence {
@@ -48,7 +51,8 @@ impl Fence {
         loop {
             let asked = node.now();
             let remaining = fence.remaining(survey).await.filter(|_| node.leases.serves_now())?;
-            if remaining.is_zero() {
+            if remaining <= ROUNDING {
+                sleep(remaining).await;
                 fence.holds_until = Some(survey.bound_after(asked));
                 return Some(fence);
             }
@@ -60,7 +64,7 @@ impl Fence {
                 biased;
                 _ = returns => return None,
                 () = is_fenced => return None,
-                () = sleep(remaining.max(Duration::from_millis(1))) => {}
+                () = sleep(remaining) => {}
             }
         }
     }

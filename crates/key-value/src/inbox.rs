@@ -20,6 +20,8 @@ const STRIPES: usize = 256;
 
 pub(crate) struct Inboxes {
     senders: BTreeMap<Instance, Inbox>,
+    /// The first layout since which this node has taken part in every one.
+    since: Epoch,
     /// Counts invalidations, so that a hot copy that one has overtaken is not kept (O3).
     invalidations: Box<[u32; STRIPES]>,
 }
@@ -38,7 +40,7 @@ struct Inbox {
 
 impl Default for Inboxes {
     fn default() -> Self {
-        Inboxes { senders: BTreeMap::new(), invalidations: Box::new([0; STRIPES]) }
+        Inboxes { senders: BTreeMap::new(), since: Epoch::default(), invalidations: Box::new([0; STRIPES]) }
     }
 }
 
@@ -87,9 +89,14 @@ impl Inboxes {
 
     /// True if this node has not received the call, and never will, because its primary has failed since it was sent.
     pub(crate) fn has_missed(&self, call: CallId, primary: Instance, sent_in: Epoch) -> bool {
-        self.senders.get(&primary).is_some_and(|inbox| {
+        self.senders.get(&primary).filter(|_| self.since <= sent_in).is_some_and(|inbox| {
             inbox.failed_in > Some(sent_in) && inbox.calls.get(&call.origin) < Some(&call.number)
         })
+    }
+
+    /// Records that this node knows nothing of the calls before this layout.
+    pub(crate) fn note_gap(&mut self, epoch: Epoch) {
+        self.since = epoch;
     }
 
     /// Continues under the next layout. Returns the keys that failed primaries may have replicated only partly (O6).

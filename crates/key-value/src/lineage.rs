@@ -6,7 +6,7 @@ use std::time::Duration;
 use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_ring::{PreviousMembership, State};
 
-use crate::layout::{Epoch, Layout};
+use crate::layout::{Epoch, Layout, Participant};
 use crate::message::{Held, Status};
 use crate::previous::PreviousState;
 use crate::survey::{Survey, keepers};
@@ -60,10 +60,15 @@ fn is_abandoned(survey: &Survey, epoch: Epoch, counts: impl Fn(&Status) -> bool)
         (None, None) => true,
     };
     let mut participants = survey.layouts.get(&epoch).into_iter().flat_map(|layout| &layout.participants);
+    // A node that the layout leaves out has either installed it too, or lost its lease.
+    let serves_older =
+        |status: &Status| status.active.is_some_and(|it| it.gap == Some(Duration::ZERO) && it.epoch < epoch);
+    let has_refused = |it: &Participant| {
+        survey.answers.get(&it.name).is_some_and(|s| s.instance == it.instance && lacks(s) && counts(s))
+    };
     !is_active_somewhere(survey, epoch)
-        && participants.any(|it| {
-            survey.answers.get(&it.name).is_some_and(|s| s.instance == it.instance && lacks(s) && counts(s))
-        })
+        && (participants.any(has_refused)
+            || survey.answers.values().any(|status| serves_older(status) && lacks(status) && counts(status)))
 }
 
 /// L3: no round can have taken place without the nodes that hold this layout, either because one of them has had an
@@ -76,7 +81,9 @@ fn is_latest(survey: &Survey, layout: &Layout) -> bool {
     let long_enough = gap.map(|gap| gap.saturating_add(gap / 32).saturating_add(survey.timeout));
     let would_know = |name: &&str| {
         survey.answers.get(*name).is_some_and(|status| {
-            let has_no_other = held(status).is_none_or(|held| held.epoch == layout.epoch);
+            // An abandoned layout may have replaced a later one than this.
+            let has_no_other =
+                held(status).map_or(status.pending.is_none(), |held| held.epoch == layout.epoch);
             let is_participant = layout.includes(status.instance);
             let has_seen_gap = long_enough.is_some() && status.member_for >= long_enough;
             has_no_other && ((is_participant && held(status).is_some()) || has_seen_gap)

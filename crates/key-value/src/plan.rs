@@ -8,6 +8,7 @@ use groupcache_ring::State;
 use crate::layout::{Epoch, Instance, Layout, Participant, Slot};
 use crate::lineage::{Base, held_by};
 use crate::message::Status;
+use crate::previous::PreviousState;
 use crate::survey::Survey;
 
 /// What a round does beyond following the membership.
@@ -71,7 +72,10 @@ pub(crate) fn next(survey: &Survey, base: Base<'_>, epoch: Epoch, intent: Intent
     let intact = |name: &str| {
         let status = available(name)
             .filter(|status| held_by(survey, status).is_some_and(|it| it.epoch == before.epoch));
-        status.filter(|status| before.uses(name) && before.includes(status.instance))
+        // One that has resumed the previous protocol may have missed writes since it installed the layout.
+        status.filter(|it| {
+            before.uses(name) && before.includes(it.instance) && it.previous != PreviousState::Running
+        })
     };
     let is_wanted = |name: &str| {
         let is_cut_off =

@@ -90,13 +90,15 @@ impl Replica {
         let keeps_entries = before.as_ref().is_some_and(|it| it.layout.generation == next.layout.generation);
         let mut has_lost_holder = false;
         if let Some(Placement { layout: before, .. }) = before.as_deref() {
-            let doubts = self.inboxes.advance(before, &next.layout);
+            self.doubts.extend(self.inboxes.advance(before, &next.layout));
             // A migration completes only when all writes have committed.
             if before.target != next.layout.current {
-                self.doubts.extend(doubts);
                 let mut holders = before.participants.iter().filter(|it| before.uses(&it.name));
                 has_lost_holder = holders.any(|holder| next.layout.has_lost(holder.instance));
             }
+        }
+        if before.is_none() || next.layout.has_lost(self.agreement.instance) {
+            self.inboxes.note_gap(next.layout.epoch);
         }
         if !keeps_entries {
             self.table.counters.add_many(Count::Flushes, u64::from(before.is_some()));

@@ -49,7 +49,7 @@ impl Hop {
 
     /// The backups of a key of which this node is the primary.
     pub(crate) fn backups(&self, hash: u64) -> Vec<(bool, &Member)> {
-        let backups = self.placement.replicas(hash).into_iter().skip(1);
+        let backups = self.placement.recipients(hash).into_iter();
         backups.map(|node| (Some(node) == self.placement.me, &self.routes.members[node])).collect()
     }
 }

@@ -48,7 +48,12 @@ impl Dialer {
         Dialer::new(move |address| {
             let (tcp, uri) = (tcp.clone(), uri(address));
             Box::pin(async move {
-                let stream = tcp.oneshot(uri).await.map_err(io::Error::other)?;
+                let stream = tcp.oneshot(uri).await.map_err(|error| {
+                    // Callers tell a refused connection from other failures.
+                    let cause =
+                        std::error::Error::source(&error).and_then(|it| it.downcast_ref::<io::Error>());
+                    io::Error::new(cause.map_or(io::ErrorKind::Other, io::Error::kind), error)
+                })?;
                 Ok(Box::new(stream.into_inner()) as BoxedIo)
             })
         })
