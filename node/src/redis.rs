@@ -45,10 +45,10 @@ use std::sync::Arc;
 
 use groupcache_member::memory::ByteBudget;
 use groupcache_member::metrics::ConnectionMetrics;
-use groupcache_member::ports::accepting::{Acceptor, Opening};
-use groupcache_member::ports::listener::{self, FIRST_BYTES_TIMEOUT, Limits, PortShutdown};
-use groupcache_member::ports::outgoing::{Outgoing, UnsentResponses};
-use groupcache_member::ports::poll_on_wake::poll_on_wake;
+use groupcache_ports::accepting::{Acceptor, Opening};
+use groupcache_ports::listener::{self, FIRST_BYTES_TIMEOUT, Limits, PortShutdown};
+use groupcache_ports::outgoing::{Outgoing, UnsentResponses};
+use groupcache_ports::poll_on_wake::poll_on_wake;
 use tokio::time::timeout;
 
 use crate::calls::Calls;

@@ -41,5 +41,3 @@ pub mod parts;
 pub mod peers;
 pub mod program;
 pub mod wire;
-
-pub use groupcache_ports as ports;

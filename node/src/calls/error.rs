@@ -10,8 +10,8 @@ use groupcache_group::operation::AddError;
 use groupcache_group::selector::RemoveMatchingError;
 use groupcache_group::tags::TagError;
 use groupcache_group::value::KeyError;
-use groupcache_member::ports::deadlines::Refusal;
-use groupcache_member::ports::outgoing::PermitError;
+use groupcache_ports::deadlines::Refusal;
+use groupcache_ports::outgoing::PermitError;
 use thiserror::Error;
 
 use crate::access::Denied;

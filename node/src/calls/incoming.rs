@@ -12,7 +12,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use groupcache_member::memory::{ByteBudget, Reserved};
-use groupcache_member::ports::deadlines::MAX_DEADLINE;
+use groupcache_ports::deadlines::MAX_DEADLINE;
 use thiserror::Error;
 use tokio::time::{Instant, Sleep, sleep};
 

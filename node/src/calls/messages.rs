@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
+use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, get_response::Outcome};
 use tokio::time::Instant;
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use groupcache_group::group::{GetError, Update};
 use groupcache_group::value::Entry;
-use groupcache_member::ports::deadlines;
+use groupcache_ports::deadlines;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 

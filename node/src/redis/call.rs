@@ -12,9 +12,9 @@ use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::{Effect, Operation};
 use groupcache_group::value::Entry;
 use groupcache_member::cluster::MAX_KEYS;
-use groupcache_member::ports::deadlines;
-use groupcache_member::ports::outgoing::buffered::BufferReservation;
-use groupcache_member::ports::outgoing::{SendPermit, UnsentResponses};
+use groupcache_ports::deadlines;
+use groupcache_ports::outgoing::buffered::BufferReservation;
+use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use tokio::time::Instant;
 
 use crate::access::Caller;

@@ -3,7 +3,7 @@
 use std::io::IoSlice;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use groupcache_member::ports::outgoing::SMALL_BYTES;
+use groupcache_ports::outgoing::SMALL_BYTES;
 
 /// Replies are coalesced and flushed at this size. The buffer kept for later replies may be twice as large.
 const FLUSH_BYTES: usize = 64 << 10;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use groupcache_member::memory::{ByteBudget, Reserved};
-use groupcache_member::ports::outgoing::SMALL_BYTES;
+use groupcache_ports::outgoing::SMALL_BYTES;
 use tokio::time::Instant;
 
 use crate::calls::CallError;

@@ -7,7 +7,7 @@ use groupcache_group::group::Update;
 use groupcache_group::operation::value_of;
 use groupcache_group::value::Outcome;
 use groupcache_member::cluster::MAX_KEYS;
-use groupcache_member::ports::deadlines;
+use groupcache_ports::deadlines;
 
 use crate::access::rules::Verb;
 use crate::redis::call::{Call, CallResult, later};

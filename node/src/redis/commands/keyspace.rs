@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use groupcache_group::group::{GetError, Group};
-use groupcache_member::ports::deadlines;
+use groupcache_ports::deadlines;
 
 use crate::calls::CallError;
 use crate::redis::call::{Call, CallResult, later, split_prefix};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::Either;
 use groupcache_lua::{Abort, Limits, Value};
-use groupcache_member::ports::deadlines;
+use groupcache_ports::deadlines;
 
 use crate::calls::incoming::BudgetExhausted;
 use crate::redis::atomic;

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use groupcache_group::group::Update;
 use groupcache_group::value::Entry;
-use groupcache_member::ports::deadlines;
+use groupcache_ports::deadlines;
 
 use crate::calls::CallError;
 use crate::calls::incoming::BudgetExhausted;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use groupcache_group::group::{Expiry, Update};
 use groupcache_group::operation::{Action, AddError, Condition, value_of};
 use groupcache_group::value::Entry;
-use groupcache_member::ports::deadlines;
+use groupcache_ports::deadlines;
 
 use crate::access::rules::Verb;
 use crate::calls::CallError;

@@ -10,8 +10,8 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use groupcache_group::group::{Expiry, Served, Update};
 use groupcache_group::operation::{Condition, value_of};
 use groupcache_group::value::Outcome;
-use groupcache_member::ports::deadlines;
-use groupcache_member::ports::outgoing::{SMALL_BYTES, SendPermit};
+use groupcache_ports::deadlines;
+use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit};
 
 use crate::access::rules::Verb;
 use crate::calls::incoming::BudgetExhausted;
