@@ -167,23 +167,24 @@ fn has_failed(node: &Node, hop: &Hop) -> bool {
 }
 
 /// O7: a write whose answer is lost was never committed, and never will be, if its primary has failed and none of the
-/// backups has received it.
+/// recipients has received it.
 async fn may_resend(node: &Node, hop: &Hop, key: &Key, command: &Command, id: CallId) -> bool {
-    let backups = hop.backups(xxh64(key.as_bytes()));
+    let hash = xxh64(key.as_bytes());
+    let (recipients, has_backup) = (hop.recipients(hash), hop.placement.replicas(hash).len() > 1);
     let (primary, epoch) = (hop.participant().instance, hop.placement.layout.epoch);
     let fate = || {
         let is_back = !node.router.routes().unreachable.contains(&hop.member().name);
         has_failed(node, hop).then_some(true).or((is_back || !node.is_worth_waiting()).then_some(false))
     };
     // Without a backup the entry is lost anyway, so that only a Remove is safe to repeat.
-    if (backups.is_empty() && *command != Command::Remove) || !node.wait_for(fate).await {
+    if (!has_backup && *command != Command::Remove) || !node.wait_for(fate).await {
         return false;
     }
     let Some(known) = node.router.routes().placement.as_ref().map(|it| it.layout.epoch) else { return false };
     let request = Request::Missed { id, primary, sent_in: epoch, known };
-    let answers = backups.into_iter().map(async |(is_me, backup)| match is_me {
+    let answers = recipients.into_iter().map(async |(is_me, recipient)| match is_me {
         true => node.replica.lock().inboxes.has_missed(id, primary, epoch),
-        false => node.ask(backup, &request, node.timeout()).await == Ok(Response::Yes),
+        false => node.ask(recipient, &request, node.timeout()).await == Ok(Response::Yes),
     });
     join_all(answers).await.into_iter().all(|has_missed| has_missed)
 }

@@ -68,15 +68,7 @@ pub(crate) fn next(survey: &Survey, base: Base<'_>, epoch: Epoch, intent: Intent
         let is_member = matches!(survey.state(name), Some(State::Active | State::Draining));
         survey.answers.get(name).filter(|status| is_member && !status.is_released && !outcasts.contains(name))
     };
-    // The node has all entries that the layout gives it.
-    let intact = |name: &str| {
-        let status = available(name)
-            .filter(|status| held_by(survey, status).is_some_and(|it| it.epoch == before.epoch));
-        // One that has resumed the previous protocol may have missed writes since it installed the layout.
-        status.filter(|it| {
-            before.uses(name) && before.includes(it.instance) && it.previous != PreviousState::Running
-        })
-    };
+    let intact = |name: &str| available(name).filter(|status| is_intact(survey, before, name, status));
     let is_wanted = |name: &str| {
         let is_cut_off =
             |status: &Status| !status.serves && status.lease_age.min(own.lease_age) > survey.bound;
@@ -126,6 +118,15 @@ pub(crate) fn next(survey: &Survey, base: Base<'_>, epoch: Epoch, intent: Intent
     layout.participants =
         survey.answers.keys().filter(takes_part).map(|name| participant(survey, name)).collect();
     layout
+}
+
+/// True if the node has all entries that the layout gives it.
+fn is_intact(survey: &Survey, layout: &Layout, name: &str, status: &Status) -> bool {
+    held_by(survey, status).is_some_and(|held| held.epoch == layout.epoch)
+        && layout.uses(name)
+        && layout.includes(status.instance)
+        // One that has resumed the previous protocol may have missed writes since it installed the layout.
+        && status.previous != PreviousState::Running
 }
 
 /// True if `next` differs from its base, or a participant needs a round before it serves.

@@ -47,10 +47,10 @@ impl Hop {
         &self.placement.layout.participants[self.node]
     }
 
-    /// The backups of a key of which this node is the primary.
-    pub(crate) fn backups(&self, hash: u64) -> Vec<(bool, &Member)> {
-        let backups = self.placement.recipients(hash).into_iter();
-        backups.map(|node| (Some(node) == self.placement.me, &self.routes.members[node])).collect()
+    /// The nodes to which this one sends the writes of a key, and whether each is the local one.
+    pub(crate) fn recipients(&self, hash: u64) -> Vec<(bool, &Member)> {
+        let nodes = self.placement.recipients(hash).into_iter();
+        nodes.map(|node| (Some(node) == self.placement.me, &self.routes.members[node])).collect()
     }
 }
 
