@@ -199,9 +199,12 @@ async fn take_survey(node: &Node) -> Option<Survey> {
         own.pending.map(|pending| pending.epoch).filter(|epoch| lineage::is_void(&survey, *epoch))
     {
         // The next switch may have to wait long, and the previous protocol is paused meanwhile.
-        let is_switch =
-            |pending: &mut Installed| pending.epoch() == epoch && pending.placement.layout.inherits;
-        node.change(|replica, _| replica.agreement.pending.take_if(is_switch));
+        let is_switch = |it: &Installed| it.epoch() == epoch && it.placement.layout.inherits;
+        node.change(|replica, _| {
+            // A round that has begun since the survey may be continuing it.
+            let is_idle = !replica.agreement.is_in_round();
+            replica.agreement.pending.take_if(|pending| is_idle && is_switch(pending))
+        });
     }
     let has_layout = own.active.is_some() || own.pending.is_some();
     match lineage::base(&survey) {

@@ -221,7 +221,7 @@ fn the_guide_works_as_documented() {
     let folder = tempfile::tempdir().unwrap();
     let example = page::workspace().join("examples/cacheclusters/existing-api.yaml");
     fs::copy(example, folder.path().join("cache.yaml")).unwrap();
-    run_page("docs/existing-api.md", folder.path());
+    run_page("docs/existing-api.md", folder.path()).unwrap();
     scenario.end("from an API to its first hit, and to the changed value after a Remove");
 }
 
@@ -229,21 +229,20 @@ fn the_guide_works_as_documented() {
 #[test]
 fn the_shop_works_as_documented() {
     let scenario = Scenario::begin("existing_api");
-    run_page("docs/tags.md", &page::workspace());
+    run_page("docs/tags.md", &page::workspace()).unwrap();
     scenario.end("a price changes on every page after one removal by tag");
 }
 
 /// Runs the commands of a page that starts an API on port 8000, and three nodes.
-fn run_page(name: &str, folder: &Path) {
-    let port = |count| ports::free(count).unwrap()[0].port();
-    let (api, data, admin) = (port(1), port(3), port(3));
-    let programs = ["GROUPCACHE_NODE", "GROUPCACHECTL"]
-        .map(|name| settings::path(name).unwrap().parent().map(PathBuf::from).unwrap_or_default());
+fn run_page(name: &str, folder: &Path) -> anyhow::Result<()> {
+    let port = |count| ports::free(count).map(|free| free[0].port());
+    let (api, data, admin) = (port(1)?, port(3)?, port(3)?);
+    let programs = [settings::path("GROUPCACHE_NODE")?, settings::path("GROUPCACHECTL")?]
+        .map(|program| program.parent().map(PathBuf::from).unwrap_or_default());
     let path = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect::<Vec<_>>();
-    let path = env::join_paths(programs.into_iter().chain(path)).unwrap();
+    let path = env::join_paths(programs.into_iter().chain(path))?;
     // The ports of the page may be in use on this machine.
-    let mut script = page::script(&page::file(name).unwrap(), "sh local")
-        .unwrap()
+    let mut script = page::script(&page::file(name)?, "sh local")?
         .replace("; do ", "; do [ $SECONDS -lt 120 ]; ")
         .replace(" --loader ", &format!(" --port={data} --admin-port={admin} --loader "));
     for (old, new) in
@@ -252,7 +251,7 @@ fn run_page(name: &str, folder: &Path) {
         script = script.replace(old, &format!("{}{new}", &old[..1]));
     }
     let mut bash = Command::new("bash");
-    let output =
-        program::run(bash.args(["-c", &script]).current_dir(folder).env("PATH", path), None).unwrap();
-    assert!(output.success, "the page's commands failed: {}{}", output.stdout, output.stderr);
+    let output = program::run(bash.args(["-c", &script]).current_dir(folder).env("PATH", path), None)?;
+    anyhow::ensure!(output.success, "the page's commands failed: {}{}", output.stdout, output.stderr);
+    Ok(())
 }
