@@ -78,7 +78,7 @@ fn is_latest(survey: &Survey, layout: &Layout) -> bool {
     let holders = survey.answers.values().filter_map(held).filter(|held| held.epoch == layout.epoch);
     let gap = holders.filter_map(|held| held.gap).min();
     // The answers are not simultaneous, and clock rates differ.
-    let long_enough = gap.map(|gap| gap.saturating_add(gap / 32).saturating_add(survey.timeout));
+    let long_enough = gap.map(|gap| gap.saturating_add(gap / 32).saturating_add(survey.spread));
     let would_know = |name: &&str| {
         survey.answers.get(*name).is_some_and(|status| {
             // An abandoned layout may have replaced a later one than this.

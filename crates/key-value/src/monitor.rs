@@ -149,7 +149,7 @@ impl Monitor {
         let is_upgrading = survey.has_old_release || (base == Base::Previous && obstacle.is_some());
         (is_needed && !is_upgrading && (coordinator.is_some() || is_passing))
             || !self.conflicts.is_empty()
-            || (survey.is_unfenceable() && survey.bound < IDLE_INTERVAL * 3)
+            || (survey.is_unfenceable() && (!survey.own().serves || survey.bound < IDLE_INTERVAL * 3))
     }
 
     /// L6: one broken link is resolved at a time, so that no key loses all its replicas at once.
@@ -181,10 +181,9 @@ impl Monitor {
 
 /// Takes a survey, and learns from it which nodes to avoid, which layout to route by, and which protocol to use.
 async fn take_survey(node: &Node) -> Option<Survey> {
-    let began = node.now();
     let mut survey = Survey::poll(node, node.router.view()?).await;
     if survey.is_unfenceable() {
-        node.replica.lock().agreement.note_unfenceable(node.now(), survey.bound_after(began));
+        node.replica.lock().agreement.note_unfenceable(node.now(), survey.bound_after(survey.began));
     }
     let silent: Vec<String> = survey.silent.iter().cloned().collect();
     survey.answers.get_mut(survey.view.me())?.unreachable.clone_from(&silent);

@@ -87,9 +87,12 @@ async fn prepare(
         Base::Layout(_) | Base::Nothing => Preparation::Nothing,
     };
     let request = Request::Prepare(epoch, preparation);
+    // Nodes that have released their lease are not asked again.
+    let began = if survey.answers.values().any(|it| it.is_released) { survey.began } else { node.now() };
     let answers = join_all(others.iter().map(|member| node.ask(member, &request, survey.timeout)));
     let (answers, own) = futures::join!(answers, participant::prepared(node, preparation));
     let mut prepared = survey.clone();
+    prepared.spread = node.now().saturating_duration_since(began);
     prepared.add_own(own?);
     for (member, answer) in others.iter().zip(answers) {
         if !matches!(answer, Ok(Response::Status(_)) | Err(SendError::UnknownGroup)) {

@@ -33,7 +33,10 @@ pub(crate) struct Survey {
     /// Those of them whose host has refused the connection.
     pub(crate) not_running: BTreeSet<String>,
     pub(crate) has_old_release: bool,
+    /// When the polls were sent.
+    pub(crate) began: Instant,
     /// How far apart the answers may be in time.
+    pub(crate) spread: Duration,
     pub(crate) timeout: Duration,
     pub(crate) bound: Duration,
 }
@@ -55,6 +58,8 @@ impl Survey {
             released: BTreeSet::new(),
             not_running: BTreeSet::new(),
             has_old_release: false,
+            began: node.now(),
+            spread: Duration::ZERO,
             timeout: node.timeout(),
             bound: node.leases.bound(),
         };
@@ -66,6 +71,7 @@ impl Survey {
             survey.add(node, name, response);
         }
         survey.add_own(participant::status(node, None));
+        survey.spread = node.now().saturating_duration_since(survey.began);
         survey
     }
 

@@ -138,13 +138,12 @@ fn all_nodes_agree_after_a_kill_a_restart_and_a_partition() {
             .write(n % 2, format!("key-{n}"), (n % 2 == 0).then(|| "while c is cut off".to_owned()))
             .unwrap();
     }
-    let rejected = wait::until("the partitioned node to reject a Set", LIMIT, || {
-        let response = sessions.send(2, "PUT", "key-30", "of a minority")?;
-        ensure!(response.status == 503, "{response:?}");
-        Ok(response)
-    });
-    rejected.unwrap();
-    // The node may have counted as part of a majority until it was fenced, so the key may have any value.
+    // The node can still call the others, so it may forward requests, but must not answer from its own entries.
+    let read = sessions.send(2, "GET", "key-10", "").unwrap();
+    assert!(read.status == 503 || read.body == "while c is cut off", "{read:?}");
+    let write = sessions.send(2, "PUT", "key-30", "of a minority").unwrap();
+    let seen = sessions.send(0, "GET", "key-30", "").unwrap();
+    assert!(write.status == 503 || seen.body == "of a minority", "{write:?}, and then {seen:?}");
     sessions.write(0, "key-30".to_owned(), None).unwrap();
     sessions.nodes.nodes[2].proxy().unwrap().restore();
     sessions.wait_until_writable(2).unwrap();
