@@ -253,7 +253,7 @@ impl Engine {
             tokio::select! {
                 biased;
                 Some((present, decision)) = questions.recv() => {
-                    let (update, latest) = decide(present.map(|it| Entry { source_version: None, ..it.entry }).as_ref());
+                    let (update, latest) = decide(present.as_deref());
                     result = Some(latest);
                     // Otherwise the attempt has failed, and the next one asks again.
                     let _ = decision.send(update);

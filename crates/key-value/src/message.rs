@@ -28,8 +28,8 @@ pub(crate) enum Request {
     Forward(Forward),
     /// Asks whether the caller of a command still waits.
     Confirm(CallId),
-    /// Asks the caller of [`Command::Update`] what to do with this entry.
-    Decide(CallId, Option<Value>),
+    /// Asks the caller of [`Command::Update`] what to do with this entry, which has this version.
+    Decide(CallId, Option<Value>, u64),
     Replicate(Batch),
     /// Asks a backup to confirm that it has not received this call from a primary that has failed since.
     Missed {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use groupcache_cluster::failure::SetError;
 use groupcache_cluster::operation::{Expiry, Update};
-use groupcache_cluster::simulation::{Rule, is_off};
+use groupcache_cluster::simulation::{Rule, is_off, random_state};
 use groupcache_ring::hash::xxh64;
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key, Outcome};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::command::{CallId, Command, Reply, Value};
 use crate::fill_locks::{FillLocks, Grant};
 use crate::gates::Ticket;
-use crate::layout::Epoch;
+use crate::layout::{Epoch, Instance};
 use crate::log::{Change, Commit};
 use crate::message::{Request, Response};
 use crate::node::Node;
@@ -122,11 +122,13 @@ async fn queue(node: &Node, job: &Job<'_>, place: Place<'_>, is_late: bool) -> O
         let latest = |replica: &mut Replica, now| Some(replica.log.as_ref()?.latest(job.key, now));
         let present = when_ready(node, job, place.hash, latest).await?;
         let now = node.now();
-        let item = present.clone().map(|draft| Draft::into_item(draft, now));
+        let mut item = present.clone().map(|draft| Draft::into_item(draft, now));
+        let version = version(item.as_ref(), node.replica.lock().agreement.instance);
+        item.iter_mut().for_each(|item| item.source_version = Some(version));
         let update = match job.from {
             None => node.callers.decide(job.id?, item).await?,
             Some(_) => {
-                let request = Request::Decide(job.id?, item.map(|item| Value::of(&item, now)));
+                let request = Request::Decide(job.id?, item.map(|item| Value::of(&item, now)), version);
                 let Response::Decision(update) = ask_origin(node, job, request).await? else { return None };
                 update
             }
@@ -134,6 +136,13 @@ async fn queue(node: &Node, job: &Job<'_>, place: Place<'_>, is_late: bool) -> O
         decision = Some((update, present));
     }
     when_ready(node, job, place.hash, |replica, now| evaluate(node, replica, job, decision.take(), now)).await
+}
+
+/// Tells an entry from an equal one that was stored later. Stamps are local to the primary, and a write that has not
+/// committed has none.
+fn version(item: Option<&Item>, primary: Instance) -> u64 {
+    item.and_then(|item| item.source_version)
+        .map_or_else(|| random_state().hash_one(0u8), |stamp| stamp ^ primary)
 }
 
 async fn when_ready<T>(

@@ -20,9 +20,11 @@ pub(crate) async fn answer(node: &Node, asker: &str, request: Request, deadline:
             node.notice_cancellations().await;
             yes_if(node.callers.is_waiting(id))
         }
-        Request::Decide(id, value) => {
+        Request::Decide(id, value, version) => {
             node.notice_cancellations().await;
-            let decision = Box::pin(node.callers.decide(id, value.map(|value| value.into_item(node.now()))));
+            let mut item = value.map(|value| value.into_item(node.now()));
+            item.iter_mut().for_each(|item| item.source_version = Some(version));
+            let decision = Box::pin(node.callers.decide(id, item));
             decision.await.map_or(Response::No, Response::Decision)
         }
         Request::Missed { id, primary, sent_in, known } => {

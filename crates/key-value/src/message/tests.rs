@@ -25,7 +25,7 @@ fn requests() -> Vec<Request> {
         Request::Replicate(Batch { epoch, sender: 2, first: 1, delivered: 3, records }),
         Request::Prepare(epoch, Preparation::Switch),
         Request::Install(Layout::alone("a", epoch)),
-        Request::Decide(id, Some(value)),
+        Request::Decide(id, Some(value), 7),
         Request::List(epoch, KeyRange { from: 1, limit: 2, prefixes: vec!["k".into()] }),
     ];
     forwards.into_iter().chain(others).collect()
