@@ -1,4 +1,4 @@
-//! A model checker for the invalidation protocol. It explores every ordering of events in small clusters.
+//! A model checker for invalidation and for key-value writes. It explores every ordering of events in small clusters.
 //!
 //! Each rule can be disabled, to show that it is needed.
 
@@ -7,6 +7,7 @@ pub mod checker;
 mod coordinator;
 mod explain;
 pub mod finding;
+pub mod key_value;
 pub mod model;
 mod network;
 mod node;
@@ -18,4 +19,3 @@ mod states;
 pub mod view;
 mod voter;
 pub mod world;
-pub mod writes;

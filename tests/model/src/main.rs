@@ -8,12 +8,13 @@ use anyhow::{Result, anyhow};
 use clap::Parser;
 use groupcache_model::catalogue;
 use groupcache_model::finding::{BOUNDS, Finding, NEEDED, NO_COUNTEREXAMPLE, PAIRS};
+use groupcache_model::key_value;
 use groupcache_model::model::Model;
 use groupcache_model::rules::{Rule, Rules};
 use groupcache_model::scenario::Scenario;
 use groupcache_model::search::{Outcome, Verdict};
 
-/// Searches the invalidation protocol for a Get that returns a removed value.
+/// Searches the invalidation protocol for a Get that returns a removed value, or key-value writes for a violation.
 ///
 /// The exit code is 0 if there is none (with --all, if all results are as expected), 1 if there is one, and 2 for
 /// invalid arguments.
@@ -52,10 +53,10 @@ struct Arguments {
     /// List the scenarios and the rules
     #[arg(long)]
     list: bool,
-    /// Search every scenario with all rules, and then repeat the known counterexample of each rule
+    /// Search every invalidation scenario with all rules, and then repeat the known counterexample of each rule
     #[arg(long)]
     all: bool,
-    /// Search every scenario without the rules of --without, or without one rule at a time
+    /// Search every invalidation scenario without the rules of --without, or without one rule at a time
     #[arg(long)]
     matrix: bool,
 }
@@ -72,6 +73,9 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> Result<bool> {
+    if let Some(scenario) = key_value::catalogue::named(&arguments.scenario) {
+        return search_key_value(scenario, arguments);
+    }
     let off = arguments.without.iter().map(|name| rule(name)).collect::<Result<Vec<_>>>()?;
     if arguments.list {
         list();
@@ -100,6 +104,17 @@ fn run(arguments: &Arguments) -> Result<bool> {
         );
     }
     Ok(true)
+}
+
+fn search_key_value(scenario: &key_value::catalogue::Scenario, arguments: &Arguments) -> Result<bool> {
+    let rule = |name: &String| {
+        key_value::rules::Rule::named(name)
+            .ok_or_else(|| anyhow!("unknown key-value rule {name:?}: --list shows the rules"))
+    };
+    let off = arguments.without.iter().map(rule).collect::<Result<Vec<_>>>()?;
+    let outcome = scenario.search(&off, arguments.states);
+    println!("{}: {outcome}", scenario.name);
+    Ok(outcome.violation.is_none())
 }
 
 /// The selected scenario, with the overrides from the other arguments.
@@ -142,6 +157,14 @@ fn list() {
     println!("Rules:");
     for rule in Rule::ALL {
         println!("  {:<18} {}", rule.name(), rule.text());
+    }
+    println!("Key-value scenarios:");
+    for scenario in key_value::catalogue::ALL {
+        println!("  {:<18} {}", scenario.name, scenario.text);
+    }
+    println!("Key-value rules:");
+    for rule in key_value::rules::Rule::ALL {
+        println!("  {:<18} {}", format!("{rule:?}"), rule.text());
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::checker::Violation;
 use crate::model::{Model, Transition};
-use crate::pack::{pack, unpack};
+use crate::pack::{Packed, pack, unpack};
 use crate::states::States;
 use crate::world::{Phase, World};
 
@@ -107,7 +107,7 @@ impl Model {
     }
 
     /// The steps from the start to the state with this number.
-    fn trace(&self, seen: &States, last: usize) -> Vec<(Transition, World)> {
+    fn trace(&self, seen: &States<Packed>, last: usize) -> Vec<(Transition, World)> {
         let mut numbers = vec![last];
         let mut number = last;
         while number != 0 {

@@ -1,4 +1,6 @@
-//! The set of visited states, in encoded form, each with the index of its predecessor.
+//! The set of visited states, each with the index of its predecessor.
+
+use std::hash::{Hash, Hasher};
 
 use crate::pack::Packed;
 
@@ -8,16 +10,16 @@ const BLOCK: usize = 1 << 16;
 const VACANT: u32 = u32::MAX;
 
 /// The states, numbered from 0 in the order in which they were found.
-pub(crate) struct States {
-    blocks: Vec<Vec<(Packed, u32)>>,
+pub(crate) struct States<T> {
+    blocks: Vec<Vec<(T, u32)>>,
     /// A hash table with open addressing: from a hash to the number of a state.
     table: Vec<u32>,
     len: usize,
 }
 
-impl States {
+impl<T: Eq + Hash> States<T> {
     /// An empty set.
-    pub(crate) fn new() -> States {
+    pub(crate) fn new() -> Self {
         States { blocks: Vec::new(), table: vec![VACANT; 1 << 12], len: 0 }
     }
 
@@ -27,7 +29,7 @@ impl States {
     }
 
     /// The state with this number.
-    pub(crate) fn state(&self, number: usize) -> &Packed {
+    pub(crate) fn state(&self, number: usize) -> &T {
         &self.blocks[number / BLOCK][number % BLOCK].0
     }
 
@@ -38,24 +40,12 @@ impl States {
 
     /// The slot of the table where the lookup of this state begins.
     #[inline]
-    fn first_slot(&self, state: &Packed) -> usize {
+    fn first_slot(&self, state: &T) -> usize {
         hash(state) as usize & (self.table.len() - 1)
     }
 
-    /// Prefetches the memory that `add` will read for these states, so that the cache misses overlap.
-    pub(crate) fn prefetch<'a>(&self, states: impl Iterator<Item = &'a Packed>) -> u64 {
-        let mut numbers = [VACANT; 64];
-        let mut count = 0;
-        for (number, state) in numbers.iter_mut().zip(states) {
-            *number = self.table[self.first_slot(state)];
-            count += 1;
-        }
-        let occupied = |&&number: &&u32| number != VACANT;
-        numbers[..count].iter().filter(occupied).fold(0, |sum, &number| sum ^ self.state(number as usize)[0])
-    }
-
     /// Adds a state. Returns false if the search has found it before.
-    pub(crate) fn add(&mut self, state: Packed, parent: usize) -> bool {
+    pub(crate) fn add(&mut self, state: T, parent: usize) -> bool {
         if (self.len + 1) * 4 > self.table.len() * 3 {
             self.grow();
         }
@@ -91,11 +81,41 @@ impl States {
     }
 }
 
-fn hash(state: &Packed) -> u64 {
-    let mut hash = 0x9e37_79b9_7f4a_7c15_u64;
-    for &word in state {
-        hash = (hash ^ word).wrapping_mul(0xff51_afd7_ed55_8ccd);
-        hash ^= hash >> 32;
+impl States<Packed> {
+    /// Prefetches the memory that `add` will read for these states, so that the cache misses overlap.
+    pub(crate) fn prefetch<'a>(&self, states: impl Iterator<Item = &'a Packed>) -> u64 {
+        let mut numbers = [VACANT; 64];
+        let mut count = 0;
+        for (number, state) in numbers.iter_mut().zip(states) {
+            *number = self.table[self.first_slot(state)];
+            count += 1;
+        }
+        let occupied = |&&number: &&u32| number != VACANT;
+        numbers[..count].iter().filter(occupied).fold(0, |sum, &number| sum ^ self.state(number as usize)[0])
     }
-    hash
+}
+
+fn hash(state: &impl Hash) -> u64 {
+    let mut hasher = WordHasher(0x9e37_79b9_7f4a_7c15);
+    state.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Takes one multiplication per word. The standard hasher would dominate a search.
+struct WordHasher(u64);
+
+impl Hasher for WordHasher {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) {
+        for chunk in bytes.chunks(8) {
+            let mut word = [0; 8];
+            word[..chunk.len()].copy_from_slice(chunk);
+            self.0 = (self.0 ^ u64::from_le_bytes(word)).wrapping_mul(0xff51_afd7_ed55_8ccd);
+            self.0 ^= self.0 >> 32;
+        }
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
 }

@@ -42,7 +42,7 @@ pub(crate) enum Tier {
     Chart,
     /// Scenarios on a real Kubernetes cluster (--system)
     Kubernetes,
-    /// Model checking of the invalidation protocol (--all)
+    /// Model checking of invalidation and key-value writes (--all)
     Model,
     /// The Rust API and the .proto files, compared with the previous release (--all)
     Compatibility,
