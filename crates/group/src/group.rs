@@ -345,8 +345,9 @@ impl Group {
         either!(&self.kind, group => group.flush(deadline).await)
     }
 
-    /// Applies an atomic operation at the key's owner, in one call. A value that it stores gets `metadata`; with `None`,
-    /// a value keeps its metadata if its bytes stay the same. If this fails, the operation may have taken effect, once.
+    /// Applies an atomic operation at the key's owner, in one call. A value that it stores gets `metadata`; with
+    /// `None`, a value keeps its metadata if its bytes stay the same. If this fails, the operation may have taken
+    /// effect, once.
     ///
     /// # Errors
     /// See [`UpdateError`]. Only groups without a loader can do this.
@@ -621,8 +622,8 @@ impl Group {
         either!(&self.kind, group => group.is_taking_over())
     }
 
-    /// Waits until the other members have taken over the entries of this draining one. Returns at once in a read-through
-    /// group.
+    /// Waits until the other members have taken over the entries of this draining one. Returns at once in a
+    /// read-through group.
     pub async fn wait_until_handed_over(&self) {
         if let Some(group) = self.kind.key_value() {
             group.wait_until_handed_over().await;

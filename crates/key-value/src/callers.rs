@@ -121,8 +121,8 @@ impl Callers {
         self.state.lock().clocks.retain(|instance, _| !layout.has_lost(*instance));
     }
 
-    /// A listener learns of its own write twice, from the answer and from a notice. Returns true the first time, so that
-    /// its clients are told once, and before the call ends.
+    /// A listener learns of its own write twice, from the answer and from a notice. Returns true the first time, so
+    /// that its clients are told once, and before the call ends.
     pub(crate) fn is_first_report(&self, id: CallId) -> bool {
         let announced = &mut self.state.lock().announced;
         if announced.len() >= MAX_ANNOUNCED {

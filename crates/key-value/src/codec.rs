@@ -1,7 +1,7 @@
 //! Encodes messages with postcard, and defines the encoding of the types that other crates own.
 //!
-//! postcard writes no field names, so a released message may only gain enum variants, at the end. Any other change needs
-//! a new [`FORMAT`].
+//! postcard writes no field names, so a released message may only gain enum variants, at the end. Any other change
+//! needs a new [`FORMAT`].
 
 use std::fmt;
 use std::time::Duration;

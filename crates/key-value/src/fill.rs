@@ -32,7 +32,8 @@ const EXTENSIONS: u32 = 3;
 /// The last answer about a key, and the number of the request that brought it.
 type LastAnswer = Arc<tokio::sync::Mutex<Option<(u64, Found)>>>;
 
-/// The callers on this node that wait for a missing key. One at a time asks the primary, and the others share its answer.
+/// The callers on this node that wait for a missing key. One at a time asks the primary, and the others share its
+/// answer.
 #[derive(Default)]
 pub(crate) struct FillQueues {
     keys: Mutex<BTreeMap<Key, (usize, LastAnswer)>>,

@@ -46,8 +46,8 @@ pub(crate) fn is_active_somewhere(survey: &Survey, epoch: Epoch) -> bool {
     survey.answers.values().any(|status| status.active.is_some_and(|active| active.epoch == epoch))
 }
 
-/// True if a participant has left the layout's round without installing it. Unlike in [`held_by`], that is final even if
-/// the answers are from different times.
+/// True if a participant has left the layout's round without installing it. Unlike in [`held_by`], that is final even
+/// if the answers are from different times.
 pub(crate) fn is_void(survey: &Survey, epoch: Epoch) -> bool {
     is_abandoned(survey, epoch, |status| status.promised >= epoch && !status.is_in_round)
 }

@@ -176,8 +176,8 @@ impl Node {
         result
     }
 
-    /// Locks the replica for a message of this epoch. Only nodes that have activated a layout use its epoch, so this one
-    /// need not wait for the coordinator's message.
+    /// Locks the replica for a message of this epoch. Only nodes that have activated a layout use its epoch, so this
+    /// one need not wait for the coordinator's message.
     pub(crate) fn lock_in(&self, epoch: Epoch) -> parking_lot::MutexGuard<'_, Replica> {
         let replica = self.replica.lock();
         if replica.agreement.pending.as_ref().is_none_or(|pending| pending.epoch() != epoch) {
