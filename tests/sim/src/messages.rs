@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use groupcache_group::group::{Answer, Group, Origin};
-use groupcache_group::value::Outcome as KeyOutcome;
+use groupcache_group::group::{Group, Origin};
+use groupcache_group::value::{Entry, Outcome as KeyOutcome};
 use parking_lot::Mutex;
 
 use crate::calls::Call;
@@ -123,12 +123,14 @@ impl Network for MessageNetwork {
     }
 
     fn cached_values(&self, slot: usize) -> Vec<Option<u64>> {
-        let value = |answer: Option<Answer>| match answer?.entry.outcome {
+        let value = |entry: Option<Entry>| match entry?.outcome {
             KeyOutcome::Value(bytes) => bytes.as_ref().try_into().map(u64::from_le_bytes).ok(),
             KeyOutcome::NotFound => None,
         };
         let values = |group: Arc<Group>| {
-            self.shared.keys.iter().map(|key| value(group.cached(key.as_bytes(), Origin::Client))).collect()
+            // A backup holds entries that it does not serve.
+            let entry = |key| group.held(key).or_else(|| Some(group.cached(key, Origin::Client)?.entry));
+            self.shared.keys.iter().map(|key| value(entry(key.as_bytes()))).collect()
         };
         self.hosts[slot].with_node(|node| node.group().map(values)).flatten().unwrap_or_default()
     }
