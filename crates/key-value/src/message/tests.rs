@@ -56,7 +56,7 @@ fn messages_decode_to_what_was_encoded() {
 /// If this fails, nodes of neighboring releases no longer understand each other.
 #[test]
 fn the_encoding_is_that_of_format_1() {
-    assert_eq!(xxh64(&[encode(&requests()), encode(&responses())].concat()), 0);
+    assert_eq!(xxh64(&[encode(&requests()), encode(&responses())].concat()), 0x4f50_7eb1_b861_e102);
 }
 
 #[test]
