@@ -389,7 +389,7 @@ mod tests {
     #[test]
     fn only_guarantee_scenarios_name_a_guarantee() {
         for Entry { module, kind, proves, .. } in PROCESS.iter().chain(KUBERNETES) {
-            let names_a_guarantee = (1..=8).any(|number| proves.contains(&format!("P{number}")));
+            let names_a_guarantee = (1..=9).any(|number| proves.contains(&format!("P{number}")));
             assert_eq!(*kind == Guarantee, names_a_guarantee, "{module}: {proves}");
         }
     }
