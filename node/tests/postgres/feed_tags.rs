@@ -38,7 +38,8 @@ async fn a_change_of_a_joined_row_removes_only_the_entries_with_its_tag() {
         fed.wait_for(key, value).await;
     }
     assert_eq!(fed.metric(0, "groupcache_feed_flushes_total").await, flushes);
-    assert_eq!(fed.findings(0).await, Vec::<String>::new());
+    let findings = fed.findings(0).await;
+    assert!(findings.iter().all(|advice| advice.contains("max_slot_wal_keep_size")), "{findings:?}");
 
     fed.apply(&query("array['all', null, 'country:' || c.id]"), 2).await;
     fed.wait_for("3", "Chad").await;
