@@ -42,20 +42,17 @@ pub const REPLICATED_RULES: &[(Rule, &str)] = &[(Rule::OneTurn, "every caller ge
 /// The mutations for partitioned key-value groups.
 pub const OWNED_RULES: &[(Rule, &str)] = &[(Rule::RecallCopies, "a write leaves the hot copies in place")];
 
-/// The mutations for the linearizability of key-value groups.
+/// The mutations for the linearizability of key-value groups. Only the model is known to detect those of O6 and L3 to
+/// L5.
 pub const LINEARIZABLE_RULES: &[(Rule, &str)] = &[
     (Rule::AwaitBackups, "a write succeeds before its backups have it"),
     (Rule::ShowCommitted, "a primary shows values that are not committed"),
     (Rule::RecallCopies, "a write leaves the hot copies in place"),
     (Rule::OvertakenCopies, "a hot copy is kept although an invalidation has overtaken it"),
     (Rule::ConfirmLateWrites, "a late write is applied although its caller has given up"),
-    (Rule::RewriteDoubts, "a write that has reached only some backups stays that way"),
     (Rule::AtMostOnce, "a write whose outcome is unknown is sent again"),
     (Rule::FenceSilent, "a round does not wait for the leases of silent members"),
     (Rule::ConfirmAfterExpiry, "a node serves its old layout when it regains a lease"),
-    (Rule::ProveLatest, "a round continues any layout that it finds"),
-    (Rule::TransferFirst, "a migration completes before the entries are copied"),
-    (Rule::SweepFormerReplicas, "a former replica keeps its entries"),
 ];
 
 /// The result of the runs with a rule disabled.
