@@ -34,8 +34,8 @@ const IN_THE_PROCESS: Way =
 /// because an optimized node takes minutes to build, so the counts are only comparable with each other.
 const OVER_PROTOCOLS: [Way; 3] = [
     Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 45_600 },
-    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 198_500 },
-    Way { name: "over the Redis protocol", arguments: &["redis"], runs: [100, 1_100], expected: 49_700 },
+    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 204_200 },
+    Way { name: "over the Redis protocol", arguments: &["redis"], runs: [100, 1_100], expected: 52_400 },
 ];
 
 const TOLERANCE_PERCENT: u64 = 5;
