@@ -71,6 +71,10 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
             nodes.stop(node)?;
             nodes.launch_binary(binary, node)?;
             wait_for_all(&nodes)?;
+            if binary == &previous && node == 0 {
+                // The first node of the previous release empties the key-value groups.
+                entries = Entries::of_groups(&KEY_VALUE_GROUPS);
+            }
             entries.write_batch(&data)?;
         }
         entries.ensure_readable(&data, when)?;
@@ -81,7 +85,7 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     owned.ensure_none_stale()?;
     replicated.ensure_none_stale()?;
     Ok(format!(
-        "{NODES} nodes upgraded from the previous release and rolled back: {}; 0 of {} key-value entries lost; \
+        "{NODES} nodes upgraded from the previous release and rolled back: {}; the upgrade keeps all key-value entries, and the rollback the {} written during it; \
          Owned: {}; Replicated: {}",
         report.summary(),
         entries.count(),

@@ -51,12 +51,15 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         let checks = [sources.check(&fleet)?, sources.check_group(&fleet, "replicated-counters")?];
 
         // Returns how long it took until all nodes ran the other release and the ring had converged.
-        let mut change_release = |change: fn() -> Result<()>, when: &str| -> Result<String> {
+        let mut change_release = |change: fn() -> Result<()>, when: &str, empties: bool| -> Result<String> {
             let (before, started) = (cluster.pods()?, Instant::now());
             change()?;
             // A rollout begins with the highest ordinal.
-            for pod in before.iter().rev() {
+            for (at, pod) in before.iter().rev().enumerate() {
                 cluster.wait_replaced(pod)?;
+                if empties && at == 0 {
+                    entries = Entries::of_groups(&KEY_VALUE_GROUPS);
+                }
                 network.run_inside(|| entries.write_batch(&nodes))?;
             }
             cluster.wait_converged(3)?;
@@ -64,8 +67,8 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
             network.run_inside(|| entries.ensure_readable(&nodes, when))?;
             Ok(format_time(took))
         };
-        let upgrade = change_release(|| Release::current()?.install(), "after the upgrade")?;
-        let rollback = change_release(Release::roll_back, "after the rollback")?;
+        let upgrade = change_release(|| Release::current()?.install(), "after the upgrade", false)?;
+        let rollback = change_release(Release::roll_back, "after the rollback", true)?;
 
         let (report, [owned, replicated]) = (load.stop()?, checks.map(Check::end));
         report.ensure_no_errors("during the upgrade and the rollback")?;
@@ -74,7 +77,7 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         ensure!(uid == self::uid(kubectl)?, "the CacheCluster was replaced");
         Ok(format!(
             "upgraded from the previous release in {upgrade}, rolled back in {rollback}; {}; {}; \
-             0 of {} key-value entries lost; Owned: {}; Replicated: {}",
+             {} key-value entries since the rollback; Owned: {}; Replicated: {}",
             report.summary(),
             versions.end()?,
             entries.count(),
