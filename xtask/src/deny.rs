@@ -1,15 +1,13 @@
-//! Checks the dependencies with cargo-deny, which is built once into the user's cache directory.
+//! Checks the dependencies with cargo-deny.
 
 use std::process::Command;
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::cargo;
-use groupcache_local_kubernetes::tools::host;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_local_kubernetes::tools::{cargo, conda, host, run};
 
 /// Pinned, because another version may accept or reject different crates.
-const VERSION: &str = "0.20.2";
+const PACKAGE: &str = "cargo-deny=0.19.0";
 
 /// The checks that run. Advisories are left out: a test run should not depend on their database, a git repository.
 const CHECKS: [&str; 3] = ["bans", "licenses", "sources"];
@@ -17,9 +15,9 @@ const CHECKS: [&str; 3] = ["bans", "licenses", "sources"];
 /// Checks bans, licenses and sources against `deny.toml`.
 ///
 /// # Errors
-/// When cargo-deny cannot be built, or finds a violation. It prints each with the crates that cause it.
+/// When cargo-deny cannot be installed, or finds a violation. It prints each with the crates that cause it.
 pub(crate) fn run(progress: &Progress) -> Result<()> {
-    let program = cargo::ensure_installed("cargo-deny", VERSION, progress)?;
+    let program = conda::ensure(PACKAGE, progress)?.join("cargo-deny");
     // cargo-deny also reads the crates for other platforms, which a build for this one does not download.
     run::output(cargo::command().args(["fetch", "--locked"]))?;
     let mut command = Command::new(program);
