@@ -13,6 +13,7 @@ use groupcache_history::guarantee::Guarantee;
 use groupcache_history::operation::Operation;
 
 use crate::checker::Violation;
+use crate::faults::Fault;
 use crate::linearizable::callers::Callers;
 use crate::linearizable::cluster::Cluster;
 use crate::linearizable::disruption::Disruption;
@@ -27,6 +28,7 @@ mod cluster;
 mod disruption;
 mod group_calls;
 mod lifecycle;
+mod replicas;
 pub mod summary;
 
 /// The staleness bound in milliseconds. It is the same for all seeds, so that their latencies are comparable.
@@ -104,6 +106,9 @@ impl Run {
     fn run_phases(&mut self) -> Result<(), String> {
         self.heal()?;
         self.callers.is_active = true;
+        if self.shared.plan.seed % 16 >= 8 {
+            replicas::store_large_values(&self.cluster);
+        }
         self.run_for(BOUND);
         for _ in 0..EPISODES {
             self.run_episode()?;
@@ -114,6 +119,9 @@ impl Run {
         self.callers.is_active = false;
         self.run_for(RECOVERY_TIME);
         self.wait_for_calls()?;
+        if let Some(what) = replicas::disagreement(&self.cluster, self.callers.keys()) {
+            self.shared.checker.lock().report_violation(self.shared.now(), "P9", what);
+        }
         // All reads come first, because a write would hide a wrong value.
         for writes in [false, true] {
             for node in self.cluster.open_nodes() {
@@ -128,7 +136,12 @@ impl Run {
         let (began, mut victims) = (self.now(), Vec::new());
         let first = self.disrupt(&Disruption::SINGLE, &mut victims);
         let mut loses_from = (self.shared.plan.copies == Some(1) && !first.is_scaling()).then_some(began);
-        if self.overlaps {
+        if self.overlaps && self.rng.permille(400) {
+            loses_from.get_or_insert(self.now());
+            let sequences: [fn(&mut Self, &mut Vec<usize>); 2] =
+                [Self::restart_during_pause, Self::kill_during_replication];
+            self.rng.one_of(&sequences)(self, &mut victims);
+        } else if self.overlaps {
             for _ in 0..self.rng.number(1, 4) {
                 let pause = self.rng.number(0, 2 * BOUND);
                 self.run_for(pause);
@@ -141,6 +154,29 @@ impl Run {
         self.episodes.push(Episode { name, period: began..self.now(), victims });
         self.losses.extend(loses_from.map(|from| from..Duration::from_millis(self.shared.now())));
         healed
+    }
+
+    /// Pauses a node until the others have gone on without it and then restarted, so that it alone has entries, and
+    /// they are outdated. Random faults seldom line up like this.
+    fn restart_during_pause(&mut self, victims: &mut Vec<usize>) {
+        let nodes = self.cluster.running_nodes();
+        let paused = self.rng.one_of(&nodes);
+        self.cluster.add_fault(Fault::Frozen(paused), self.rng.number(5 * BOUND, 7 * BOUND));
+        victims.push(paused);
+        self.run_for(4 * BOUND);
+        self.disrupt(&[Disruption::RestartAll], victims);
+    }
+
+    /// Kills a node whose last writes have reached only some of their backups.
+    fn kill_during_replication(&mut self, victims: &mut Vec<usize>) {
+        let nodes = self.cluster.running_nodes();
+        let at = self.rng.index(nodes.len());
+        let (primary, backup) = (nodes[at], nodes[(at + 1) % nodes.len()]);
+        self.cluster.add_fault(Fault::OneWayCut(primary, backup), BOUND);
+        self.callers.set_cold_keys(&self.cluster);
+        self.run_for(BOUND / 20);
+        self.cluster.add_fault(Fault::Crashed(primary), BOUND);
+        victims.push(primary);
     }
 
     /// Injects one of these faults while calls are in progress.

@@ -42,8 +42,7 @@ pub const REPLICATED_RULES: &[(Rule, &str)] = &[(Rule::OneTurn, "every caller ge
 /// The mutations for partitioned key-value groups.
 pub const OWNED_RULES: &[(Rule, &str)] = &[(Rule::RecallCopies, "a write leaves the hot copies in place")];
 
-/// The mutations for the linearizability of key-value groups. Only the model is known to detect those of O6 and L3 to
-/// L5.
+/// The mutations for the linearizability of key-value groups.
 pub const LINEARIZABLE_RULES: &[(Rule, &str)] = &[
     (Rule::AwaitBackups, "a write succeeds before its backups have it"),
     (Rule::ShowCommitted, "a primary shows values that are not committed"),
@@ -53,6 +52,10 @@ pub const LINEARIZABLE_RULES: &[(Rule, &str)] = &[
     (Rule::AtMostOnce, "a write whose outcome is unknown is sent again"),
     (Rule::FenceSilent, "a round does not wait for the leases of silent members"),
     (Rule::ConfirmAfterExpiry, "a node serves its old layout when it regains a lease"),
+    (Rule::RewriteDoubts, "the writes of a failed primary are not replicated again"),
+    (Rule::ProveLatest, "a round continues a layout that may not be the latest"),
+    (Rule::TransferFirst, "a migration completes before its entries have arrived"),
+    (Rule::SweepFormerReplicas, "a former replica keeps its entries"),
 ];
 
 /// The result of the runs with a rule disabled.

@@ -20,6 +20,9 @@ pub const OPERATOR: usize = MAX_NODES;
 /// The budget of a node's entries: large enough that nothing is evicted. Only purges and time remove entries.
 const BYTES: u64 = 512 << 10;
 
+/// The same for a key-value group, which must evict nothing.
+const KEY_VALUE_BYTES: u64 = 16 << 20;
+
 /// The plan of a run. Times are in milliseconds.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -161,7 +164,7 @@ impl Plan {
             purge_timeout: Duration::from_millis(self.window),
             load_timeout: Duration::from_secs(3),
             on_quorum_loss: if self.serve_stale { QuorumLoss::ServeStale } else { QuorumLoss::PassThrough },
-            ..Settings::new(GROUP, BYTES)
+            ..Settings::new(GROUP, if self.is_key_value { KEY_VALUE_BYTES } else { BYTES })
         }
     }
 

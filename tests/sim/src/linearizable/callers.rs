@@ -119,6 +119,20 @@ impl Callers {
         })
     }
 
+    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
+        (1..self.histories.len()).map(key_of)
+    }
+
+    /// Sets the keys that are used rarely, so that what becomes of these writes stays visible.
+    pub(super) fn set_cold_keys(&mut self, cluster: &Cluster) {
+        for key in 1..=COLD_KEYS {
+            if let Some(node) = self.random_node(cluster, None) {
+                let call = Call::Set(self.histories[key].new_value(), None);
+                self.begin(cluster, node, key, call, Caller::Patient);
+            }
+        }
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.running.is_empty()
     }
@@ -245,7 +259,7 @@ impl Callers {
             Caller::Cancels(patience) => (Duration::from_millis(TIMEOUT), Duration::from_millis(patience)),
             Caller::Patient | Caller::Probe => (Duration::from_millis(TIMEOUT), Duration::MAX),
         };
-        let key = Key::new(format!("key-{key}"), usize::MAX).expect("a valid key");
+        let key = key_of(key);
         // A paused node sees the call, and starts its timeout, only when it resumes.
         cluster.spawn(node, |node| async move {
             let Some(group) = node.group() else { return };
@@ -256,4 +270,8 @@ impl Callers {
             drop(guard);
         });
     }
+}
+
+fn key_of(index: usize) -> Key {
+    Key::new(format!("key-{index}"), usize::MAX).expect("a valid key")
 }

@@ -76,12 +76,17 @@ impl Cluster {
             .count()
     }
 
+    /// Looks at the process of a node, if it has one.
+    pub(super) fn inspect<T>(&self, node: usize, look: impl FnOnce(&Arc<Node>) -> T) -> Option<T> {
+        self.network.host(node).with_node(look)
+    }
+
     /// Starts a task in the process of a node, if it has one.
     pub(super) fn spawn<F>(&self, node: usize, task: impl FnOnce(Arc<Node>) -> F) -> Option<JoinHandle<()>>
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        self.network.host(node).with_node(|node| tokio::spawn(task(Arc::clone(node))))
+        self.inspect(node, |node| tokio::spawn(task(Arc::clone(node))))
     }
 
     /// Begins a fault that lasts for this many milliseconds.
@@ -149,9 +154,7 @@ impl Cluster {
             _ if !node.groups.leases().serves_now() => Some("a lease".to_owned()),
             group => group.waiting_for().or_else(|| group.is_taking_over().then(|| "a handoff".to_owned())),
         };
-        let waits = |node: &usize| {
-            Some(format!("n{node} waits for {}", self.network.host(*node).with_node(reason)??))
-        };
+        let waits = |node: &usize| Some(format!("n{node} waits for {}", self.inspect(*node, reason)??));
         self.slots.keys().find_map(waits)
     }
 
