@@ -89,7 +89,7 @@ impl GroupState {
     }
 
     /// The time of a lookup, for a Get or all keys of one call; `None` if no copy may be served.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn lookup_time(&self, origin: Origin) -> Option<LookupTime> {
         if self.leases.is_standalone() {
             return Some(LookupTime { now: None, second: 0 });

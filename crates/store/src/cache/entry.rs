@@ -145,7 +145,7 @@ impl StoredEntry {
     }
 
     /// The part of the entry that a hit needs.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn hit(&self) -> Hit {
         let outcome = if self.key & IS_ABSENT != 0 {
             Outcome::NotFound
