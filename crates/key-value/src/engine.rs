@@ -43,7 +43,7 @@ use crate::previous::PreviousProtocol;
 use crate::results::{FillError, GetOrLock};
 use crate::standing::{Progress, Role};
 use crate::table::Access;
-use crate::{fill, forward, monitor, read, scan, server, workers};
+use crate::{fill, flush, forward, monitor, read, scan, server, workers};
 
 /// Commands of one call with many keys that are in flight at a time.
 const CONCURRENT_KEYS: usize = 64;
@@ -306,7 +306,7 @@ impl Engine {
             monitor::start_alone(&self.node);
             return Ok(());
         }
-        monitor::flush(&self.node, deadline).await
+        flush::run(&self.node, deadline).await
     }
 
     /// How many of these keys have a value, as far as their primaries answer by the deadline.

@@ -12,7 +12,7 @@
 //! * **Where keys are** is a `layout`, from which `placement` computes the replicas. The `monitor` takes a `survey`,
 //!   derives the next layout with `lineage` and `plan`, and puts it into effect in a `round`, after a `fence` if a node
 //!   is silent. `participant` answers it from the node's `agreement` and `standing`. `workers` then replicate and move
-//!   entries.
+//!   entries. A `flush` is a round, too.
 //! * **Between nodes**: `message`, encoded by `codec`, is handled by `server`. [`previous`]: the upgrade.
 
 mod agreement;
@@ -23,6 +23,7 @@ mod engine;
 mod fence;
 mod fill;
 mod fill_locks;
+mod flush;
 mod forward;
 mod gates;
 mod inbox;

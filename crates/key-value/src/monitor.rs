@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_cluster::failure::{NodeFailure, RemoveError};
-use groupcache_cluster::simulation::random_state;
-use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::agreement::Installed;
 use crate::layout::{Epoch, Instance, Layout};
@@ -17,7 +14,7 @@ use crate::node::Node;
 use crate::placement::Placement;
 use crate::plan::{self, Intent};
 use crate::previous::PreviousState;
-use crate::round::{self, RoundError};
+use crate::round;
 use crate::standing::Progress;
 use crate::survey::Survey;
 
@@ -30,7 +27,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const COORDINATOR_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// The shortest time between two surveys.
-const MIN_INTERVAL: Duration = Duration::from_millis(10);
+pub(crate) const MIN_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long silent members are waited for before the group starts empty: if no node has entries, and if some have
 /// entries that the silent ones could prove current.
@@ -180,7 +177,7 @@ impl Monitor {
 }
 
 /// Takes a survey, and learns from it which nodes to avoid, which layout to route by, and which protocol to use.
-async fn take_survey(node: &Node) -> Option<Survey> {
+pub(crate) async fn take_survey(node: &Node) -> Option<Survey> {
     let mut survey = Survey::poll(node, node.router.view()?).await;
     if survey.is_unfenceable() {
         node.replica.lock().agreement.note_unfenceable(node.now(), survey.bound_after(survey.began));
@@ -236,49 +233,6 @@ fn follow(node: &Node, layout: &Layout) {
         let placement = Some(Arc::new(placement));
         node.router.change(|routes| routes.placement.clone_from(&placement));
     }
-}
-
-/// Empties the group in a round of its own.
-pub(crate) async fn flush(node: &Arc<Node>, deadline: Instant) -> Result<(), RemoveError> {
-    let failed = |reason: &str| {
-        let node = node.router.view().map(|view| view.me().to_owned()).unwrap_or_default();
-        RemoveError::Partial(vec![NodeFailure { node, reason: reason.to_owned() }])
-    };
-    node.notice_cancellations().await;
-    // In a task, because a round that is dropped would hold up writes until it times out.
-    let (result, done) = oneshot::channel();
-    tokio::spawn(flush_until_done(node.clone(), result));
-    match timeout_at(deadline, done).await {
-        Ok(Ok(Ok(()))) => Ok(()),
-        Ok(Ok(Err(RoundError::Aborted))) => Err(RemoveError::NotReady),
-        Ok(_) => Err(failed("outcome unknown: the group may have been flushed")),
-        Err(_) => Err(failed("timed out waiting for all nodes: the group may have been flushed")),
-    }
-}
-
-async fn flush_until_done(node: Arc<Node>, result: oneshot::Sender<Result<(), RoundError>>) {
-    let outcome = loop {
-        let coordinating = node.coordinating.lock().await;
-        if result.is_closed() || !node.is_worth_waiting() {
-            break Err(RoundError::Aborted);
-        }
-        let Some(survey) = take_survey(&node).await else { break Err(RoundError::Aborted) };
-        let base = lineage::base(&survey);
-        if matches!(base, Base::Layout(_))
-            && !survey.has_old_release
-            && lineage::obstacle(&survey, base).is_none()
-        {
-            let intent = Intent { flushes: true, ..Intent::default() };
-            match round::run(&node, &survey, intent, || !result.is_closed()).await {
-                Err(RoundError::Aborted) => {}
-                outcome => break outcome,
-            }
-        }
-        drop(coordinating);
-        // A random pause, so that one of several nodes that flush at the same time gets through.
-        sleep(MIN_INTERVAL * (1 + random_state().hash_one(0u8) as u32 % 5)).await;
-    };
-    let _ = result.send(outcome);
 }
 
 /// Gives a standalone process an empty layout. It has no other nodes to agree with.

@@ -1,0 +1,56 @@
+//! Flush: a round whose layout starts empty, which makes it atomic across keys.
+
+use std::sync::Arc;
+
+use groupcache_cluster::failure::{NodeFailure, RemoveError};
+use groupcache_cluster::simulation::random_state;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::lineage::{self, Base};
+use crate::monitor::{MIN_INTERVAL, take_survey};
+use crate::node::Node;
+use crate::plan::Intent;
+use crate::round::{self, RoundError};
+
+pub(crate) async fn run(node: &Arc<Node>, deadline: Instant) -> Result<(), RemoveError> {
+    let failed = |reason: &str| {
+        let node = node.router.view().map(|view| view.me().to_owned()).unwrap_or_default();
+        RemoveError::Partial(vec![NodeFailure { node, reason: reason.to_owned() }])
+    };
+    node.notice_cancellations().await;
+    // In a task, because a round that is dropped would hold up writes until it times out.
+    let (result, done) = oneshot::channel();
+    tokio::spawn(flush_until_done(node.clone(), result));
+    match timeout_at(deadline, done).await {
+        Ok(Ok(Ok(()))) => Ok(()),
+        Ok(Ok(Err(RoundError::Aborted))) => Err(RemoveError::NotReady),
+        Ok(_) => Err(failed("outcome unknown: the group may have been flushed")),
+        Err(_) => Err(failed("timed out waiting for all nodes: the group may have been flushed")),
+    }
+}
+
+async fn flush_until_done(node: Arc<Node>, result: oneshot::Sender<Result<(), RoundError>>) {
+    let outcome = loop {
+        let coordinating = node.coordinating.lock().await;
+        if result.is_closed() || !node.is_worth_waiting() {
+            break Err(RoundError::Aborted);
+        }
+        let Some(survey) = take_survey(&node).await else { break Err(RoundError::Aborted) };
+        let base = lineage::base(&survey);
+        if matches!(base, Base::Layout(_))
+            && !survey.has_old_release
+            && lineage::obstacle(&survey, base).is_none()
+        {
+            let intent = Intent { flushes: true, ..Intent::default() };
+            match round::run(&node, &survey, intent, || !result.is_closed()).await {
+                Err(RoundError::Aborted) => {}
+                outcome => break outcome,
+            }
+        }
+        drop(coordinating);
+        // A random pause, so that one of several nodes that flush at the same time gets through.
+        sleep(MIN_INTERVAL * (1 + random_state().hash_one(0u8) as u32 % 5)).await;
+    };
+    let _ = result.send(outcome);
+}
