@@ -228,7 +228,10 @@ paths:
       - $ref: "#/components/parameters/Timeout"
     delete:
       operationId: removePrefix
-      summary: Invalidate the entries whose keys start with a prefix
+      summary: Invalidate the entries whose keys start with a prefix, and those with any tag in the headers
+      parameters:
+        - $ref: "#/components/parameters/SurrogateKey"
+        - $ref: "#/components/parameters/CacheTag"
       responses:
         "204": { description: No node serves a matching value any more }
         "400":

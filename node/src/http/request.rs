@@ -94,19 +94,18 @@ pub fn parse<B>(request: &Request<B>) -> Result<KeyRequest, CallError> {
     let KeyPath { group, collection, key } = parse_path(request.uri())?;
     let target = match (collection, key.map(|key| Bytes::from(key.into_owned()))) {
         (Collection::Keys, key) => key.map_or(Target::All, Target::Key),
-        (Collection::Prefixes, prefix) => {
-            Target::Matching { tags: Vec::new(), prefixes: vec![prefix.unwrap_or_default()] }
-        }
+        (Collection::Prefixes, prefix) => Target::Matching {
+            tags: requested_tags(request, None)?,
+            prefixes: vec![prefix.unwrap_or_default()],
+        },
         (Collection::Tags, tag) => {
-            let mut tags = tag_headers::tags(request.headers());
-            tags.extend(tag.as_deref());
+            let tags = requested_tags(request, tag.as_deref())?;
             if tags.is_empty() {
                 return Err(invalid(
                     "name a tag as tags/{tag}, or several in the header Surrogate-Key or Cache-Tag",
                 ));
             }
-            let tags = tags.into_iter().map(|tag| check_tag(tag).map(str::to_owned));
-            Target::Matching { tags: tags.collect::<Result<_, _>>()?, prefixes: Vec::new() }
+            Target::Matching { tags, prefixes: Vec::new() }
         }
     };
     Ok(KeyRequest {
@@ -137,6 +136,12 @@ pub(crate) fn parse_path(uri: &Uri) -> Result<KeyPath<'_>, CallError> {
         collection,
         key,
     })
+}
+
+/// The tags to remove: those in the headers, and the one in the path.
+fn requested_tags<B>(request: &Request<B>, in_path: Option<&[u8]>) -> Result<Vec<String>, CallError> {
+    let tags = tag_headers::tags(request.headers()).into_iter().chain(in_path);
+    tags.map(|tag| Ok(check_tag(tag)?.to_owned())).collect()
 }
 
 /// Parses the rest of a path that names no key.

@@ -50,6 +50,7 @@ async fn the_tags_of_an_http_source_and_of_a_put_are_removed_over_http() {
         ("tags/product:a%2Fb%20c", "", &["list"]),
         ("tags", "surrogate-key: catalog manual\r\n", &["gone", "put"]),
         ("prefixes/a", "", &["about"]),
+        ("prefixes/a", "cache-tag: manual\r\n", &["about", "put"]),
     ] {
         for node in cluster.nodes.iter().cycle().take(9) {
             for key in KEYS {
