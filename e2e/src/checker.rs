@@ -97,7 +97,8 @@ pub struct Verdict {
 }
 
 impl Check {
-    /// Starts readers and removers at every node of `nodes`, for keys of the group `group`.
+    /// Starts readers and removers at every node of `nodes`, for keys of the group `group`. If the source has tags,
+    /// half of the keys are removed by tag, and the others by prefix.
     #[must_use]
     pub fn begin<A>(source: &CountingSource, nodes: &[A], group: &str, load: Workload) -> Self
     where
@@ -185,12 +186,16 @@ impl CheckState {
         // A remover moves to the next node only after a failure, so one of a key's removers is always at a running
         // node.
         let (name, mut at) = (format!("key-{key}"), seed % nodes.len());
+        let collection = if source.has_tags() { ["prefixes", "tags"][key % 2] } else { "keys" };
         while !self.stopped.load(Ordering::Relaxed) {
             thread::sleep(load.pause);
             let counter = source.bump(&name);
             let started = Instant::now();
-            let response =
-                callers[at].call("DELETE", &format!("/v1/groups/{group}/keys/{name}"), REMOVE_TIMEOUT);
+            let response = callers[at].call(
+                "DELETE",
+                &format!("/v1/groups/{group}/{collection}/{name}"),
+                REMOVE_TIMEOUT,
+            );
             if matches!(response, Ok((204, _))) {
                 self.floors[key].fetch_max(counter, Ordering::SeqCst);
                 self.removes.fetch_add(1, Ordering::Relaxed);

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -29,6 +29,7 @@ struct SourceState {
     delay_ms: AtomicU64,
     /// The minimum number of digits in a response.
     width: AtomicUsize,
+    has_tags: AtomicBool,
     mode: Mutex<SourceMode>,
 }
 
@@ -66,6 +67,7 @@ impl CountingSource {
             loads: AtomicU64::new(0),
             delay_ms: AtomicU64::new(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)),
             width: AtomicUsize::new(0),
+            has_tags: AtomicBool::new(false),
             mode: Mutex::default(),
         });
         let handler = Arc::clone(&shared);
@@ -116,6 +118,17 @@ impl CountingSource {
         self.shared.width.store(digits, Ordering::Relaxed);
     }
 
+    /// Gives every later value its key as a tag.
+    pub fn enable_tags(&self) {
+        self.shared.has_tags.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether values have tags.
+    #[must_use]
+    pub fn has_tags(&self) -> bool {
+        self.shared.has_tags.load(Ordering::Relaxed)
+    }
+
     /// Sets the duration of a load.
     pub fn set_delay(&self, delay: Duration) {
         self.shared.delay_ms.store(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
@@ -144,7 +157,12 @@ impl SourceState {
         // This sleep is the delay that a test asked for.
         thread::sleep(Duration::from_millis(self.delay_ms.load(Ordering::Relaxed)));
         let body = format!("{counter:0width$}", width = self.width.load(Ordering::Relaxed));
-        Ok(write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len())?)
+        let tag = if self.has_tags.load(Ordering::Relaxed) {
+            format!("Cache-Tag: {key}\r\n")
+        } else {
+            String::new()
+        };
+        Ok(write!(stream, "HTTP/1.1 200 OK\r\n{tag}Content-Length: {}\r\n\r\n{body}", body.len())?)
     }
 }
 

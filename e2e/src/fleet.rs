@@ -21,6 +21,7 @@ use crate::watch::Watch;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const LIMIT: Duration = Duration::from_secs(30);
 const DATA_PORT: u16 = 8080;
+const REDIS_PORT: u16 = 6379;
 /// The output of the watch for each pod: name, UID, address.
 const LINE: &str = "{.metadata.name} {.metadata.uid} {.status.podIP}";
 
@@ -45,6 +46,7 @@ struct NewestPod {
     uid: String,
     address: IpAddr,
     data: Address,
+    redis: Address,
 }
 
 /// A pod that has an address.
@@ -85,6 +87,12 @@ impl Fleet {
     #[must_use]
     pub fn data(&self) -> Vec<Address> {
         self.shared.nodes().values().map(|pod| pod.data.clone()).collect()
+    }
+
+    /// Likewise, their Redis ports.
+    #[must_use]
+    pub fn redis(&self) -> Vec<Address> {
+        self.shared.nodes().values().map(|pod| pod.redis.clone()).collect()
     }
 
     /// The addresses, for other threads.
@@ -128,16 +136,18 @@ impl FleetState {
             return;
         };
         let Ok(address) = address.parse::<IpAddr>() else { return };
-        let socket = SocketAddr::new(address, DATA_PORT);
+        let [data, redis] = [DATA_PORT, REDIS_PORT].map(|port| SocketAddr::new(address, port));
         let mut nodes = self.nodes();
         let pod = nodes.entry(name.to_owned()).or_insert_with(|| NewestPod {
             uid: uid.to_owned(),
             address,
-            data: socket.into(),
+            data: data.into(),
+            redis: redis.into(),
         });
         uid.clone_into(&mut pod.uid);
         pod.address = address;
-        pod.data.set(socket);
+        pod.data.set(data);
+        pod.redis.set(redis);
     }
 }
 

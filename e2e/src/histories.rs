@@ -2,7 +2,6 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;
-use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,6 +15,7 @@ use groupcache_history::history::History;
 use groupcache_history::operation::{Call, Operation, Outcome, Reply};
 use groupcache_history::workload::Usage;
 
+use crate::caller::Address;
 use crate::key_value::GROUPS;
 use crate::redis::Connection;
 use crate::scenario::format_count;
@@ -45,7 +45,7 @@ const COMPARE_AND_SET: &str =
 #[derive(Debug)]
 pub struct Histories {
     started: Instant,
-    ports: Vec<SocketAddr>,
+    ports: Vec<Address>,
     keys: Mutex<Keys>,
 }
 
@@ -60,7 +60,8 @@ struct Keys {
 impl Histories {
     /// No calls yet. The clients will call these Redis ports.
     #[must_use]
-    pub fn new(ports: Vec<SocketAddr>) -> Self {
+    pub fn new(ports: Vec<impl Into<Address>>) -> Self {
+        let ports = ports.into_iter().map(Into::into).collect();
         let kinds = GROUPS.iter().flat_map(|group| Usage::ALL.map(|usage| (*group, usage)));
         let (all, hot) = kinds
             .enumerate()
@@ -174,7 +175,7 @@ impl Histories {
         choose: impl FnOnce(&mut Keys) -> Option<(usize, Call)>,
     ) -> Option<Outcome> {
         if connection.is_none() {
-            *connection = Connection::open(self.ports[node], timeout).ok();
+            *connection = Connection::open(self.ports[node].now(), timeout).ok();
         }
         let open = connection.as_mut()?;
         let mut keys = self.keys();

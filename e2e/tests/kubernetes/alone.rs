@@ -5,6 +5,7 @@ mod heals;
 mod herd;
 mod kubelet_killed;
 mod ledger_lost;
+mod linearizable;
 mod machine_lost;
 mod node_killed;
 mod operator_down;

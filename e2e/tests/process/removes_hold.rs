@@ -1,6 +1,7 @@
 //! No Get returns a removed value while nodes restart, freeze, are partitioned or are killed.
 
 mod five;
+mod tags;
 
 use std::net::SocketAddr;
 use std::thread;
@@ -26,12 +27,15 @@ const CUT: Duration = Duration::from_secs(4);
 const PHASE: Duration = Duration::from_secs(1);
 
 fn check(name: &'static str, count: usize) -> Result<()> {
+    check_with(&CountingSource::start(LOAD)?, name, count)
+}
+
+fn check_with(source: &CountingSource, name: &'static str, count: usize) -> Result<()> {
     let scenario = Scenario::begin(name);
-    let source = CountingSource::start(LOAD)?;
     let mut nodes = Nodes::start_with(name, count, &source.configuration(BOUND))?;
     let data: Vec<SocketAddr> = nodes.data();
     let load = Workload { keys: 16, removers: 2, readers: 4, pause: Duration::ZERO, token: None };
-    let check = Check::begin(&source, &data, "counters", load);
+    let check = Check::begin(source, &data, "counters", load);
     let started = Instant::now();
     let duration = settings::number("SECONDS").map_or(Duration::ZERO, Duration::from_secs);
     let (mut rounds, mut least, mut cut_off) = (0, u64::MAX, 0);

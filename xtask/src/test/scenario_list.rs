@@ -180,6 +180,7 @@ const PROCESS: &[Entry] = &[
         "P1, P2 and P7: through restarts, a frozen node, a network partition and a kill",
     ),
     with_all("removes_hold::five", Guarantee, "P1, P2 and P7: the same with five nodes"),
+    with_all("removes_hold::tags", Guarantee, "P1, P2 and P7: the same by tag and by prefix"),
     always(
         "replicated",
         Guarantee,
@@ -212,6 +213,11 @@ const KUBERNETES: &[Entry] = &[
         "alone::ledger_lost",
         Guarantee,
         "P1, and versions keep increasing after the ledger is lost, or restored from an older copy",
+    ),
+    with_all(
+        "alone::linearizable",
+        Guarantee,
+        "P9: histories are linearizable while the operator changes the membership",
     ),
     with_all("alone::machine_lost", Guarantee, "P1, P2: one host is partitioned, and another one drained"),
     with_all(

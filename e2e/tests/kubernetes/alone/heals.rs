@@ -138,7 +138,7 @@ fn inject(fault: Fault, kubectl: &Kubectl, spec: &mut ClusterSpec, random: &mut 
 }
 
 /// Kills the pod's process, and waits until it is gone.
-fn kill(pod: &Pod) -> Result<()> {
+pub(super) fn kill(pod: &Pod) -> Result<()> {
     let find = || stopped::pid_in_container(&format!("POD_UID={}", pod.uid));
     let pid = find()?;
     program::output(Command::new("kill").args(["-s", "KILL", &pid]), None)?;
