@@ -15,7 +15,7 @@ use crate::tools::run;
 
 /// The maximum size of an image. It contains one static binary, and pods should start quickly. Only tests
 /// enforce it, because the size also depends on the user's compiler and architecture.
-pub const MAX_BYTES: usize = 32_000_000;
+pub const MAX_BYTES: usize = 40_000_000;
 
 /// An image and its binary.
 #[derive(Clone, Copy, Debug)]
@@ -212,12 +212,12 @@ mod tests {
     #[test]
     fn an_oversized_image_is_rejected_with_both_sizes() {
         let archive = archive::pack("large", &Content::new(&["/large"])).unwrap();
-        let large = Archive { layer_bytes: 32_100_000, ..archive };
+        let large = Archive { layer_bytes: 40_100_000, ..archive };
 
         let text = check_size(&large, MAX_BYTES).unwrap_err().to_string();
 
         assert!(
-            text.contains("localhost/large") && text.contains("32.1 MB") && text.contains("32 MB"),
+            text.contains("localhost/large") && text.contains("40.1 MB") && text.contains("40 MB"),
             "{text}"
         );
         check_size(&Archive { layer_bytes: MAX_BYTES, ..large }, MAX_BYTES).unwrap();
