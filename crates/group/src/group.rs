@@ -275,8 +275,9 @@ impl Group {
         deadline: Instant,
     ) -> Result<(), SetError> {
         match &self.kind {
+            // Boxed, because this future is much larger than the other, and callers move it several times.
             Kind::ReadThrough(group) => {
-                group.set_with_metadata(key, value, metadata, ttl, source_version, deadline).await
+                Box::pin(group.set_with_metadata(key, value, metadata, ttl, source_version, deadline)).await
             }
             Kind::KeyValue(group) => group.set(key, value, metadata, ttl, deadline).await,
         }

@@ -63,7 +63,7 @@ impl<'a> Retries<'a> {
         if std::mem::replace(&mut self.has_retried, true) && !self.node.is_worth_waiting() {
             return Err(Failure::NotReady);
         }
-        let _ = Box::pin(timeout_at(self.deadline, self.node.pause(changed))).await;
+        let _ = timeout_at(self.deadline, self.node.pause(changed)).await;
         if Instant::now() < self.deadline { Ok(()) } else { Err(Failure::TimedOut) }
     }
 }
@@ -95,9 +95,10 @@ pub(crate) async fn run(
             Reply::Unknown if !command.is_repeatable() && !is_off(Rule::AtMostOnce) => {
                 return Err(Failure::Unknown);
             }
-            Reply::NotApplied | Reply::Unknown => retries.wait(changed).await?,
+            Reply::NotApplied | Reply::Unknown => {}
             reply => return Ok(reply),
         }
+        Box::pin(retries.wait(changed)).await?;
     }
 }
 

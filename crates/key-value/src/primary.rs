@@ -65,9 +65,17 @@ pub(crate) async fn execute(node: &Node, job: Job<'_>, deadline: Instant) -> (Re
             Box::pin(timeout_at(deadline, queue(node, &job, place, is_late))).await.ok().flatten()
         }
     };
-    let Some(Evaluated { reply, has_written, commit, contended }) = evaluated else {
-        return (Reply::NotApplied, false);
-    };
+    match evaluated {
+        None => (Reply::NotApplied, false),
+        Some(Evaluated { reply, has_written, commit: None, contended: None }) => (reply, has_written),
+        // Boxed, so that the future of every command need not have room for timers.
+        Some(evaluated) => Box::pin(complete(node, evaluated, deadline)).await,
+    }
+}
+
+/// Waits for the commit, and for the fill lock that another caller holds.
+async fn complete(node: &Node, evaluated: Evaluated, deadline: Instant) -> (Reply, bool) {
+    let Evaluated { reply, has_written, commit, contended } = evaluated;
     if let Some(commit) = commit
         && !matches!(timeout_at(deadline, commit).await, Ok(Ok(())))
     {

@@ -124,7 +124,7 @@ pub(crate) async fn get(node: &Node, key: &Key, origin: Origin, deadline: Instan
             }
             Route::Remote(_) | Route::None => {}
         }
-        retries.wait(changed).await?;
+        Box::pin(retries.wait(changed)).await?;
     }
 }
 

@@ -208,7 +208,7 @@ impl Table {
         if prepared.is_none() {
             self.counters.add(Count::NoRoom);
         }
-        prepared.is_some_and(|prepared| cache.insert(prepared, now))
+        prepared.map(|prepared| cache.replace(prepared, now)).is_some()
     }
 
     pub(crate) fn set_access(&self, access: Access) {

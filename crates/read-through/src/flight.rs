@@ -165,7 +165,8 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
     /// Removes the key's flight from the table, so that no later Get joins it (K1). Its waiters stay.
     pub fn forget(&self, key: &Key, hash: u64) {
         let mut shard = self.shards[(hash >> 16) as usize % SHARDS].0.lock();
-        let forgotten = shard.each_mut().map(|flights| flights.remove(key));
+        // Most purges find no flight, and `remove` hashes the key even for an empty table.
+        let forgotten = shard.each_mut().map(|flights| (!flights.is_empty()).then(|| flights.remove(key)));
         drop(shard);
         drop(forgotten);
     }

@@ -56,7 +56,9 @@ impl Removes {
     ) -> Result<(), RemoveError> {
         // A purge has one version, and belongs to one trace.
         if source_version.is_some() || !trace::Headers::current().parent.is_empty() {
-            return self.run(PurgeTarget::Keys(keys.into()), source_version, deadline).await.map(drop);
+            return Box::pin(self.run(PurgeTarget::Keys(keys.into()), source_version, deadline))
+                .await
+                .map(drop);
         }
         let (caller, result) = oneshot::channel();
         match self.batches.add(Batch { keys, deadline, callers: vec![caller] }) {

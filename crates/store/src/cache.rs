@@ -234,15 +234,21 @@ impl Cache {
 
     /// Inserts a prepared entry. Call it under the generation lock. Returns false if the current entry is newer and
     /// still of use: of two results that race, the older one may arrive last.
-    pub fn insert(&self, PreparedEntry { entry, charge }: PreparedEntry, now: Instant) -> bool {
+    pub fn insert(&self, prepared: PreparedEntry, now: Instant) -> bool {
+        let entry = &prepared.entry;
         let stays =
             |present: &StoredEntry| !present.freshness.is_dead(now) && is_older(entry.age(), present.age());
         if self.read(entry.key_bytes(), |present| stays(present).then_some(())).is_some() {
             return false;
         }
+        self.replace(prepared, now);
+        true
+    }
+
+    /// Like [`Cache::insert`], for a caller that orders the writes of a key itself.
+    pub fn replace(&self, PreparedEntry { entry, charge }: PreparedEntry, now: Instant) {
         charge.commit();
         self.put(entry, now);
-        true
     }
 
     fn put(&self, entry: StoredEntry, now: Instant) {

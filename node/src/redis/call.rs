@@ -1,9 +1,10 @@
 //! A running command with keys: resolves the groups of its keys and gets their values.
 
 use std::borrow::Cow;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use ahash::AHasher;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either};
@@ -199,7 +200,7 @@ impl Call {
     /// Hashes of its keys, the same for all names of a key.
     pub(super) fn key_hashes(&self, keys: Keys) -> Vec<u64> {
         let hash = |key| {
-            let mut hasher = DefaultHasher::new();
+            let mut hasher = AHasher::default();
             self.group_key(key).ok().hash(&mut hasher);
             hasher.finish()
         };

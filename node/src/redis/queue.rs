@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use ahash::RandomState;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use groupcache_member::memory::{ByteBudget, Reserved};
@@ -44,7 +45,7 @@ pub(super) struct Queue {
     first: u64,
     running: FuturesUnordered<Numbered>,
     /// How the keys of these commands are used, by their hashes.
-    keys: HashMap<u64, Uses>,
+    keys: HashMap<u64, Uses, RandomState>,
     /// The number of running writes.
     pub(super) writes: usize,
     /// The size of the running commands.

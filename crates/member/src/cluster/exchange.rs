@@ -3,11 +3,10 @@
 //! Calls that need not wait are handled inline, so a purge never queues behind loads. If the peer stops reading
 //! responses, no further calls are read (backpressure).
 
-use std::collections::HashMap;
-use std::future::{Future, ready};
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use futures::future::{AbortHandle, BoxFuture, abortable};
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -17,7 +16,6 @@ use groupcache_group::peer::{self, Answer, FetchOutcome};
 use groupcache_proto::cluster::exchange_request::Call;
 use groupcache_proto::cluster::exchange_response::Answer as Reply;
 use groupcache_proto::cluster::{self as wire, fetch_response};
-use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 
 use crate::cluster::ClusterServer;
@@ -28,6 +26,7 @@ use crate::wire::{LARGE_BYTES, RequestMessage, StreamMessage, error_status, requ
 use groupcache_ports::connection::Connection;
 use groupcache_ports::outgoing::buffered::Sendable;
 use groupcache_ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit};
+use groupcache_ports::poll_on_wake::poll_on_wake;
 
 /// Maximum concurrent calls per stream, slightly above a node's own limit per peer. At the limit, reading pauses until
 /// a call completes.
@@ -61,12 +60,12 @@ pub(crate) struct Exchange {
     connection: Connection,
     permits: AttachedPermits,
     /// `None` once the caller sends no more.
-    requests: Option<BoxStream<'static, wire::ExchangeRequest>>,
+    requests: Option<BoxStream<'static, Option<wire::ExchangeRequest>>>,
     in_progress: FuturesUnordered<BoxFuture<'static, (u64, CallEvent)>>,
     /// Handles for aborting calls that the caller cancels, by call id.
-    abort_handles: HashMap<u64, AbortHandle>,
+    abort_handles: BTreeMap<u64, AbortHandle>,
     /// `None` once the caller was told that the connection is being closed.
-    ending: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
+    ending: Option<BoxFuture<'static, ()>>,
 }
 
 impl Exchange {
@@ -76,15 +75,14 @@ impl Exchange {
         permits: AttachedPermits,
         requests: impl Stream<Item = Result<wire::ExchangeRequest, E>> + Send + 'static,
     ) -> Self {
-        // Nobody is left to report a broken stream's error to.
-        let requests = requests.scan((), |(), request| ready(request.ok())).boxed();
         Exchange {
             server: Arc::new(server),
             permits,
-            requests: Some(requests),
+            // Nobody is left to report a broken stream's error to.
+            requests: Some(requests.map(Result::ok).boxed()),
             in_progress: FuturesUnordered::new(),
-            abort_handles: HashMap::new(),
-            ending: Some(Box::pin(connection.ending.clone().cancelled_owned())),
+            abort_handles: BTreeMap::new(),
+            ending: Some(Box::pin(poll_on_wake(connection.ending.clone().cancelled_owned()))),
             connection,
         }
     }
@@ -145,14 +143,12 @@ impl Exchange {
 
     /// Like [`Exchange::answer`], but a call that waits ends when its caller cancels it.
     fn key_value(&mut self, id: u64, message: wire::KeyValueRequest) -> Option<wire::ExchangeResponse> {
-        let (answer, handle) = abortable(self.final_reply(message));
-        let mut answer: BoxFuture<'static, (u64, CallEvent)> =
-            Box::pin(answer.map(move |reply| (id, reply.map(CallEvent::from).unwrap_or_default())));
-        if let Some((id, event)) = (&mut answer).now_or_never() {
-            return self.handle_event(id, event);
+        // Boxed first, because each wrapper would copy the large future.
+        let mut answer = Box::pin(self.final_reply(message));
+        if let Some(reply) = (&mut answer).now_or_never() {
+            return self.handle_event(id, reply.into());
         }
-        self.abort_handles.insert(id, handle);
-        self.in_progress.push(answer);
+        self.push_cancellable(id, answer.map(CallEvent::from));
         None
     }
 
@@ -190,7 +186,7 @@ impl Exchange {
     /// Starts a fetch, or continues it after a keepalive.
     fn continue_fetch(&mut self, id: u64, fetching: PendingAnswer<FinalReply>) {
         let server = Arc::clone(&self.server);
-        let (event, handle) = abortable(async move {
+        self.push_cancellable(id, async move {
             match fetching.next().await {
                 Progress::Answer(reply) => reply.into(),
                 Progress::Keepalive(fetching) => {
@@ -205,8 +201,12 @@ impl Exchange {
                 }
             }
         });
+    }
+
+    /// Waits for the next event of a call. A call that is cancelled has no response.
+    fn push_cancellable(&mut self, id: u64, event: impl Future<Output = CallEvent> + Send + 'static) {
+        let (event, handle) = abortable(event);
         self.abort_handles.insert(id, handle);
-        // A cancelled fetch has no response.
         self.in_progress.push(Box::pin(event.map(move |event| (id, event.unwrap_or_default()))));
     }
 
@@ -230,13 +230,11 @@ impl Exchange {
             // The next response wakes this task.
             return Poll::Pending;
         }
-        match requests.poll_next_unpin(cx) {
-            Poll::Ready(None) => {
-                self.requests = None;
-                Poll::Ready(None)
-            }
-            request => request,
+        let request = ready!(requests.poll_next_unpin(cx)).flatten();
+        if request.is_none() {
+            self.requests = None;
         }
+        Poll::Ready(request)
     }
 }
 
@@ -250,7 +248,10 @@ impl Stream for Exchange {
             return Poll::Ready(Some(response(0, Reply::Closing(wire::Closing {}))));
         }
         loop {
-            if let Poll::Ready(Some((id, event))) = this.in_progress.poll_next_unpin(cx) {
+            // Polling even an empty set would register a waker.
+            if !this.in_progress.is_empty()
+                && let Poll::Ready(Some((id, event))) = this.in_progress.poll_next_unpin(cx)
+            {
                 match this.handle_event(id, event) {
                     Some(answer) => return Poll::Ready(Some(answer)),
                     None => continue,
