@@ -25,6 +25,8 @@ impl Cluster {
             node.view().unwrap().holders_hash() == self.nodes[at].view().unwrap().holders_hash()
         });
         same_list.for_each(|node| node.leases().note_released(process));
+        // A real cluster port answers the calls that are in transit before it closes.
+        sleep(Duration::from_millis(30)).await;
         self.network.isolate(&name);
     }
 
