@@ -110,7 +110,6 @@ reasons! {
     NoSuchKey, "no_such_key": "the source has no such key; set the group's negativeTtlSeconds to cache that answer";
     TooLarge, "too_large": "its value is over the group's maxValueBytes; raise that";
     NoRoom, "no_room": "its value would take too much of the group's memory; raise maxBytes";
-    InvalidTags, "invalid_tags": "its tags are over the limits, so it could not be invalidated: at most 1,024 tags of 1 to 255 bytes of UTF-8, and 16 KiB in total";
     ZeroTtl, "zero_ttl": "the loader disabled caching: a TTL of 0, or a header such as Cache-Control: no-store";
     SourceLag, "source_lag": "it was loaded within the group's sourceLagSeconds after a Remove, or after the node's start";
     Overtaken, "overtaken": "its last load may be outdated: a Remove or Set arrived during the load, or a higher source version is known";
@@ -121,4 +120,5 @@ reasons! {
     NotOwner, "not_owner": "the node does not own it, and keeps hot copies only of keys that are requested repeatedly";
     NotLoaded, "not_loaded": "it was never requested, or its last load is no longer on record";
     NotSet, "not_set": "this is a key-value group, and the key was never Set, or has expired, or was removed or evicted";
+    InvalidTags, "invalid_tags": "its tags are over the limits, so it could not be invalidated: at most 1,024 tags of 1 to 255 bytes of UTF-8, and 16 KiB in total";
 }

@@ -44,14 +44,6 @@ pub enum Rule {
     HotIsALeaf,
     /// K6: a peer's request is not forwarded.
     ForwardOnce,
-    /// T2: the result of a load is checked against the tags and prefixes purged since it was sent.
-    TaggedLoad,
-    /// T3: a Get that joined a flight after such a purge does not get a result that the purge matches.
-    TaggedJoin,
-    /// T4: a fetched entry that matches a purge in its window gets no hot copy.
-    TaggedHotCopy,
-    /// T5: an entry keeps its tags when it is handed off.
-    TaggedHandoff,
     /// G1: copies are served only under a lease.
     Grants,
     /// G1: a lease needs a majority of every membership in effect, not only of the newest one.
@@ -94,6 +86,22 @@ pub enum Rule {
     KeepSurplus,
     /// S6: a node that has missed writes drops the entries for their keys.
     DropChanged,
+    /// Loads and fetches have separate tables of flights.
+    TwoTables,
+    /// A Get of a key that is being loaded joins that load.
+    OneLoad,
+    /// A flight does not end with the caller that started it.
+    OwnDeadline,
+    /// A node that cannot reach an owner asks the second one before it loads itself.
+    SecondOwner,
+    /// T2: the result of a load is checked against the tags and prefixes purged since it was sent.
+    TaggedLoad,
+    /// T3: a Get that joined a flight after such a purge does not get a result that the purge matches.
+    TaggedJoin,
+    /// T4: a fetched entry that matches a purge in its window gets no hot copy.
+    TaggedHotCopy,
+    /// T5: an entry keeps its tags when it is handed off.
+    TaggedHandoff,
     /// O1: a write succeeds only when its backups and borrowers have acknowledged it.
     AwaitBackups,
     /// O1: a primary shows only committed values.
@@ -118,14 +126,6 @@ pub enum Rule {
     TransferFirst,
     /// L5: a node drops the entries of which it has not been a replica throughout.
     SweepFormerReplicas,
-    /// Loads and fetches have separate tables of flights.
-    TwoTables,
-    /// A Get of a key that is being loaded joins that load.
-    OneLoad,
-    /// A flight does not end with the caller that started it.
-    OwnDeadline,
-    /// A node that cannot reach an owner asks the second one before it loads itself.
-    SecondOwner,
 }
 
 /// A flight that calls the loader. The checkers use it to decide which Gets could have joined it.

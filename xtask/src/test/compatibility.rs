@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use cargo_metadata::{DependencyKind, MetadataCommand};
 use groupcache_local_kubernetes::tools::{self, cargo, host, previous_release};
+use serde_json::Value;
 
 use crate::test::world::World;
 
@@ -21,6 +22,16 @@ const CRATES: [&str; 5] =
 
 /// The public crate that re-exports items of the internal crates that it depends on.
 const FACADE: &str = "groupcache-group";
+
+/// Types of the peer protocol and of the test hooks, which grow with each new message or rule. Everything else about
+/// them is compared.
+const EXTENSIBLE: [(&str, &str); 5] = [
+    ("peer", "Request"),
+    ("peer", "Answer"),
+    ("peer", "PurgeTarget"),
+    ("peer", "PurgeAck"),
+    ("simulation", "Rule"),
+];
 
 /// buf's strictest rules: they also protect code that applications have generated from the files.
 /// The previous release names no packages for C#, Go and Java, and buf reports even naming the default as a change.
@@ -102,9 +113,24 @@ fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<Pa
         for part in parts.iter().filter(|_| name == FACADE) {
             reexports::inline(&mut api, read(part)?).context("unknown format of rustdoc's JSON")?;
         }
+        allow_extensions(&mut api).context("unknown format of rustdoc's JSON")?;
         std::fs::write(merged.join(json_file(name)), serde_json::to_vec(&api)?)?;
     }
     Ok(merged)
+}
+
+/// Marks the [`EXTENSIBLE`] types as non-exhaustive. Returns `None` if the JSON has another format.
+fn allow_extensions(api: &mut Value) -> Option<()> {
+    for (id, summary) in api["paths"].as_object()?.clone() {
+        let path: Vec<&str> = summary["path"].as_array()?.iter().filter_map(Value::as_str).collect();
+        if let [_, module, .., name] = path[..]
+            && EXTENSIBLE.contains(&(module, name))
+            && let Some(item) = api["index"].get_mut(id)
+        {
+            item["attrs"].as_array_mut()?.push("non_exhaustive".into());
+        }
+    }
+    Some(())
 }
 
 /// The internal crates that [`FACADE`] depends on. Each comes before those that it depends on, and may re-export.

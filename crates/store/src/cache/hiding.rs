@@ -1,6 +1,7 @@
 //! Lazy removal: hides a set of entries at once, without visiting them. A later sweep frees them.
 
 use std::ops::RangeInclusive;
+use std::panic::UnwindSafe;
 use std::sync::{Arc, OnceLock};
 
 use crate::cache::entry::StoredEntry;
@@ -23,6 +24,9 @@ pub(super) struct Hiding {
     oldest: AtomicTimestamp,
     invalidations: OnceLock<Arc<dyn Invalidations>>,
 }
+
+/// Keeps `Cache` unwind safe, which is part of its API. The invalidations are only read here.
+impl UnwindSafe for Hiding {}
 
 impl Hiding {
     /// Call it under the lock of the entry's shard, so that no sweep can end between the lookup and this check.
