@@ -111,6 +111,7 @@ pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check
     };
     let problems = [
         ("Degraded", "True"),
+        ("ConfigurationApplied", "False"),
         ("CertificatesReady", "False"),
         ("ChangesFollowed", "False"),
         ("Paused", "True"),
@@ -165,6 +166,22 @@ fn full_name(operator: &Deployment) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn a_missing_secret_is_reported_whatever_the_ready_condition_says() {
+        let condition = json!({
+            "type": "ConfigurationApplied", "status": "False", "reason": "SecretPending",
+            "message": "the Secret nope does not exist", "lastTransitionTime": "2026-01-01T00:00:00Z",
+        });
+        let mut cluster = super::CacheCluster::new("shop", serde_json::from_value(json!({})).unwrap());
+        cluster.status.get_or_insert_default().conditions.push(serde_json::from_value(condition).unwrap());
+
+        let [_, problems, _] = super::of_cluster(&cluster, Vec::new());
+
+        assert!(format!("{problems:?}").contains("the Secret nope"), "{problems:?}");
+    }
+
     #[test]
     fn the_oldest_version_is_that_of_the_chart() {
         let chart = include_str!("../../../charts/groupcache-operator/Chart.yaml");
