@@ -282,9 +282,11 @@ impl Client {
     ) -> Result<(), RemoveError> {
         let SetOptions { ttl, source_version } = options;
         let ttl_ms = ttl.map(millis);
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         let _write = self.inner.near.as_ref().map(|near| near.start_write(std::slice::from_ref(&key)));
-        let (group, content_type) = (group.to_owned(), content_type.to_owned());
+        let group = group.to_owned();
+        let content_type = content_type.to_owned();
         let request = cache::SetRequest { group, key, value, ttl_ms, source_version, content_type, tags };
         let call = |mut client: Service, request| async move { client.set(request).await };
         self.call(self.inner.change_deadline, request, call).await?;
@@ -352,7 +354,8 @@ impl Client {
     {
         let inner = &self.inner;
         let deadline = Instant::now() + time_limit;
-        let (mut tried, mut attempts) = (None, 1);
+        let mut tried = None;
+        let mut attempts = 1;
         loop {
             let Some(node) = inner.nodes.pick_or_wait(deadline, key, tried).await else {
                 return Err(inner.no_node_failure(deadline));

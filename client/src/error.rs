@@ -175,7 +175,8 @@ impl From<Failure> for GetError {
     fn from(failure: Failure) -> Self {
         match failure {
             Failure::Status(status) => {
-                let (code, message) = (status.code(), status.message().to_owned());
+                let code = status.code();
+                let message = status.message().to_owned();
                 // Failures that need different reactions may have the same code.
                 match reason(&status) {
                     Some(Reason::LoaderFailed | Reason::Outdated) => GetError::Failed { code, message },

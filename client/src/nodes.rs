@@ -269,7 +269,8 @@ async fn keep_connected(shared: Arc<Shared>, address: SocketAddr, number: usize,
         match dialed.await {
             Ok((channel, waiting)) => {
                 let connected = Instant::now();
-                let (batcher, broken) = (Arc::default(), Notify::new());
+                let batcher = Arc::default();
+                let broken = Notify::new();
                 let node = Arc::new(Connection { address, number, channel, waiting, batcher, broken });
                 if let Some(reason) = use_connection(&shared, node, &config).await {
                     shared.report_failure(format!("{address}: {reason}"));

@@ -48,7 +48,8 @@ pub(crate) fn budgets_fit_the_limit() -> Rule {
 
 /// No resource is requested above its limit.
 pub(crate) fn requests_fit_the_limits() -> Rule {
-    let (request, limit) = (quantity("self.resources.requests[r]"), quantity("self.resources.limits[r]"));
+    let request = quantity("self.resources.requests[r]");
+    let limit = quantity("self.resources.limits[r]");
     Rule::new(format!(
         "!has(self.resources) || !has(self.resources.requests) || !has(self.resources.limits) || \
         self.resources.requests.all(r, !(r in self.resources.limits) || !{request}.isGreaterThan({limit}))"

@@ -41,7 +41,8 @@ fn write(event: &Value) -> Option<Write> {
         return None;
     }
     let text = |pointer: &str| event.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
-    let (resource, part) = (text("/objectRef/resource"), text("/objectRef/subresource"));
+    let resource = text("/objectRef/resource");
+    let part = text("/objectRef/subresource");
     if resource == "leases" {
         return None;
     }

@@ -92,7 +92,8 @@ impl Caller {
         stream.read_line(&mut line)?;
         let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
         let status: u16 = status.with_context(|| format!("no status in {line:?}"))?;
-        let (mut length, mut closes) = (0, false);
+        let mut length = 0;
+        let mut closes = false;
         loop {
             line.clear();
             if stream.read_line(&mut line)? == 0 {

@@ -110,7 +110,9 @@ impl Check {
         let mut threads = Vec::new();
         for key in 0..load.keys {
             for remover in 0..load.removers {
-                let (shared, source, group) = (Arc::clone(&shared), source.clone(), group.to_owned());
+                let shared = Arc::clone(&shared);
+                let source = source.clone();
+                let group = group.to_owned();
                 let nodes = nodes.clone();
                 threads.push(thread::spawn(move || {
                     shared.remove(&source, &nodes, &group, (key, key + remover), load);
@@ -119,7 +121,9 @@ impl Check {
         }
         for (node, address) in nodes.iter().enumerate() {
             for reader in 0..load.readers {
-                let (shared, group, address) = (Arc::clone(&shared), group.to_owned(), address.clone());
+                let shared = Arc::clone(&shared);
+                let group = group.to_owned();
+                let address = address.clone();
                 threads.push(thread::spawn(move || {
                     shared.read(&address, &group, node + reader * 7, load);
                 }));
@@ -141,7 +145,8 @@ impl Check {
     /// # Errors
     /// When Removes do not succeed.
     pub fn wait_for_removes(&self) -> Result<Duration> {
-        let (started, before) = (Instant::now(), self.removes());
+        let started = Instant::now();
+        let before = self.removes();
         wait::until("Removes to succeed", REMOVES_LIMIT, || {
             let now = self.removes() - before;
             ensure!(now > self.removers, "{now} did");
@@ -185,7 +190,8 @@ impl CheckState {
         let mut callers: Vec<Caller> = nodes.iter().map(caller).collect();
         // A remover moves to the next node only after a failure, so one of a key's removers is always at a running
         // node.
-        let (name, mut at) = (format!("key-{key}"), seed % nodes.len());
+        let name = format!("key-{key}");
+        let mut at = seed % nodes.len();
         let collection = if source.has_tags() { ["prefixes", "tags"][key % 2] } else { "keys" };
         while !self.stopped.load(Ordering::Relaxed) {
             thread::sleep(load.pause);
@@ -203,7 +209,8 @@ impl CheckState {
                 self.longest_remove_ms.fetch_max(took, Ordering::Relaxed);
             } else {
                 self.failed_removes.fetch_add(1, Ordering::Relaxed);
-                let (node, took) = (nodes[at].now(), started.elapsed());
+                let node = nodes[at].now();
+                let took = started.elapsed();
                 let why = response
                     .map_or_else(|error| format!("{error:#}"), |(status, body)| format!("{status} {body}"));
                 add_example(&self.failed_remove_examples, || {

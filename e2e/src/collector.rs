@@ -33,7 +33,8 @@ impl Collector {
     /// When it does not listen.
     pub fn start(name: &str, tls: &[&Path]) -> Result<Self> {
         let addresses = ports::free(2)?;
-        let (http, grpc) = (addresses[0], addresses[1]);
+        let http = addresses[0];
+        let grpc = addresses[1];
         let mut python = Command::new("python3");
         python.env("PYTHONPATH", settings::path("TRACES")?.join("python"));
         python.arg(workspace().join("e2e/traces/python/traces.py"));

@@ -92,7 +92,8 @@ impl Histories {
             is_over.store(true, Ordering::Relaxed);
             result
         })?;
-        let (limit, count) = (TIMEOUTS[3], self.keys().all.len());
+        let limit = TIMEOUTS[3];
+        let count = self.keys().all.len();
         let mut connections: Vec<Option<Connection>> = self.ports.iter().map(|_| None).collect();
         for key in 0..count {
             let node = key % self.ports.len();
@@ -181,8 +182,8 @@ impl Histories {
         let mut keys = self.keys();
         let (key, call) = choose(&mut keys)?;
         let (group, history) = &mut keys.all[key];
-        let (words, index) =
-            (command(&format!("{group}:key-{key}"), call), history.begin(node, call, self.now()));
+        let words = command(&format!("{group}:key-{key}"), call);
+        let index = history.begin(node, call, self.now());
         drop(keys);
         let outcome = match open.call(&words.iter().map(String::as_str).collect::<Vec<_>>()) {
             Ok(reply) if reply.starts_with('-') => Outcome::Failed,

@@ -55,7 +55,8 @@ impl Setup {
                 ],
                 "invalidation": {"stalenessBoundSeconds": self.bound.as_secs(), "purgeTimeoutMilliseconds": 1000},
             });
-            let (binary, hosts) = (settings::path("GROUPCACHE_NODE")?, &lan.nodes[..self.nodes]);
+            let binary = settings::path("GROUPCACHE_NODE")?;
+            let hosts = &lan.nodes[..self.nodes];
             let mut nodes = Nodes::start_binary(&binary, hosts, name, &configuration, self.discovery)?;
             wait_until_healed(&nodes.nodes)?;
             steps(&lan, &mut nodes)

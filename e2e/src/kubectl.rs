@@ -24,7 +24,8 @@ impl Kubectl {
     /// # Errors
     /// When `cargo xtask test` did not start the scenarios.
     pub fn in_namespace(namespace: &str) -> Result<Self> {
-        let (program, kubeconfig) = (settings::text("KUBECTL")?, settings::text("KUBECONFIG")?);
+        let program = settings::text("KUBECTL")?;
+        let kubeconfig = settings::text("KUBECONFIG")?;
         Ok(Self { program, kubeconfig, namespace: namespace.to_owned() })
     }
 

@@ -50,7 +50,8 @@ impl Language {
         protocol: Protocol,
         address: &str,
     ) -> Result<Command> {
-        let (libraries, sources) = (settings::path("LANGUAGES")?, workspace().join("e2e/languages"));
+        let libraries = settings::path("LANGUAGES")?;
+        let sources = workspace().join("e2e/languages");
         let mut command = match self {
             Language::Go => start(&libraries.join("go")),
             Language::Python => {

@@ -75,7 +75,8 @@ impl Report {
     /// A summary of individual attempts. A failed attempt does not fail its Get if the retry succeeds.
     #[must_use]
     pub fn attempts(&self) -> String {
-        let (failed, all) = (self.number("/raw_failed"), self.number("/raw_attempts"));
+        let failed = self.number("/raw_failed");
+        let all = self.number("/raw_attempts");
         format!("{} of {} attempts failed", format_count(failed), format_count(all))
     }
 

@@ -169,7 +169,8 @@ impl Nodes {
         configuration: &Value,
         discovery: Discovery,
     ) -> Result<Self> {
-        let (scenario, folder) = (scenario.to_owned(), tempfile::tempdir()?);
+        let scenario = scenario.to_owned();
+        let folder = tempfile::tempdir()?;
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let mut nodes = Self { nodes, flags, scenario, folder, discovery };
         fs::write(nodes.folder.path().join("key"), KEY).context("writing the key")?;

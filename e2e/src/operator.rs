@@ -95,7 +95,8 @@ impl Operator {
         let kubectl = Kubectl::in_namespace(&settings::text("OPERATOR_NAMESPACE")?)?;
         let name = settings::text("OPERATOR_DEPLOYMENT")?;
         let all_ready = |deployment: &Value| {
-            let (replicas, status) = (&deployment["spec"]["replicas"], &deployment["status"]);
+            let replicas = &deployment["spec"]["replicas"];
+            let status = &deployment["status"];
             status["readyReplicas"] == *replicas && status["replicas"] == *replicas
         };
         kubectl.wait(("deployment", &name), "all replicas ready", LIMIT, all_ready, |it| {

@@ -48,7 +48,8 @@ pub fn script(page: &str, fence: &str) -> Result<String> {
         if expected.is_empty() {
             writeln!(script, "{command}").ok();
         } else {
-            let (expected, quoted_command) = (quote(&expected.join("\n")), quote(command));
+            let expected = quote(&expected.join("\n"));
+            let quoted_command = quote(command);
             writeln!(script, "output=$({command}); expect \"$output\" {expected} {quoted_command}").ok();
         }
     }

@@ -45,7 +45,8 @@ impl Readers {
         });
         let threads = (0..readers)
             .map(|reader| {
-                let (shared, group) = (Arc::clone(&shared), group.to_owned());
+                let shared = Arc::clone(&shared);
+                let group = group.to_owned();
                 let node = nodes[reader % nodes.len()];
                 thread::spawn(move || shared.read(node, &group, keys, reader))
             })
@@ -141,7 +142,9 @@ fn get_all(nodes: &[SocketAddr], group: &str, keys_of: impl Fn(usize) -> Vec<usi
         .iter()
         .enumerate()
         .map(|(index, node)| {
-            let (node, group, keys) = (*node, group.to_owned(), keys_of(index));
+            let node = *node;
+            let group = group.to_owned();
+            let keys = keys_of(index);
             thread::spawn(move || -> anyhow::Result<()> {
                 let mut caller = Caller::of(node);
                 for key in keys {

@@ -50,7 +50,8 @@ impl MetricsScraper {
     pub fn watch(kubectl: &Kubectl, network: &ClusterNetwork, fleet: &Fleet) -> Result<Self> {
         let path = settings::path("LOGS")?.join(format!("{}-tally.log", kubectl.namespace()));
         let log = File::create(&path).with_context(|| format!("writing {}", path.display()))?;
-        let (shared, pod_addresses) = (Arc::new(ScraperState::default()), fleet.pod_addresses());
+        let shared = Arc::new(ScraperState::default());
+        let pod_addresses = fleet.pod_addresses();
         let for_reader = Arc::clone(&shared);
         let reader = network.run_inside(|| {
             for_reader.read_all(&pod_addresses, &log, Instant::now());
@@ -157,8 +158,8 @@ mod tests {
 
     #[test]
     fn the_log_has_only_series_that_changed() {
-        let (before, now) =
-            (read("groupcache_a 1\ngroupcache_b 2\n"), read("groupcache_a 1\ngroupcache_b 5\n"));
+        let before = read("groupcache_a 1\ngroupcache_b 2\n");
+        let now = read("groupcache_a 1\ngroupcache_b 5\n");
 
         assert_eq!(changes(&before, &now), ["groupcache_b 2->5"]);
     }

@@ -42,7 +42,8 @@ impl TimedWrites {
     pub fn start(nodes: &[Address], admin_port: u16, groups: &[&'static str]) -> Self {
         let is_done = Arc::new(AtomicBool::new(false));
         let start = |(node, &group): (&Address, &&'static str)| {
-            let (node, is_done) = (node.clone(), Arc::clone(&is_done));
+            let node = node.clone();
+            let is_done = Arc::clone(&is_done);
             (group, thread::spawn(move || write(&node, admin_port, group, &is_done)))
         };
         let writers = nodes.iter().flat_map(|node| groups.iter().map(move |group| (node, group))).map(start);
@@ -55,7 +56,8 @@ impl TimedWrites {
     /// When a write failed or took longer than half a second, or a writer wrote nothing.
     pub fn ensure_none_stalled(mut self) -> Result<String> {
         self.is_done.store(true, Ordering::Relaxed);
-        let (mut all, mut by_group) = (Totals::default(), BTreeMap::<_, Duration>::new());
+        let mut all = Totals::default();
+        let mut by_group = BTreeMap::<_, Duration>::new();
         for (group, writer) in self.writers.drain(..) {
             let totals = writer.join().map_err(|_| anyhow!("a writer panicked"))?;
             ensure!(totals.acknowledged > 0, "a writer wrote nothing: {totals:?}");

@@ -79,7 +79,8 @@ impl Versions {
     pub fn watch(kubectl: &Kubectl, network: &ClusterNetwork, fleet: &Fleet) -> Result<Self> {
         let status = Watch::begin(kubectl, "versions", &["cc", NAME], LINE)?;
         let stopped = Arc::new(AtomicBool::new(false));
-        let (reader_stopped, pod_addresses) = (Arc::clone(&stopped), fleet.pod_addresses());
+        let reader_stopped = Arc::clone(&stopped);
+        let pod_addresses = fleet.pod_addresses();
         let reader = network
             .run_inside(|| Ok(thread::spawn(move || read_versions(&pod_addresses, &reader_stopped))))?;
         Ok(Self { stopped, reader, status })
@@ -103,7 +104,8 @@ impl Versions {
         let decreases = decreases(&versions);
         ensure!(decreases.is_empty(), "the status version decreased: {}", decreases.join("; "));
         ensure!(observations.reads > 0 && !versions.is_empty(), "no version was read");
-        let (first, last) = (versions[0].1, versions[versions.len() - 1].1);
+        let first = versions[0].1;
+        let last = versions[versions.len() - 1].1;
         Ok(format!(
             "versions only increased, from {first} to {last}, in {} reads of {} pods and in {} statuses",
             format_count(observations.reads),

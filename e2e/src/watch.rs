@@ -34,7 +34,8 @@ impl Watch {
         let mut command = kubectl.command(&[&["get"], objects, &["--watch", "--output", &format]].concat());
         let name = format!("{}-{name}", kubectl.namespace());
         let mut process = ChildProcess::start(&name, &mut command)?;
-        let (log, stopped) = (process.log().to_owned(), Arc::new(AtomicBool::new(false)));
+        let log = process.log().to_owned();
+        let stopped = Arc::new(AtomicBool::new(false));
         let supervisor_stopped = Arc::clone(&stopped);
         let supervisor = thread::spawn(move || {
             while !supervisor_stopped.load(Ordering::Relaxed) {

@@ -27,7 +27,8 @@ pub fn begin() -> Result<Undo<'static>> {
     let last = "/spec/template/spec/containers/0/args/-";
     let patch = json!([{"op": "add", "path": last, "value": FLAG}]).to_string();
     kubectl.run(&["patch", "deployment", &name, "--type=json", "--patch", &patch])?;
-    let (operator, deployment) = (kubectl.clone(), format!("deployment/{name}"));
+    let operator = kubectl.clone();
+    let deployment = format!("deployment/{name}");
     let undo = Undo::later("the operator still has a wrong flag", move || {
         operator.run(&["rollout", "undo", &deployment])?;
         operator.run(&["rollout", "status", &deployment, "--timeout=120s"]).map(drop)

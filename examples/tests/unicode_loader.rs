@@ -33,7 +33,8 @@ async fn start() -> RunningLoader {
     };
     let grpc = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (url, admin) = (format!("http://{}", grpc.local_addr().unwrap()), http.local_addr().unwrap());
+    let url = format!("http://{}", grpc.local_addr().unwrap());
+    let admin = http.local_addr().unwrap();
     let (stop, stopped) = oneshot::channel();
     let serving = tokio::spawn(serve(loader, grpc, Some(http), async {
         let _ = stopped.await;

@@ -31,7 +31,8 @@ fn one_of_five_processes_does_the_work() {
         Process(command.stdout(Stdio::piped()).spawn().unwrap())
     };
     let mut processes: Vec<Process> = ('a'..).zip(&ports).map(start).collect();
-    let (mut working, mut found) = (0, Vec::new());
+    let mut working = 0;
+    let mut found = Vec::new();
     for process in &mut processes {
         for line in BufReader::new(process.0.stdout.take().unwrap()).lines() {
             let line = line.unwrap();

@@ -103,10 +103,14 @@ impl Acceptor for One {
 /// Serves one connection on the port for this protocol.
 fn serve(protocol: Protocol, groups: Arc<Groups>, stream: DuplexStream) {
     let calls = Calls::new(groups, Incoming::new(MEMORY_BYTES), Access::open());
-    let (outgoing, metrics) = (Outgoing::new(MEMORY_BYTES), ConnectionMetrics::default());
-    let (port, max_connections, max_streams) = ("data", 1, 128);
+    let outgoing = Outgoing::new(MEMORY_BYTES);
+    let metrics = ConnectionMetrics::default();
+    let port = "data";
+    let max_connections = 1;
+    let max_streams = 128;
     let limits = Limits { port, max_connections, max_streams, max_age: None, spread: Duration::ZERO };
-    let (acceptor, end) = (Box::new(One(Some(stream))), PortShutdown::default());
+    let acceptor = Box::new(One(Some(stream)));
+    let end = PortShutdown::default();
     if let Protocol::Redis = protocol {
         let server = RedisServer::new(calls, DatabaseGroups::default(), outgoing, MEMORY_BYTES);
         tokio::spawn(server.serve(acceptor, limits, end, metrics));

@@ -238,7 +238,8 @@ impl TokenCheck {
         let main_name = main_name();
         // For an unknown group, only callers with access to all groups may learn that it does not exist.
         let name = main_name.as_deref().unwrap_or(group);
-        let (mut first_rule, mut allowed) = (None, false);
+        let mut first_rule = None;
+        let mut allowed = false;
         for rule in self.rules_of(rules, caller) {
             first_rule = first_rule.or(Some(rule));
             allowed |= allows(rule, verb, name);
@@ -268,7 +269,8 @@ impl TokenCheck {
 
     /// Logs a warning about rules whose tokens are missing or invalid.
     fn warn_of_unusable_rules(&self) {
-        let (policy, tokens) = (self.policy.load(), self.tokens.load());
+        let policy = self.policy.load();
+        let tokens = self.tokens.load();
         match policy.as_deref() {
             None | Some(AccessPolicy::Open) => {}
             Some(AccessPolicy::Unspecified) => {
@@ -280,7 +282,8 @@ impl TokenCheck {
                 let missing: Vec<&str> =
                     rules.iter().map(|rule| &*rule.name).filter(|name| tokens.get(name).is_none()).collect();
                 if !missing.is_empty() {
-                    let (missing, errors) = (missing.join(", "), tokens.errors().join("; "));
+                    let missing = missing.join(", ");
+                    let errors = tokens.errors().join("; ");
                     tracing::warn!(
                         missing,
                         faults = errors,

@@ -428,7 +428,8 @@ impl CallerCalls<'_> {
         deadline: Instant,
     ) -> Result<(), CallError> {
         self.allow(Verb::Set, group)?;
-        let (group, keys) = (self.group(group)?, vec![Key::new(key, MAX_KEY_BYTES as usize)?]);
+        let group = self.group(group)?;
+        let keys = vec![Key::new(key, MAX_KEY_BYTES as usize)?];
         call_result(timeout_at(with_grace(deadline), group.remove(keys, None, deadline)).await)
     }
 
@@ -455,7 +456,8 @@ impl CallerCalls<'_> {
         name: impl Fn(&str, &[u8]) -> Option<Bytes> + Clone + Send + 'static,
     ) -> Result<ListedKeys, CallError> {
         let none = "only key-value groups can list their keys, and there is none";
-        let (mut listed, mut allowed) = (ListedKeys::new(), Err(CallError::Invalid(none.to_owned())));
+        let mut listed = ListedKeys::new();
+        let mut allowed = Err(CallError::Invalid(none.to_owned()));
         for group in self.calls.groups.all().into_iter().filter(|group| group.is_key_value()) {
             let group_name = Arc::clone(&group.settings().name);
             if let Err(denied) = self.allow(Verb::Get, &group_name) {
@@ -463,7 +465,8 @@ impl CallerCalls<'_> {
                 continue;
             }
             allowed = Ok(());
-            let (wanted_name, is_wanted) = (Arc::clone(&group_name), name.clone());
+            let wanted_name = Arc::clone(&group_name);
+            let is_wanted = name.clone();
             let is_wanted = move |key: &[u8]| is_wanted(&wanted_name, key).is_some();
             let keys = group.keys(from, limit, key_prefixes(&group_name, prefix), is_wanted).await;
             let names = keys.ok_or(GetError::NotReady)?.into_iter();
@@ -508,7 +511,8 @@ impl CallerCalls<'_> {
         deadline: Instant,
         unsent: &UnsentResponses,
     ) -> Result<(wire::GetResponse, Option<SendPermit>), CallError> {
-        let (name, group) = (group, self.readable(group)?);
+        let name = group;
+        let group = self.readable(group)?;
         if !group.is_key_value() {
             let (answer, permit) = self.get(name, key, deadline, unsent).await?;
             return Ok((to_get_response(&answer, self.calls.now()), permit));

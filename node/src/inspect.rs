@@ -46,7 +46,9 @@ impl Inspector {
         readiness: &Readiness,
         memory_limit: u64,
     ) -> Self {
-        let (calls, program, readiness) = (calls.clone(), Arc::clone(program), readiness.clone());
+        let calls = calls.clone();
+        let program = Arc::clone(program);
+        let readiness = readiness.clone();
         Inspector { calls, control, program, readiness, memory_limit, started: Instant::now() }
     }
 
@@ -59,7 +61,8 @@ impl Inspector {
     }
 
     fn node_status(&self, groups: &[Arc<Group>]) -> wire::StatusResponse {
-        let (view, loaders) = (self.calls.groups().view(), self.program.loader_states());
+        let view = self.calls.groups().view();
+        let loaders = self.program.loader_states();
         let members = view.iter().flat_map(|view| view.snapshot().members());
         let missing = self.readiness.missing().into_iter();
         wire::StatusResponse {
@@ -83,7 +86,9 @@ impl Inspector {
     }
 
     fn group_status(&self, group: &Group, loaders: &[LoaderState]) -> wire::GroupStatus {
-        let (settings, stats, sizes) = (group.settings(), group.stats(), group.sizes());
+        let settings = group.settings();
+        let stats = group.stats();
+        let sizes = group.sizes();
         let state = loaders.iter().find(|state| *state.group == *settings.name);
         let bucket = |(time, loads)| wire::LoadTime { micros: micros(time), loads };
         let loader = (!group.is_key_value()).then(|| wire::LoaderStatus {
@@ -157,7 +162,8 @@ fn hot_keys(groups: &[Arc<Group>]) -> Vec<wire::HotKey> {
     for group in groups {
         let name = &group.settings().name;
         let convert = |HotKey { key, is_cut, gets, waits, loads, owner, value_bytes, .. }| {
-            let (owner, value_bytes) = (owner.unwrap_or_default(), value_bytes.map(|bytes| bytes as u64));
+            let owner = owner.unwrap_or_default();
+            let value_bytes = value_bytes.map(|bytes| bytes as u64);
             wire::HotKey { group: name.to_string(), key, is_cut, gets, loads, waits, owner, value_bytes }
         };
         first.extend(group.hot_keys().into_iter().map(convert));

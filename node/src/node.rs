@@ -81,7 +81,8 @@ impl Node {
         let readiness = Readiness::new();
         let accepting = readiness.condition("accepting", "starting");
         let program = Arc::new(NodeProgram::new(&config)?);
-        let (adds, metrics) = (Arc::clone(&program) as Arc<dyn Program>, program.metrics.member.clone());
+        let adds = Arc::clone(&program) as Arc<dyn Program>;
+        let metrics = program.metrics.member.clone();
         let mut member = Member::start(&config.member, adds, metrics, &readiness).await?;
         let parts = &member.parts;
         let calls = Calls::new(Arc::clone(&parts.groups), program.incoming.clone(), program.access.clone());
@@ -100,13 +101,14 @@ impl Node {
                 config.member.memory.limit,
             );
             let limits = Limits { port: "redis", ..data_limits(&config) };
-            let (acceptor, metrics) =
-                (encrypted::acceptor(redis, certificate), parts.metrics.connections.clone());
+            let acceptor = encrypted::acceptor(redis, certificate);
+            let metrics = parts.metrics.connections.clone();
             Port::open(|end| server.serve(acceptor, limits, end, metrics))
         };
         let redis_port = redis.map(open_redis);
         program.watch_files(&config, &mut member.background);
-        let (follower, groups) = (Arc::clone(&program), Arc::clone(&member.parts.groups));
+        let follower = Arc::clone(&program);
+        let groups = Arc::clone(&member.parts.groups);
         member.background.spawn(async move { follower.feeds.follow(groups).await });
         let page = Page::start(inspector, config.page_shows_keys, &mut member.background);
         let admin_port = serve_admin(admin, registry(parts, program, &readiness), &readiness, log, page);

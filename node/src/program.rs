@@ -54,8 +54,10 @@ impl NodeProgram {
     /// # Errors
     /// If they are invalid.
     pub(crate) fn new(config: &Config) -> anyhow::Result<Self> {
-        let (metrics, share) = (Metrics::default(), config.member.memory.in_flight_share());
-        let (load_budget, secrets) = (MemoryBudget::new(share), Secrets::new(config.secret_dir.clone()));
+        let metrics = Metrics::default();
+        let share = config.member.memory.in_flight_share();
+        let load_budget = MemoryBudget::new(share);
+        let secrets = Secrets::new(config.secret_dir.clone());
         let loaders = Loaders::new(load_budget.clone(), metrics.loads.clone(), secrets.clone());
         Ok(NodeProgram {
             own_groups: config.own_groups.clone(),

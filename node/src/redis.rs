@@ -121,12 +121,15 @@ impl RedisServer {
         end: PortShutdown,
         metrics: ConnectionMetrics,
     ) {
-        let (purges, tracker) = (self.calls.groups().purges(), Arc::clone(&self.tracker));
+        let purges = self.calls.groups().purges();
+        let tracker = Arc::clone(&self.tracker);
         let suspensions = self.suspensions.clone();
         let closing = end.close.clone();
         let refused = metrics.clone();
         let connection = move |opening: Opening| {
-            let (server, closing, refused) = (self.clone(), closing.clone(), refused.clone());
+            let server = self.clone();
+            let closing = closing.clone();
+            let refused = refused.clone();
             async move {
                 let Ok(Ok(accepted)) = timeout(FIRST_BYTES_TIMEOUT, opening).await else {
                     refused.count_refused(limits.port);

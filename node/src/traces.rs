@@ -110,7 +110,8 @@ fn begin(headers: &HeaderMap, call: Call<'_>, since: Option<SystemTime>) -> Span
     let texts =
         |name| headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).collect::<Vec<_>>();
     // A state may be split over several headers. Several parents are invalid, and stay so when they are joined.
-    let (parent, state) = (texts(PARENT).join(","), texts(STATE).join(","));
+    let parent = texts(PARENT).join(",");
+    let state = texts(STATE).join(",");
     let span = Span::serve(&Headers { parent: &parent, state: &state }, since, || call.name());
     span.note(|| call.attributes());
     span

@@ -130,7 +130,8 @@ impl ServerState {
 
     fn write(&mut self, path: &str, status: bool, mut body: Value) -> (StatusCode, Value) {
         let present = self.objects.get(path).cloned().unwrap_or_default();
-        let (over, now) = (&body["metadata"], &present["metadata"]);
+        let over = &body["metadata"];
+        let now = &present["metadata"];
         if ["resourceVersion", "uid"].iter().any(|of| !over[of].is_null() && over[of] != now[of]) {
             return failure(StatusCode::CONFLICT, "Conflict");
         }

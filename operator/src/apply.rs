@@ -131,7 +131,8 @@ pub async fn apply_object<K: Child + Serialize>(
     wanted: &K,
 ) -> kube::Result<Result<K, Problem>> {
     let api = names::api::<K>(client, cluster);
-    let (kind, name) = (K::kind(&()), wanted.name_any());
+    let kind = K::kind(&());
+    let name = wanted.name_any();
     let mut wanted = wanted.clone();
     let mut params = PatchParams::apply(names::FIELD_MANAGER);
     // Without force, a field that someone else has set since the last read causes a conflict instead of being

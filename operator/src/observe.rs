@@ -57,9 +57,10 @@ pub async fn observe(
     let uid = cluster.uid().unwrap_or_default();
     let selector = names::list_selector(cluster);
     let members_selector = format!("{selector},{}={}", names::SERVICE_LABEL, names::MEMBERS);
-    let (slices, pods) = (names::api::<EndpointSlice>(client, cluster), names::api::<Pod>(client, cluster));
-    let (slices_params, pods_params) =
-        (ListParams::default().labels(&members_selector), ListParams::default().labels(&selector));
+    let slices = names::api::<EndpointSlice>(client, cluster);
+    let pods = names::api::<Pod>(client, cluster);
+    let slices_params = ListParams::default().labels(&members_selector);
+    let pods_params = ListParams::default().labels(&selector);
     let (ledger, slices, pods) = tokio::try_join!(
         store::read(client, cluster),
         slices.list(&slices_params),

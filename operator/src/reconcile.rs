@@ -58,7 +58,8 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     if let Some(result) = nothing_to_do(cluster, context) {
         return result;
     }
-    let (key, now) = (ObjectRef::from_obj(cluster), Timestamp::now());
+    let key = ObjectRef::from_obj(cluster);
+    let now = Timestamp::now();
 
     let mut state = prepare_state(cluster, context, &key).await?;
     // Steps that the ring does not need may fail. Their first error is returned at the end.
@@ -331,8 +332,10 @@ async fn write(
     }
     store::write(&context.client, cluster, &observed.ledger, next).await?;
     let snapshot = &next.snapshot;
-    let (members, earlier) = (snapshot.members().len(), snapshot.previous_memberships().len());
-    let (version, settled) = (next.version(), snapshot.settled());
+    let members = snapshot.members().len();
+    let earlier = snapshot.previous_memberships().len();
+    let version = next.version();
+    let settled = snapshot.settled();
     tracing::info!(cluster = %cluster.name_any(), %version, %settled, members, earlier, "a new version of the ledger was written");
     Ok(())
 }

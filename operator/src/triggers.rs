@@ -90,7 +90,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn repeated_triggers_of_a_cluster_are_one_entry_and_do_not_delay_others() {
-        let (triggers, a, b) = (TriggerQueue::new(), Key::new("a"), Key::new("b"));
+        let triggers = TriggerQueue::new();
+        let a = Key::new("a");
+        let b = Key::new("b");
         (0..5000).for_each(|_| triggers.trigger(&a));
         triggers.trigger(&b);
         let began = Instant::now();
@@ -103,7 +105,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_cluster_is_returned_again_only_after_the_gap() {
         assert!(MIN_GAP > crate::operator::DEBOUNCE);
-        let (triggers, key) = (TriggerQueue::new(), Key::new("a"));
+        let triggers = TriggerQueue::new();
+        let key = Key::new("a");
         let began = Instant::now();
         for round in 0..4 {
             triggers.trigger(&key);
@@ -114,7 +117,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_trigger_is_returned_immediately_to_a_waiting_reader() {
-        let (triggers, key) = (TriggerQueue::new(), Key::new("a"));
+        let triggers = TriggerQueue::new();
+        let key = Key::new("a");
         let (returned, ()) =
             tokio::join!(timeout(MIN_GAP, triggers.next()), async { triggers.trigger(&key) });
         assert_eq!(returned, Ok(key));

@@ -32,7 +32,9 @@ fn add_missing<'a>(
 /// The entries that the API server accepts, and the keys of the others. One invalid entry on the ledger or a Secret
 /// would stop all membership changes and certificate renewals.
 pub(crate) fn valid(user: &OwnMetadata) -> (OwnMetadata, Vec<String>) {
-    let (mut valid, mut invalid, mut bytes) = (user.clone(), Vec::new(), 0);
+    let mut valid = user.clone();
+    let mut invalid = Vec::new();
+    let mut bytes = 0;
     let mut keep = |key: &String, is_valid: bool| {
         invalid.extend((!is_valid).then(|| format!("{key:?}")));
         is_valid

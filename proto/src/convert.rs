@@ -229,7 +229,8 @@ mod tests {
                 previous_memberships.push(PreviousMembership { version: Version::new(3, sequence), grantors: voters, members });
                 sequence += step;
             }
-            let (version, settled) = (Version::new(3, sequence), Version::new(3, settled));
+            let version = Version::new(3, sequence);
+            let settled = Version::new(3, settled);
             let chain = Snapshot::new("u", version, settled, vec!["n0".into()], members)
                 .and_then(|snapshot| snapshot.with_previous(previous_memberships));
             let chain = chain.expect("a chain in order, of at most 16");

@@ -91,7 +91,8 @@ fn build(folder: &Path, progress: &Progress) -> Result<PathBuf> {
     // Fuzz the same versions of third-party crates that the binaries use.
     fs::copy(host::workspace().join("Cargo.lock"), folder.join("Cargo.lock"))
         .context("copying Cargo.lock")?;
-    let (target, built) = (cargo::host_target()?, host::workspace().join("target/fuzz"));
+    let target = cargo::host_target()?;
+    let built = host::workspace().join("target/fuzz");
     let mut build = cargo::command();
     // With `--target`, cargo builds scripts and macros without these flags.
     build.current_dir(folder).env("RUSTFLAGS", COVERAGE).args(["build", "--release", "--target", &target]);

@@ -139,7 +139,8 @@ mod tests {
     #[test]
     fn every_command_in_pages_and_messages_exists() {
         let tree = Tree::read(host::workspace()).unwrap();
-        let (mut found, mut invalid) = (0, Vec::new());
+        let mut found = 0;
+        let mut invalid = Vec::new();
         for file in &tree.files {
             for command in commands(&file.text) {
                 let words = std::iter::once("cargo xtask").chain(command.split_whitespace());

@@ -73,7 +73,8 @@ pub(crate) fn run(command: &ScaleCommand, progress: &Progress) -> Result<()> {
     // Only the operator is needed, but building all image binaries lets cargo reuse its artifacts from image builds.
     let programs = build::programs(&[build::IMAGES.as_slice(), &[SCALE]].concat(), progress)?;
     let program = |name: &str| programs.get(name).context("a binary is missing from the build");
-    let (operator, scale) = (program(build::OPERATOR.program)?, program(SCALE.program)?);
+    let operator = program(build::OPERATOR.program)?;
+    let scale = program(SCALE.program)?;
     for (at, shape) in command.rounds.iter().enumerate() {
         interrupt.check()?;
         Cluster::down(CLUSTER, false, progress)?;

@@ -105,7 +105,8 @@ impl Calls {
             return None;
         }
         self.last_id += 1;
-        let (id, (caller, answer)) = (self.last_id, oneshot::channel());
+        let id = self.last_id;
+        let (caller, answer) = oneshot::channel();
         let keys = if let Wanted::Keys(keys) = &wanted { keys.keys.len() } else { 1 };
         self.pending.insert(id, PendingCall { caller, sent_on: None, keys, partial: None });
         let call = wire::BatchCall { id, deadline_ms, wanted: Some(wanted) };
@@ -137,7 +138,8 @@ impl Calls {
     /// The next message, with as many calls as fit into it.
     pub(super) fn next_message(&mut self) -> wire::BatchRequest {
         let withdrawn = std::mem::take(&mut self.withdrawn);
-        let (mut groups, mut bytes) = (Vec::new(), 0);
+        let mut groups = Vec::new();
+        let mut bytes = 0;
         while self.in_flight < MAX_IN_FLIGHT
             && bytes < MESSAGE_BYTES
             && let Some(mut group) = self.queue.pop_front()

@@ -71,7 +71,8 @@ impl Check {
 /// Prints all checks. The outcome is a failure if one has failed.
 pub(crate) fn print(checks: &[Check], output: Output) -> io::Result<Outcome> {
     let count = |result| checks.iter().filter(|check| check.result == result).count();
-    let (warnings, failed) = (count(Verdict::Warning), count(Verdict::Failed));
+    let warnings = count(Verdict::Warning);
+    let failed = count(Verdict::Failed);
     if output == Output::Json {
         writeln!(stdout(), "{}", json!({ "passed": failed == 0, "checks": checks }))?;
     } else {

@@ -21,7 +21,8 @@ mod terminal;
 mod top;
 
 pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow::Result<Outcome> {
-    let (fanout, output) = (Fanout::new(shared).await?, shared.output);
+    let fanout = Fanout::new(shared).await?;
+    let output = shared.output;
     match command {
         InspectCommand::Status | InspectCommand::Check => {
             let nodes = NodeResponses::statuses(&fanout).await;

@@ -52,7 +52,8 @@ impl Screen {
     /// Adds text after a marker, with a hanging indent.
     pub(crate) fn item(&mut self, mark: &str, text: &str) {
         let text = without_controls(text);
-        let (mut rest, mut mark) = (&*text, mark.to_owned());
+        let mut rest = &*text;
+        let mut mark = mark.to_owned();
         loop {
             let fitting = beginning(rest, self.width - mark.len());
             if fitting.len() == rest.len() {

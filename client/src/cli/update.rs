@@ -28,7 +28,9 @@ pub(crate) async fn run(shared: &SharedArgs, command: &UpdateCommand) -> anyhow:
     | UpdateCommand::Take { of }
     | UpdateCommand::Add { of, .. }
     | UpdateCommand::Expire { of, .. }) = command;
-    let (client, group, key) = (connect(shared).await?, &of.group, of.key.clone());
+    let client = connect(shared).await?;
+    let group = &of.group;
+    let key = of.key.clone();
     let result = match command {
         UpdateCommand::Swap { value, ttl, .. } => {
             let former = client.swap(group, key, read_value(value.as_deref())?, *ttl).await;
@@ -52,7 +54,9 @@ pub(crate) async fn set_if(
     condition: &ConditionArgs,
 ) -> anyhow::Result<Outcome> {
     let value = read_value(value)?;
-    let (client, group, key) = (connect(shared).await?, &of.group, of.key.clone());
+    let client = connect(shared).await?;
+    let group = &of.group;
+    let key = of.key.clone();
     let result = match condition.if_match {
         Some(etag) => client.compare_and_set(group, key, etag, value, ttl).await,
         None if condition.if_missing => client.set_if_missing(group, key, value, ttl).await,

@@ -62,7 +62,8 @@ struct Leader<'a> {
 impl InFlightFills {
     /// Makes this caller the leader for a key, or returns a receiver for the current leader's result.
     fn begin(&self, group: &str, key: &Bytes) -> Result<Leader<'_>, watch::Receiver<bool>> {
-        let (mut all, id) = (self.0.lock(), (group.to_owned(), key.clone()));
+        let mut all = self.0.lock();
+        let id = (group.to_owned(), key.clone());
         if let Some(other) = all.get(&id) {
             return Err(other.clone());
         }
@@ -157,7 +158,8 @@ impl Client {
     where
         R: Future<Output = Result<Option<Expiring>, E>>,
     {
-        let (key, deadline) = (key.into(), Instant::now() + self.inner.change_deadline);
+        let key = key.into();
+        let deadline = Instant::now() + self.inner.change_deadline;
         let leader = loop {
             let mut other = match self.inner.missing.begin(group, &key) {
                 Ok(leader) => break leader,

@@ -67,7 +67,8 @@ impl Client {
         group: &str,
         key: impl Into<Bytes>,
     ) -> Result<Option<Lookup>, GetError> {
-        let (group, key) = (group.to_owned(), key.into());
+        let group = group.to_owned();
+        let key = key.into();
         let request = cache::GetRequest { group, key, fill_token_wanted: false, only_if_cached: true };
         let call = |mut client: Service, request| async move { client.get(request).await };
         let attempt = |node: Arc<Connection>, deadline| {
@@ -150,7 +151,8 @@ impl Client {
                     Ok(CallAnswer::GetMany(_)) => Err(wrong_answer_type()),
                     Err(CallError::Failed(failure)) => Err(failure),
                     Err(CallError::NoStream) => {
-                        let (group, key) = (group.to_owned(), key.clone());
+                        let group = group.to_owned();
+                        let key = key.clone();
                         let request = cache::GetRequest { group, key, ..Default::default() };
                         let call = |mut client: Service, request| async move { client.get(request).await };
                         Box::pin(self.inner.send(node.channel.clone(), deadline, request, call)).await

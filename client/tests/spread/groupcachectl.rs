@@ -45,9 +45,12 @@ fn exit_codes_distinguish_values_failures_and_no_such_key() {
 #[test]
 fn atomic_operations_send_their_arguments_and_tell_their_result() {
     let stub = Stub::start(Reply::Value);
-    let (former, nothing, set) = (stub.address().to_string(), NoArguments {}, Action::Set("v".into()));
+    let former = stub.address().to_string();
+    let nothing = NoArguments {};
+    let set = Action::Set("v".into());
     let etag = json(&run(&stub, &["get", "g", "k", "--output", "json"]))["etag"].as_str().unwrap().to_owned();
-    let (always, changed) = (Condition::Unspecified, "changed in group g: \"k\"\n");
+    let always = Condition::Unspecified;
+    let changed = "changed in group g: \"k\"\n";
     for (command, action, condition, ttl_ms, code, printed) in [
         ("set g k v --if-missing --ttl 2s", set.clone(), Condition::Missing, Some(2000), 4, ""),
         ("set g k v --if-present", set.clone(), Condition::Present, None, 0, changed),

@@ -25,7 +25,8 @@ impl InspectService for Prepared {
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let members =
             ["a", "b", "c"].map(|name| Member { name: name.into(), state: "Active".into() }).to_vec();
-        let (node, groups) = (self.name.into(), self.groups.clone());
+        let node = self.name.into();
+        let groups = self.groups.clone();
         Ok(Response::new(StatusResponse { node, members, groups, serves_copies: true, ..Default::default() }))
     }
 
@@ -44,7 +45,8 @@ impl InspectService for Prepared {
     async fn explain(&self, _: Request<ExplainRequest>) -> Result<Response<ExplainResponse>, Status> {
         let code = if self.name == "b" { "too_large" } else { "not_owner" };
         let not_cached = Some(NotCached { code: code.into(), message: format!("{code} \x1b[2J") });
-        let (node, owners) = (self.name.into(), vec!["b".into(), "c".into()]);
+        let node = self.name.into();
+        let owners = vec!["b".into(), "c".into()];
         Ok(Response::new(ExplainResponse { node, owners, not_cached, ..Default::default() }))
     }
 }
@@ -155,8 +157,10 @@ async fn check_fails_for_a_lagging_feed_and_warns_of_advice() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn unresponsive_nodes_and_those_of_an_earlier_release_are_listed() {
-    let (listener, stub) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Stub::start(Reply::Value));
-    let (unresponsive, old) = ([listener.local_addr().unwrap().to_string()], [stub.address().to_string()]);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let stub = Stub::start(Reply::Value);
+    let unresponsive = [listener.local_addr().unwrap().to_string()];
+    let old = [stub.address().to_string()];
     let nodes = [&cluster(&[group("g", 1)]).await[..2], &old].concat();
     for command in ["status", "check", "top --interval 100ms", "hot", "explain g k"] {
         let (code, text) = run(&unresponsive, "", &format!("{command} --deadline 100ms"));

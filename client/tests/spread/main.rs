@@ -103,7 +103,8 @@ async fn the_near_cache_keeps_answers_until_this_client_changes_them() {
 
 #[tokio::test]
 async fn a_call_to_an_unavailable_node_is_retried_at_another() {
-    let (bad, good) = (Stub::start(Reply::Error(Code::Unavailable)), Stub::start(Reply::Value));
+    let bad = Stub::start(Reply::Error(Code::Unavailable));
+    let good = Stub::start(Reply::Value);
     let client = connected(&Name::of(&[&bad, &good])).await;
     for _ in 0..200 {
         let value = client.get("unicode", "key").await.unwrap().unwrap();
@@ -118,7 +119,8 @@ async fn a_call_to_an_unavailable_node_is_retried_at_another() {
 /// Catches: CANCELLED that is mistaken for an answer of the node. It means that the connection closed during the call.
 #[tokio::test]
 async fn a_call_that_a_closing_connection_cancels_is_retried_at_another_node() {
-    let (bad, good) = (Stub::start(Reply::Error(Code::Cancelled)), Stub::start(Reply::Value));
+    let bad = Stub::start(Reply::Error(Code::Cancelled));
+    let good = Stub::start(Reply::Value);
     let client = connected(&Name::of(&[&bad, &good])).await;
     for _ in 0..20 {
         let value = client.get("unicode", "key").await.unwrap().unwrap();
@@ -132,7 +134,8 @@ async fn a_call_that_a_closing_connection_cancels_is_retried_at_another_node() {
 /// never responds.
 #[tokio::test]
 async fn a_call_to_an_unresponsive_node_fails_over_within_seconds() {
-    let (unresponsive, good) = (TcpListener::bind("127.0.0.1:0").unwrap(), Stub::start(Reply::Value));
+    let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
+    let good = Stub::start(Reply::Value);
     let name = Name::of(&[&good]);
     name.0.lock().push(unresponsive.local_addr().unwrap());
     let client = connected(&name).await;
@@ -147,7 +150,8 @@ async fn a_call_to_an_unresponsive_node_fails_over_within_seconds() {
 
 #[tokio::test]
 async fn a_retry_goes_to_another_node_not_to_another_connection() {
-    let (bad, good) = (Stub::start(Reply::Error(Code::Unavailable)), Stub::start(Reply::Value));
+    let bad = Stub::start(Reply::Error(Code::Unavailable));
+    let good = Stub::start(Reply::Value);
     let client =
         quick_builder().connections_per_node(3).connect_resolved(Name::of(&[&bad, &good])).await.unwrap();
     assert!(client.wait_for_all(Duration::from_secs(20)).await);
@@ -229,7 +233,8 @@ async fn no_call_fails_when_a_node_dies_under_load() {
     let done = Arc::new(AtomicU64::new(0));
     let callers: Vec<_> = (0..8)
         .map(|_| {
-            let (client, done) = (client.clone(), done.clone());
+            let client = client.clone();
+            let done = done.clone();
             tokio::spawn(async move {
                 for _ in 0..500 {
                     client.get("unicode", "key").await.unwrap();
@@ -250,7 +255,8 @@ async fn no_call_fails_when_a_node_dies_under_load() {
 
 #[tokio::test]
 async fn new_addresses_are_used_and_removed_ones_are_not() {
-    let (old, new) = (Stub::start(Reply::Value), Stub::start(Reply::Value));
+    let old = Stub::start(Reply::Value);
+    let new = Stub::start(Reply::Value);
     let name = Name::of(&[&old]);
     let client = connected(&name).await;
     name.set(&[&old, &new]);
@@ -285,7 +291,8 @@ async fn many_keys_have_a_result_each_and_are_removed_together() {
 /// Catches: a client that gives up before its deadline, so that an application has to start after the cache.
 #[tokio::test]
 async fn a_client_waits_for_the_first_node_until_its_deadline() {
-    let (stub, name) = (Stub::start(Reply::Value), Name::of(&[]));
+    let stub = Stub::start(Reply::Value);
+    let name = Name::of(&[]);
     let connecting =
         tokio::spawn(quick_builder().connect_timeout(CONNECT_TIMEOUT).connect_resolved(name.clone()));
     tokio::time::sleep(CONNECT_TIMEOUT * 5).await;
@@ -344,7 +351,8 @@ async fn an_operation_whose_node_dies_is_not_sent_to_another_one() {
 
 #[tokio::test]
 async fn answers_of_the_source_are_not_retried_and_do_not_use_up_retries() {
-    let (a, b) = (Stub::start(Reply::Forbidden), Stub::start(Reply::Forbidden));
+    let a = Stub::start(Reply::Forbidden);
+    let b = Stub::start(Reply::Forbidden);
     let client = connected(&Name::of(&[&a, &b])).await;
     for _ in 0..100 {
         let refused = client.lookup("g", "k").await.unwrap_err();

@@ -23,7 +23,8 @@ const NAME: &str = "cache.test";
 
 /// Returns a new CA certificate, and a server configuration with a certificate issued by that CA.
 fn issue_certificate() -> (String, Arc<ServerConfig>) {
-    let (authority_key, key) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let authority_key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = params.self_signed(&authority_key).unwrap();
@@ -42,7 +43,8 @@ fn issue_certificate() -> (String, Arc<ServerConfig>) {
 
 /// Starts a proxy that terminates TLS in front of a stub, and returns its address.
 async fn start_tls_proxy(stub: &Stub, config: Arc<ServerConfig>) -> SocketAddr {
-    let (listener, backend) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), stub.address());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let backend = stub.address();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         loop {
@@ -105,13 +107,15 @@ async fn groupcachectl_uses_the_ca_file_server_name_and_token_file() {
         std::fs::write(&path, text).unwrap();
         path
     };
-    let (ca, token) = (file("ca.pem", &authority), file("token", "from-a-file\n"));
+    let ca = file("ca.pem", &authority);
+    let token = file("token", "from-a-file\n");
     let run = async |args: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_groupcachectl"));
         command.args(["--address", &address, "--deadline", "5s", "get", "unicode", "a"]).args(args);
         tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap()
     };
-    let (ca, token) = (ca.to_str().unwrap(), token.to_str().unwrap());
+    let ca = ca.to_str().unwrap();
+    let token = token.to_str().unwrap();
     let right = run(&["--ca-file", ca, "--server-name", NAME, "--token-file", token]).await;
     assert_eq!(right.status.code(), Some(0), "{right:?}");
     assert_eq!(stub.authorization().as_deref(), Some("Bearer from-a-file"));

@@ -228,7 +228,8 @@ impl Leases {
     /// Compares clocks with a voter that answered the heartbeat sent at `sent` and reported `uptime`. Calls `expire` if
     /// this node's clock was paused, because its lease has then expired although its own clock says otherwise.
     pub fn check_clock(&self, voter: &str, uptime: Duration, sent: Instant, expire: impl FnOnce()) {
-        let (sent, now) = (sent.saturating_duration_since(self.started_at), self.uptime());
+        let sent = sent.saturating_duration_since(self.started_at);
+        let now = self.uptime();
         let least = self.bound() / voter::DRIFT_SHARE;
         if self.clocks.lock().detect_pause(voter, uptime, (sent, now), least) {
             let mut lease_holder = self.lease_holder.lock();

@@ -188,7 +188,8 @@ mod tests {
 
     #[test]
     fn an_action_is_taken_only_if_all_conditions_hold() {
-        let (a, b) = (ETag::of(b"a"), ETag::of(b"b"));
+        let a = ETag::of(b"a");
+        let b = ETag::of(b"b");
         // Whether they hold without a value, and for "a".
         for (conditions, expected) in [
             (vec![], [true, true]),

@@ -90,7 +90,8 @@ impl View {
         let mut in_effect = MembershipsInEffect::default();
         in_effect.add(snapshot.previous_memberships());
         in_effect.add(&[snapshot.as_previous()]);
-        let (fleet, go_processes) = (None, Arc::from([]));
+        let fleet = None;
+        let go_processes = Arc::from([]);
         let nodes = Ring::new(snapshot.members());
         View {
             me,

@@ -126,7 +126,8 @@ pub fn next(
         return Err(LedgerError::Deposed { ledger: current, ours: written.epoch });
     }
     let highest = known.highest();
-    let (cluster_uid, signer) = (wanted.cluster_uid.clone(), wanted.signer.clone());
+    let cluster_uid = wanted.cluster_uid.clone();
+    let signer = wanted.signer.clone();
     let settled = ledger
         .map_or(Version::PROVISIONAL, |ledger| ledger.snapshot.settled().max(wanted.settled))
         .min(current);
@@ -190,7 +191,8 @@ impl Draft {
             .unwrap_or_else(empty_configuration);
         let voters = voters::choose(&wanted.members, ledger.map(|ledger| &ledger.snapshot));
         let Some(ledger) = ledger else {
-            let (longest_bound, members) = (bound_of(&configuration), wanted.members);
+            let longest_bound = bound_of(&configuration);
+            let members = wanted.members;
             return Draft {
                 members,
                 voters,
@@ -206,7 +208,8 @@ impl Draft {
         }
         // A snapshot cannot hold more previous memberships. Freeze the members until one has settled; the configuration
         // may still change.
-        let (members, voters) = (ledger.snapshot.members().to_vec(), ledger.snapshot.voters().to_vec());
+        let members = ledger.snapshot.members().to_vec();
+        let voters = ledger.snapshot.voters().to_vec();
         let shorter = bound_of(&draft.configuration) < ledger.bound();
         let configuration = if shorter { ledger.configuration.clone() } else { draft.configuration };
         Draft::after(ledger, members, voters, configuration, settled)
@@ -278,7 +281,8 @@ impl Ledger {
     /// Creates an unsigned ledger whose membership and configuration both start at the snapshot's version.
     #[must_use]
     pub fn new(snapshot: Snapshot, configuration: cluster::Configuration) -> Self {
-        let (since, longest_bound) = (snapshot.version(), bound_of(&configuration));
+        let since = snapshot.version();
+        let longest_bound = bound_of(&configuration);
         Ledger {
             snapshot,
             configuration,

@@ -40,7 +40,8 @@ mod tests {
 
     #[test]
     fn a_ring_is_quiescent_when_all_nodes_have_it_and_no_entries_move() {
-        let (active, done) = ([State::Active; 2], report(V, false));
+        let active = [State::Active; 2];
+        let done = report(V, false);
         let before = Version::new(1, 6);
         let quiescent = |ledger: &Ledger, a: &Report, b: Option<&Report>| {
             let reports = [("a", Some(a)), ("b", b)].into_iter();

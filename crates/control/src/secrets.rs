@@ -22,7 +22,8 @@ pub fn collect<'a>(
     settings: &Settings,
     secret: impl Fn(&str) -> Option<&'a Values>,
 ) -> (Values, Vec<String>) {
-    let (mut values, mut faults) = (Values::new(), Vec::new());
+    let mut values = Values::new();
+    let mut faults = Vec::new();
     for wanted in settings.secrets() {
         let found = read(&wanted, secret(wanted.secret)).and_then(|found| {
             let new = found.iter().filter(|(file, _)| !values.contains_key(*file));

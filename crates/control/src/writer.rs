@@ -131,8 +131,8 @@ mod tests {
         for ring in rings {
             for half in 0..32_u32 {
                 let follows = |member: &Member| half >> (member.name.as_bytes()[0] - b'a') & 1 == 1;
-                let (one, other) =
-                    (has_majority(&ring, follows), has_majority(&ring, |member| !follows(member)));
+                let one = has_majority(&ring, follows);
+                let other = has_majority(&ring, |member| !follows(member));
                 assert!(!(one && other), "{ring:?} {half:b}");
                 assert_eq!(has_lost_majority(&ring, |member| !follows(member)), !one);
             }
@@ -143,13 +143,14 @@ mod tests {
     /// Catches: a node that counts as ready while the ring depends on one other member.
     #[test]
     fn a_ring_tolerates_losses_once_no_smaller_membership_is_in_effect() {
-        let (active, after) = ([State::Active; 5], |size: usize, voters: &[&str], before: &[&str]| {
+        let active = [State::Active; 5];
+        let after = |size: usize, voters: &[&str], before: &[&str]| {
             let previous = PreviousMembership {
                 version: Version::new(1, 1),
                 ..ring("r", &[State::Active; 5], before).as_previous()
             };
             ring("r", &[State::Active; 5][..size], voters).with_previous(vec![previous]).unwrap()
-        });
+        };
         let alive = |names: &'static str| move |member: &Member| names.contains(&member.name);
         let three = ["a", "b", "c"];
         assert!(tolerates_losses(&ring("r", &active[..3], &three), alive("abc")));
@@ -168,7 +169,8 @@ mod tests {
 
     #[test]
     fn the_smaller_of_two_rings_joins_the_larger_one() {
-        let (large, small) = (ring("b", &[State::Active; 3], &["a"]), ring("a", &[State::Active; 2], &["a"]));
+        let large = ring("b", &[State::Active; 3], &["a"]);
+        let small = ring("a", &[State::Active; 2], &["a"]);
         assert!(outranks(&large, &small) && !outranks(&small, &large));
         let equal = ring("c", &[State::Active; 3], &["a"]);
         assert!(outranks(&large, &equal) && !outranks(&equal, &large));

@@ -80,7 +80,8 @@ async fn shared_port_with_tls(port: TcpListener, cache: Cache, tls: TlsAcceptor)
     let (running, mut port) = cache.start_on(port).await?;
     let service = TowerToHyperService::new(service(running)?);
     loop {
-        let (handshake, service) = (tls.accept(port.accept().await.0), service.clone());
+        let handshake = tls.accept(port.accept().await.0);
+        let service = service.clone();
         tokio::spawn(async move {
             if let Ok(Ok(stream)) = timeout(Duration::from_secs(10), handshake).await {
                 Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await.ok();

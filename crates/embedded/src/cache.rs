@@ -168,7 +168,8 @@ impl Cache {
         let readiness = Readiness::new();
         let member = match self.config()? {
             Some(config) => {
-                let (program, metrics) = (self.list.clone(), MemberMetrics::default());
+                let program = self.list.clone();
+                let metrics = MemberMetrics::default();
                 let member = Member::start(&config, program, metrics, &readiness)
                     .await
                     .context("joining the other instances");

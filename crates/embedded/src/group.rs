@@ -44,7 +44,8 @@ pub struct Group<T, F = Json> {
 
 impl<T, F> Clone for Group<T, F> {
     fn clone(&self) -> Self {
-        let (name, running_groups) = (Arc::clone(&self.name), Arc::clone(&self.running_groups));
+        let name = Arc::clone(&self.name);
+        let running_groups = Arc::clone(&self.running_groups);
         Group { name, running_groups, timeout: self.timeout, values: PhantomData }
     }
 }
@@ -91,7 +92,8 @@ impl<T, F> Group<T, F> {
     /// # Errors
     /// Same as [`Group::remove`]. If any key is invalid, no key is removed.
     pub async fn remove_many(&self, keys: impl IntoIterator<Item = impl AsRef<str>>) -> Result<(), Error> {
-        let ((group, keys), deadline) = (self.group_and_keys(keys)?, self.deadline());
+        let (group, keys) = self.group_and_keys(keys)?;
+        let deadline = self.deadline();
         for keys in keys.chunks(MAX_KEYS) {
             group.remove(keys.to_vec(), None, deadline).await?;
         }
@@ -207,7 +209,8 @@ impl<T, F: Format<T>> Group<T, F> {
         &self,
         keys: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<Vec<Result<Option<T>, Error>>, Error> {
-        let ((group, keys), deadline) = (self.group_and_keys(keys)?, self.deadline());
+        let (group, keys) = self.group_and_keys(keys)?;
+        let deadline = self.deadline();
         let mut answers = Vec::with_capacity(keys.len());
         // A call may return results for only a prefix of its keys.
         while answers.len() < keys.len() {
@@ -296,7 +299,8 @@ impl<T, F: Format<T>> Group<T, F> {
         tags: impl IntoIterator<Item = impl Into<String>>,
         ttl: Option<Duration>,
     ) -> Result<(), MatchingError> {
-        let ((group, key), value) = (self.group_and_key(key.as_ref())?, self.encode(value)?);
+        let (group, key) = self.group_and_key(key.as_ref())?;
+        let value = self.encode(value)?;
         if group.is_key_value() {
             return Err(RemoveMatchingError::KeyValueGroup(Arc::clone(&self.name)).into());
         }

@@ -67,7 +67,8 @@ impl Running {
         // Bound the wait, so that a hung peer cannot block this instance's startup.
         let _ = timeout(MAX_SETTLING, member.settled()).await;
         // Readiness only covers a group added at run time after the next membership change, so poll the groups.
-        let (deadline, groups) = (Instant::now() + MAX_JOINING, self.groups.all());
+        let deadline = Instant::now() + MAX_JOINING;
+        let groups = self.groups.all();
         for group in groups {
             while let Some(missing) = group.waiting_for() {
                 if Instant::now() >= deadline {
@@ -125,7 +126,8 @@ impl Running {
     /// Returns the metrics in the OpenMetrics text format, for applications that do not use `prometheus-client`.
     #[must_use]
     pub fn metrics_text(&self) -> String {
-        let (mut registry, mut text) = (Registry::default(), String::new());
+        let mut registry = Registry::default();
+        let mut text = String::new();
         self.register_metrics(&mut registry);
         // Writing to a string does not fail.
         let _ = prometheus_client::encoding::text::encode(&mut text, &registry);

@@ -33,7 +33,8 @@ impl Groups {
         budget: impl ValueBudget,
     ) -> Result<Reply, PeerError> {
         let Call { group: name, version, deadline, request } = call;
-        let (group, process) = (self.get(&name), asker.into());
+        let group = self.get(&name);
+        let process = asker.into();
         let asker = process.node;
         // Large futures are boxed, so that a purge does not allocate and move their space.
         let answer = match request {

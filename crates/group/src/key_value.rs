@@ -55,8 +55,10 @@ pub(crate) struct KeyValue {
 
 impl KeyValue {
     pub(crate) fn new(settings: Settings, peers: Arc<dyn Peers>, leases: Arc<Leases>) -> Arc<Self> {
-        let (counters, activity) = (Arc::new(Counters::new()), Arc::new(Activity::new(random_state())));
-        let (cluster, statistics) = ((peers, leases.clone()), (counters.clone(), activity.clone()));
+        let counters = Arc::new(Counters::new());
+        let activity = Arc::new(Activity::new(random_state()));
+        let cluster = (peers, leases.clone());
+        let statistics = (counters.clone(), activity.clone());
         let previous = Arc::new(Switch::new(settings.clone(), cluster.clone(), statistics.clone()));
         let engine = Engine::new(settings, cluster, previous.clone(), statistics);
         let (adopting, local_purges) = Default::default();

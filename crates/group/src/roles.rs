@@ -49,7 +49,8 @@ impl Roles {
 
     /// Subscribes to the writes of all nodes, for clients that track keys. They arrive as purges.
     pub async fn listen(&self) -> Listening {
-        let (groups, listening) = (self.change(|state| state.listeners += 1), Listening(self.clone()));
+        let groups = self.change(|state| state.listeners += 1);
+        let listening = Listening(self.clone());
         futures::future::join_all(groups.iter().map(|group| group.engine.wait_until_listening())).await;
         listening
     }

@@ -65,8 +65,10 @@ impl ValueRoom for TwoBytes {
 
 #[tokio::test]
 async fn get_many_accepts_a_vec_and_a_slice() {
-    let (group, abc) = (upper_case(), keys(&["a", "b", "c"]));
-    let (shared, owned) = (group.clone(), abc.clone());
+    let group = upper_case();
+    let abc = keys(&["a", "b", "c"]);
+    let shared = group.clone();
+    let owned = abc.clone();
     let by_value =
         tokio::spawn(async move { shared.get_many(owned, Origin::Client, deadline(), usize::MAX).await });
     assert_eq!(texts(by_value.await.unwrap()), ["A", "B", "C"]);
@@ -79,7 +81,8 @@ async fn get_many_accepts_a_vec_and_a_slice() {
 
 #[tokio::test]
 async fn cached_first_accepts_an_iterator_and_a_slice() {
-    let (group, abc) = (upper_case(), keys(&["a", "b", "c"]));
+    let group = upper_case();
+    let abc = keys(&["a", "b", "c"]);
     group.get_many(&abc[..2], Origin::Client, deadline(), usize::MAX).await;
 
     let mut hits = Vec::new();
@@ -100,7 +103,8 @@ async fn cached_first_accepts_an_iterator_and_a_slice() {
 
 #[tokio::test]
 async fn cached_first_does_not_read_an_iterator_past_the_first_miss() {
-    let (group, abc) = (upper_case(), keys(&["a", "b", "c"]));
+    let group = upper_case();
+    let abc = keys(&["a", "b", "c"]);
     group.get(&abc[0], Origin::Client, deadline()).await.unwrap();
     let mut rest = abc.iter().map(Key::as_bytes);
     group.cached_first(rest.by_ref(), Origin::Client, |_| true);
@@ -131,7 +135,9 @@ async fn leases_keep_their_old_names() {
     groups.lapse_if_due();
     assert!(groups.grants().serves_now());
 
-    let (id, nodes, now) = (RemoveId(1), ["b".to_owned()], Instant::now());
+    let id = RemoveId(1);
+    let nodes = ["b".to_owned()];
+    let now = Instant::now();
     groups.grants().bar(id, &nodes, false);
     assert_eq!((groups.grants().barred(), groups.grants().confirm_bars(id)), (1, nodes.to_vec()));
 

@@ -84,7 +84,8 @@ impl Engine {
 
     /// Adopts a view that is not older than the current one. A node that may keep nothing under it drops its entries.
     pub fn adopt(&self, view: &Arc<View>) {
-        let (node, mut tasks) = (&self.node, self.tasks.lock());
+        let node = &self.node;
+        let mut tasks = self.tasks.lock();
         node.router.change(|routes| routes.view = Some(view.clone()));
         node.change(|replica, now| match (view.may_keep(), replica.agreement.member_since) {
             (true, None) => replica.agreement.member_since = Some(now),
@@ -177,8 +178,8 @@ impl Engine {
         mut see: impl FnMut(A) -> bool,
     ) -> (usize, bool) {
         let contents = self.node.table.contents();
-        let (at, mut keys) =
-            (self.node.table.lookup_time(&contents, origin), keys.prefetched(&contents.caches));
+        let at = self.node.table.lookup_time(&contents, origin);
+        let mut keys = keys.prefetched(&contents.caches);
         let Some(at) = at else { return (0, keys.next().is_none()) };
         let mut hits = 0;
         for key in keys.by_ref() {
@@ -247,8 +248,10 @@ impl Engine {
         mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
         deadline: Instant,
     ) -> Result<T, SetError> {
-        let ((decider, mut questions), command) = (mpsc::channel(1), Command::Update(metadata));
-        let (mut written, mut result) = (Box::pin(self.write(key, &command, Some(&decider), deadline)), None);
+        let (decider, mut questions) = mpsc::channel(1);
+        let command = Command::Update(metadata);
+        let mut written = Box::pin(self.write(key, &command, Some(&decider), deadline));
+        let mut result = None;
         loop {
             tokio::select! {
                 biased;
@@ -445,7 +448,9 @@ impl Engine {
     /// What this node knows about a key.
     #[must_use]
     pub fn explain(&self, key: &Key) -> Explanation {
-        let (contents, now, hash) = (self.node.table.contents(), self.node.now(), xxh64(key.as_bytes()));
+        let contents = self.node.table.contents();
+        let now = self.node.now();
+        let hash = xxh64(key.as_bytes());
         let main = contents.caches.main.find(key.as_bytes(), now);
         let main = main.filter(|entry| contents.is_valid(key.as_bytes(), entry.source_version()));
         let hot = contents.caches.hot.as_ref().and_then(|hot| hot.find(key.as_bytes(), now));
@@ -470,7 +475,8 @@ impl Engine {
     #[must_use]
     pub fn waiting_for(&self) -> Option<&'static str> {
         let Some(view) = self.view() else { return Some("a membership") };
-        let (replica, standing) = (self.node.replica.lock(), self.node.standing.lock());
+        let replica = self.node.replica.lock();
+        let standing = self.node.standing.lock();
         let layout = replica.log.as_ref().map(|log| &log.placement.layout);
         let Some(layout) = layout.filter(|_| replica.agreement.is_confirmed()) else {
             return Some(match standing.progress {
@@ -500,11 +506,13 @@ impl Engine {
 
     /// Waits until this draining or leaving node has handed its entries over, or no node can take them.
     pub async fn wait_until_handed_over(&self) {
-        let (patience, mut stuck_since) = (self.node.leases.bound() * HANDOVER_BOUNDS, None);
+        let patience = self.node.leases.bound() * HANDOVER_BOUNDS;
+        let mut stuck_since = None;
         let is_over = || {
             let placement = self.node.table.contents().placement.clone();
             let is_holder = placement.zip(self.view()).is_some_and(|(it, view)| it.layout.uses(view.me()));
-            let (standing, now) = (self.node.standing.lock(), Instant::now());
+            let standing = self.node.standing.lock();
+            let now = Instant::now();
             stuck_since =
                 stuck_since.or(Some(now)).filter(|_| matches!(standing.progress, Progress::Stuck(_)));
             let gives_up = stuck_since.is_some_and(|since| !standing.has_heirs || since + patience <= now);

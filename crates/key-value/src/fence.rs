@@ -93,7 +93,8 @@ impl Drop for Fence {
     fn drop(&mut self) {
         let Ok(runtime) = Handle::try_current() else { return };
         for voter in std::mem::take(&mut self.voters) {
-            let (node, request) = (self.node.clone(), BarRequest { lift: true, ..self.request.clone() });
+            let node = self.node.clone();
+            let request = BarRequest { lift: true, ..self.request.clone() };
             runtime.spawn(async move { send(&node, &voter, request).await });
         }
     }

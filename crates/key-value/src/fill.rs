@@ -134,7 +134,8 @@ impl HeldLock {
 impl Drop for HeldLock {
     fn drop(&mut self) {
         if let (Some(id), Ok(runtime)) = (self.id, Handle::try_current()) {
-            let (node, key) = (self.node.clone(), self.key.clone());
+            let node = self.node.clone();
+            let key = self.key.clone();
             let deadline = after(Instant::now(), node.timeout());
             runtime.spawn(async move { send(&node, &key, Command::Unlock(id), deadline).await.ok() });
         }

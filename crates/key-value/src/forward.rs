@@ -76,7 +76,8 @@ pub(crate) async fn run(
     decider: Option<&Decider>,
     deadline: Instant,
 ) -> Result<Reply, Failure> {
-    let (hash, mut retries) = (xxh64(key.as_bytes()), Retries::new(node, deadline));
+    let hash = xxh64(key.as_bytes());
+    let mut retries = Retries::new(node, deadline);
     loop {
         if command.hazard() != Hazard::None {
             node.notice_cancellations().await;
@@ -110,8 +111,10 @@ async fn send(
     decider: Option<&Decider>,
     deadline: Instant,
 ) -> Reply {
-    let (waiting, primary) = (node.callers.register(decider), hop.participant().instance);
-    let (id, epoch) = (waiting.id, hop.placement.layout.epoch);
+    let waiting = node.callers.register(decider);
+    let primary = hop.participant().instance;
+    let id = waiting.id;
+    let epoch = hop.placement.layout.epoch;
     let sent = node.callers.clock_of(primary, node.micros(node.now()));
     let request = Request::Forward(Forward { epoch, id, sent, key: key.clone(), command: command.clone() });
     let mut response = pin!(node.send(hop.member(), &request, deadline));
@@ -171,8 +174,10 @@ fn has_failed(node: &Node, hop: &Hop) -> bool {
 /// recipients has received it.
 async fn may_resend(node: &Node, hop: &Hop, key: &Key, command: &Command, id: CallId) -> bool {
     let hash = xxh64(key.as_bytes());
-    let (recipients, has_backup) = (hop.recipients(hash), hop.placement.replicas(hash).len() > 1);
-    let (primary, epoch) = (hop.participant().instance, hop.placement.layout.epoch);
+    let recipients = hop.recipients(hash);
+    let has_backup = hop.placement.replicas(hash).len() > 1;
+    let primary = hop.participant().instance;
+    let epoch = hop.placement.layout.epoch;
     let fate = || {
         let is_back = !node.router.routes().unreachable.contains(&hop.member().name);
         has_failed(node, hop).then_some(true).or((is_back || !node.is_worth_waiting()).then_some(false))

@@ -43,7 +43,8 @@ impl Gates {
     }
 
     pub(crate) fn enter(&mut self, hash: u64) -> Ticket {
-        let (ticket, queue) = (Ticket::default(), self.queues.entry(hash).or_default());
+        let ticket = Ticket::default();
+        let queue = self.queues.entry(hash).or_default();
         if queue.is_empty() {
             ticket.notify_one();
         }

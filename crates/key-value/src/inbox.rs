@@ -52,7 +52,8 @@ impl Inboxes {
         table: &Table,
         now: Instant,
     ) -> Vec<(Option<Key>, Option<CallId>)> {
-        let (inbox, mut notices) = (self.senders.entry(batch.sender).or_default(), Vec::new());
+        let inbox = self.senders.entry(batch.sender).or_default();
+        let mut notices = Vec::new();
         while inbox.doubts.pop_front_if(|(number, _)| *number < batch.delivered).is_some() {}
         let repeated = usize::try_from(inbox.next.saturating_sub(batch.first)).unwrap_or(usize::MAX);
         for record in batch.records.into_iter().skip(repeated) {

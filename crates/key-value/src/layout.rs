@@ -59,7 +59,8 @@ pub(crate) struct Slot {
 impl Layout {
     /// An empty group on the epoch's coordinator alone.
     pub(crate) fn alone(name: &str, epoch: Epoch) -> Self {
-        let (name, instance) = (name.to_owned(), epoch.coordinator);
+        let name = name.to_owned();
+        let instance = epoch.coordinator;
         Layout {
             epoch,
             generation: epoch,

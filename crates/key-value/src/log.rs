@@ -126,7 +126,8 @@ impl Log {
         if matches!(change, Change::Keep) || self.streams.len() == 1 {
             return 0;
         }
-        let (hash, mut recipients) = (xxh64(key.as_bytes()), Nodes::new());
+        let hash = xxh64(key.as_bytes());
+        let mut recipients = Nodes::new();
         if let Change::Write(draft) = change {
             recipients = self.placement.recipients(hash);
             let is_shared = recipients.len() > 1;

@@ -62,10 +62,12 @@ pub(crate) async fn run(node: Arc<Node>) {
 async fn tick(node: &Node) {
     let mut deaf_since = None;
     loop {
-        let (covered_until, now) = (node.leases.covered_until(), node.now());
+        let covered_until = node.leases.covered_until();
+        let now = node.now();
         node.callers.tick(node.micros(now));
         let has_expired = {
-            let (mut replica, mut standing) = (node.replica.lock(), node.standing.lock());
+            let mut replica = node.replica.lock();
+            let mut standing = node.standing.lock();
             replica.agreement.note_lease(covered_until);
             standing.lease_age(node.leases.serves(now) || node.leases.are_awaited(), now);
             let is_deaf =
@@ -151,7 +153,8 @@ impl Monitor {
 
     /// L6: one broken link is resolved at a time, so that no key loses all its replicas at once.
     fn intent(&mut self, survey: &Survey, base: Base<'_>) -> Intent {
-        let (now, before) = (Instant::now(), std::mem::take(&mut self.conflicts));
+        let now = Instant::now();
+        let before = std::mem::take(&mut self.conflicts);
         let mut intent = Intent { assumes_drained: true, ..Intent::default() };
         let Base::Layout(layout) = base else { return intent };
         for (one, other) in plan::conflicts(survey) {
@@ -168,7 +171,8 @@ impl Monitor {
     }
 
     fn wait_before_emptying(&mut self, survey: &Survey, base: Base<'_>) -> Option<&'static str> {
-        let (now, is_incomplete) = (Instant::now(), base == Base::Nothing && !survey.to_fence().is_empty());
+        let now = Instant::now();
+        let is_incomplete = base == Base::Nothing && !survey.to_fence().is_empty();
         self.empty_since = self.empty_since.or(Some(now)).filter(|_| is_incomplete);
         let has_entries = survey.answers.values().any(|status| status.entries > 0);
         let wait = if has_entries { WAIT_WITH_ENTRIES } else { WAIT_WITHOUT_ENTRIES };
@@ -239,7 +243,8 @@ fn follow(node: &Node, layout: &Layout) {
 pub(crate) fn start_alone(node: &Node) {
     let Some(view) = node.router.view() else { return };
     node.change(|replica, now| {
-        let (promised, instance) = (replica.agreement.promised, replica.agreement.instance);
+        let promised = replica.agreement.promised;
+        let instance = replica.agreement.instance;
         let epoch = Epoch { number: promised.number + 1, coordinator: instance };
         replica.agreement.prepare(epoch, true, now);
         let parent = replica.agreement.active.as_ref().map(Installed::epoch);

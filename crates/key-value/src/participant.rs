@@ -23,11 +23,17 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// This node's status. The asker has the layout of the epoch `known`.
 pub(crate) fn status(node: &Node, known: Option<Epoch>) -> Status {
-    let (leases, view) = (&node.leases, node.router.view());
-    let (covered_until, bound, previous) = (leases.covered_until(), leases.bound(), node.previous.state());
-    let (mut replica, mut standing, now) = (node.replica.lock(), node.standing.lock(), node.now());
+    let leases = &node.leases;
+    let view = node.router.view();
+    let covered_until = leases.covered_until();
+    let bound = leases.bound();
+    let previous = node.previous.state();
+    let mut replica = node.replica.lock();
+    let mut standing = node.standing.lock();
+    let now = node.now();
     replica.agreement.note_lease(covered_until);
-    let (agreement, serves) = (&replica.agreement, leases.serves(now));
+    let agreement = &replica.agreement;
+    let serves = leases.serves(now);
     let has_lease = agreement.lease_in(agreement.promised).unwrap_or(serves || agreement.is_confirmed());
     let installed = agreement.active.iter().chain(&agreement.pending);
     Status {

@@ -149,8 +149,11 @@ mod tests {
     fn placement(places: &[(&str, &str)], failed: Option<usize>) -> Placement {
         let mut layout = Layout::default();
         for (at, (zone, machine)) in places.iter().enumerate() {
-            let (name, zone, machine) = (format!("n{at}"), (*zone).to_owned(), (*machine).to_owned());
-            let (instance, address) = (at as u64, String::new());
+            let name = format!("n{at}");
+            let zone = (*zone).to_owned();
+            let machine = (*machine).to_owned();
+            let instance = at as u64;
+            let address = String::new();
             layout.participants.push(Participant { name: name.clone(), instance, address, listens: false });
             layout.current.push(Slot { name, zone, machine, has_failed: failed == Some(at) });
         }
@@ -160,7 +163,8 @@ mod tests {
     #[test]
     fn without_failure_domains_the_replicas_are_the_first_owners_in_the_ring() {
         let members: Vec<Member> = (0..5).map(|at| Member::active(format!("n{at}"), "")).collect();
-        let (ring, placement) = (Ring::new(&members), placement(&[("", ""); 5], None));
+        let ring = Ring::new(&members);
+        let placement = placement(&[("", ""); 5], None);
         for key in (0..1000).map(|n| format!("key-{n}")) {
             assert_eq!(placement.replicas(xxh64(key.as_bytes()))[..], ring.ranked(key.as_bytes(), 2));
         }
@@ -180,7 +184,8 @@ mod tests {
     #[test]
     fn after_a_failure_the_backup_is_the_primary_and_no_other_node_counts_as_a_replica() {
         let places = [("z", "a"), ("z", "a"), ("z", "a"), ("z", "b"), ("z", "b")];
-        let (before, after) = (placement(&places, None), placement(&places, Some(1)));
+        let before = placement(&places, None);
+        let after = placement(&places, Some(1));
         for key in 0..1000 {
             let survivors: Nodes = before.replicas(key).into_iter().filter(|node| *node != 1).collect();
             assert_eq!((after.primary(key), after.replicas(key)), (Some(survivors[0]), survivors));

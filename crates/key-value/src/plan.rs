@@ -44,7 +44,8 @@ pub(crate) fn conflicts(survey: &Survey) -> Vec<(&str, &str)> {
 
 /// L6: one end of each broken link, preferably one that has no entries.
 fn outcasts<'a>(survey: &'a Survey, base: &Layout, intent: Intent) -> BTreeSet<&'a str> {
-    let (conflicts, mut outcasts) = (conflicts(survey), BTreeSet::new());
+    let conflicts = conflicts(survey);
+    let mut outcasts = BTreeSet::new();
     let takes_part = |name: &str| base.includes(survey.answers[name].instance);
     for (one, other) in &conflicts {
         let rank = |name: &&str| {
@@ -61,7 +62,8 @@ fn outcasts<'a>(survey: &'a Survey, base: &Layout, intent: Intent) -> BTreeSet<&
 }
 
 pub(crate) fn next(survey: &Survey, base: Base<'_>, epoch: Epoch, intent: Intent) -> Layout {
-    let (own, empty) = (survey.own(), Layout::default());
+    let own = survey.own();
+    let empty = Layout::default();
     let before = if let Base::Layout(layout) = base { layout } else { &empty };
     let outcasts = outcasts(survey, before, intent);
     let available = |name: &str| {
@@ -147,7 +149,8 @@ fn address<'a>(survey: &'a Survey, name: &str) -> &'a str {
 }
 
 fn slot(survey: &Survey, name: &str) -> Slot {
-    let (machine, address) = (&survey.answers[name].machine, address(survey, name));
+    let machine = &survey.answers[name].machine;
+    let address = address(survey, name);
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     Slot {
         name: name.to_owned(),

@@ -94,11 +94,13 @@ async fn complete(node: &Node, evaluated: Evaluated, deadline: Instant) -> (Repl
 
 /// Evaluates the command at once if possible. Otherwise returns its place in the queue, and whether it is late.
 fn admit<'a>(node: &'a Node, job: &Job<'_>) -> Result<Option<Evaluated>, (Place<'a>, bool)> {
-    let (hash, mut replica) = (xxh64(job.key.as_bytes()), node.lock_in(job.epoch));
+    let hash = xxh64(job.key.as_bytes());
+    let mut replica = node.lock_in(job.epoch);
     let now = node.now();
     let Some(is_ready) = readiness(node, &mut replica, job, hash, now) else { return Ok(None) };
     let is_update = matches!(job.command, Command::Update(_));
-    let (arrived, sent) = (node.micros(now), job.from.map(|(_, sent)| sent));
+    let arrived = node.micros(now);
+    let sent = job.from.map(|(_, sent)| sent);
     let is_overtaken = replica.gates.arrive(hash, job.command.hazard(), sent.unwrap_or(arrived), arrived);
     // The decision about an update shows that its caller still waits.
     let is_late = is_overtaken && sent.is_some() && !is_update && !is_off(Rule::ConfirmLateWrites);
@@ -173,7 +175,8 @@ async fn when_ready<T>(
 
 /// Other commands of the key wait for this answer, so a node that has failed to give one is not asked again.
 async fn ask_origin(node: &Node, job: &Job<'_>, request: Request) -> Option<Response> {
-    let (routes, (name, _)) = (node.router.routes(), job.from?);
+    let routes = node.router.routes();
+    let (name, _) = job.from?;
     let listed = routes.view.as_ref().and_then(|view| view.member(name));
     let origin = listed.or_else(|| routes.members.iter().find(|member| member.name == name))?;
     if routes.unreachable.contains(name) {
@@ -189,7 +192,9 @@ fn evaluate(
     decision: Option<Decision>,
     now: Instant,
 ) -> Option<Evaluated> {
-    let (log, locks, contents) = (replica.log.as_mut()?, &mut replica.fill_locks, node.table.contents());
+    let log = replica.log.as_mut()?;
+    let locks = &mut replica.fill_locks;
+    let contents = node.table.contents();
     let (decided, shown) = decision.unzip();
     let present = match job.command {
         Command::Set(_) => None,
@@ -248,7 +253,8 @@ fn lock(
     duration: Duration,
     contended: &mut Option<Grant>,
 ) -> (Update, Reply) {
-    let (now, done_if) = (Instant::now(), |is_done| if is_done { Reply::Done } else { Reply::Lapsed });
+    let now = Instant::now();
+    let done_if = |is_done| if is_done { Reply::Done } else { Reply::Lapsed };
     let reply = match command {
         Command::Lock(id) => match contended.insert(locks.acquire(key, *id, duration, now)) {
             Grant::Granted => Reply::Locked(duration),

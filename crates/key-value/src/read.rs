@@ -95,7 +95,8 @@ pub(crate) async fn get(node: &Node, key: &Key, origin: Origin, deadline: Instan
     if deadline <= Instant::now() {
         return Err(Failure::TimedOut);
     }
-    let (hash, mut retries) = (xxh64(key.as_bytes()), Retries::new(node, deadline));
+    let hash = xxh64(key.as_bytes());
+    let mut retries = Retries::new(node, deadline);
     node.recent_keys.note(hash, node.now());
     loop {
         let changed = node.changed.notified();
@@ -154,7 +155,8 @@ async fn forwarded(node: &Node, key: &Key, source: Source, deadline: Instant) ->
 }
 
 async fn fetch(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Option<Option<Item>> {
-    let (group, version) = (node.table.contents().named.clone(), node.router.view()?.version());
+    let group = node.table.contents().named.clone();
+    let version = node.router.view()?.version();
     let call = Call { group, version, deadline, request: FetchRequest { key: key.clone() } };
     match timeout_at(deadline, node.peers.ask(hop.member(), call)).await.ok()?.map(|reply| reply.answer) {
         Ok(FetchOutcome::Found(answer)) => {
@@ -170,7 +172,8 @@ async fn fetch(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Option<O
 
 /// Reads a key, and keeps a hot copy if the primary lends it and no invalidation has overtaken the value (O3).
 async fn borrow(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Option<Option<Item>> {
-    let (epoch, asked) = (hop.placement.layout.epoch, node.now());
+    let epoch = hop.placement.layout.epoch;
+    let asked = node.now();
     let invalidations = node.replica.lock().inboxes.invalidations(key);
     let time = node.timeout().min(deadline.saturating_duration_since(Instant::now()));
     let response = node.ask(hop.member(), &Request::Borrow(epoch, key.clone()), time).await;
@@ -197,7 +200,8 @@ async fn borrow(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Option<
 pub(crate) fn lend(node: &Node, borrower: &str, epoch: Epoch, key: &Key) -> Option<Response> {
     let mut replica = node.lock_in(epoch);
     let (item, _) = local(node, &replica, key, Origin::Peer)?;
-    let (log, now) = (replica.log_in(epoch)?, node.now());
+    let log = replica.log_in(epoch)?;
+    let now = node.now();
     let borrower = log.placement.layout.index_of(borrower);
     let is_lent = item.is_some() && borrower.is_some_and(|borrower| log.lend(key, borrower, now));
     let value = match item {

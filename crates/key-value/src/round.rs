@@ -114,7 +114,8 @@ async fn tell(node: &Node, members: &[&Member], request: &Request) -> bool {
 }
 
 fn report(node: &Node, survey: &Survey, layout: &Layout, intent: Intent) {
-    let (group, epoch) = (&*node.address, layout.epoch.number);
+    let group = &*node.address;
+    let epoch = layout.epoch.number;
     let has_entries = survey.answers.values().any(|status| status.entries > 0);
     if layout.inherits {
         tracing::info!(group, "all nodes are upgraded: writes are now ordered by each key's primary");
@@ -126,8 +127,8 @@ fn report(node: &Node, survey: &Survey, layout: &Layout, intent: Intent) {
     }
     let failed: Vec<&str> =
         layout.current.iter().filter(|it| it.has_failed).map(|it| it.name.as_str()).collect();
-    let (holders, target): (Vec<_>, Vec<_>) =
-        (layout.holders().collect(), layout.target.iter().map(|it| &it.name).collect());
+    let holders: Vec<_> = layout.holders().collect();
+    let target: Vec<_> = layout.target.iter().map(|it| &it.name).collect();
     if intent.flushes {
         tracing::debug!(group, epoch, "flushed");
     } else {

@@ -32,7 +32,8 @@ pub(crate) type Listed = Vec<(u64, Key)>;
 
 /// The number of entries in the group. Those that are being moved may count twice.
 pub(crate) async fn count(node: &Node) -> u64 {
-    let (contents, routes) = (node.table.contents().clone(), node.router.routes());
+    let contents = node.table.contents().clone();
+    let routes = node.router.routes();
     let (Some(view), Some(placement)) = (&routes.view, routes.placement.as_ref().filter(|it| !it.reads_all))
     else {
         return contents.caches.main.entries();
@@ -56,7 +57,8 @@ pub(crate) async fn keys(
     {
         return own_keys(node, None, from, limit, is_wanted).await;
     }
-    let (mut listed, mut page_size) = (Vec::new(), limit.max(MIN_PAGE));
+    let mut listed = Vec::new();
+    let mut page_size = limit.max(MIN_PAGE);
     loop {
         let pages = pages(node, &KeyRange { from, limit: page_size, prefixes: prefixes.clone() }).await?;
         // Beyond the end of a page that continues, keys of that node would be left out.
@@ -77,9 +79,11 @@ pub(crate) async fn keys(
 async fn pages(node: &Node, range: &KeyRange) -> Option<Vec<KeyPage>> {
     let mut retries = Retries::new(node, Instant::now() + LIST_TIMEOUT);
     loop {
-        let (changed, routes) = (node.changed.notified(), node.router.routes());
+        let changed = node.changed.notified();
+        let routes = node.router.routes();
         if let Some(placement) = &routes.placement {
-            let (layout, is_replicated) = (&placement.layout, node.table.contents().settings.is_replicated());
+            let layout = &placement.layout;
+            let is_replicated = node.table.contents().settings.is_replicated();
             let holders = layout.holders().take(if is_replicated { 1 } else { usize::MAX });
             let request = Request::List(layout.epoch, range.clone());
             let page = async |at: usize| match &routes.members[at] {
@@ -105,7 +109,8 @@ pub(crate) async fn page(node: &Node, epoch: Epoch, range: KeyRange) -> Option<K
     let is_wanted = move |key: &[u8]| prefixes.iter().any(|prefix: &Bytes| key.starts_with(prefix));
     let limit = limit.clamp(1, MAX_PAGE);
     let listed = own_keys(node, Some(epoch), from, limit, is_wanted).await?;
-    let (found, mut bytes) = (listed.len(), 0);
+    let found = listed.len();
+    let mut bytes = 0;
     let fits = |key: &Key| {
         bytes += key.as_bytes().len();
         bytes <= MAX_PAGE_BYTES
@@ -123,7 +128,8 @@ async fn own_keys(
     is_wanted: impl Fn(&[u8]) -> bool + Send + 'static,
 ) -> Option<Listed> {
     let _permit = node.listing.acquire().await.ok()?;
-    let (contents, now) = (node.table.contents().clone(), node.now());
+    let contents = node.table.contents().clone();
+    let now = node.now();
     let placement = contents.placement.clone()?;
     if epoch.is_some_and(|epoch| epoch != placement.layout.epoch) {
         return None;
@@ -135,7 +141,8 @@ async fn own_keys(
         // The last key is on top, and is replaced first.
         let mut first: BinaryHeap<(u64, Key)> = BinaryHeap::new();
         contents.caches.main.for_each(&mut |entry| {
-            let (key, hash) = (entry.key_bytes(), xxh64(entry.key_bytes()));
+            let key = entry.key_bytes();
+            let hash = xxh64(entry.key_bytes());
             let is_beyond = first.len() >= limit && first.peek().is_none_or(|(last, _)| hash >= *last);
             let is_served = || contents.answers(key) && contents.is_valid(key, entry.source_version());
             if hash >= from && !is_beyond && !entry.freshness.is_expired(now) && is_served() && is_wanted(key)

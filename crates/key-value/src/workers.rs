@@ -69,13 +69,15 @@ async fn send_streams(node: &Node, placement: &Placement) {
 
 /// One batch is in flight at a time, so that records arrive in order, and those queued meanwhile share a message.
 async fn send_stream(node: &Node, placement: &Placement, to: usize) -> Option<()> {
-    let (epoch, name) = (placement.layout.epoch, &placement.layout.participants[to].name);
+    let epoch = placement.layout.epoch;
+    let name = &placement.layout.participants[to].name;
     let wake = node.replica.lock().log_in(epoch)?.streams[to].wake.clone();
     let mut timeouts = MIN_BATCH_TIMEOUTS;
     loop {
         let batch = {
             let mut replica = node.replica.lock();
-            let (sender, log) = (replica.agreement.instance, replica.log_in(epoch)?);
+            let sender = replica.agreement.instance;
+            let log = replica.log_in(epoch)?;
             let (first, records) = log.streams[to].batch(node.now());
             (!records.is_empty()).then(|| Batch { epoch, sender, first, delivered: log.delivered(), records })
         };
@@ -83,7 +85,8 @@ async fn send_stream(node: &Node, placement: &Placement, to: usize) -> Option<()
             wake.notified().await;
             continue;
         };
-        let (count, routes) = (batch.records.len(), node.router.routes());
+        let count = batch.records.len();
+        let routes = node.router.routes();
         let is_received = match routes.members.iter().find(|member| member.name == *name) {
             Some(member) => {
                 node.ask(member, &Request::Replicate(batch), node.timeout() * timeouts).await
@@ -131,7 +134,8 @@ pub(crate) async fn wait_for_streams(
 
 /// Drops the entries that are invalid (L5), and sends the others to the nodes that become their replicas (L4).
 async fn move_entries(node: &Node, placement: &Placement) -> Option<()> {
-    let (layout, contents) = (&placement.layout, node.table.contents().clone());
+    let layout = &placement.layout;
+    let contents = node.table.contents().clone();
     let epoch = layout.epoch;
     if contents.needs_sweep() {
         let is_valid = |entry: &StoredEntry| contents.is_valid(entry.key_bytes(), entry.source_version());
@@ -207,7 +211,8 @@ impl Cursor {
     }
 
     async fn next(&mut self) -> Option<Vec<StoredEntry>> {
-        let (from, mut entries) = (self.starts.pop_front()?, Vec::new());
+        let from = self.starts.pop_front()?;
+        let mut entries = Vec::new();
         yield_now().await;
         self.cache()?.visit(from, self.starts.front().copied(), &mut |entry| entries.push(entry.clone()));
         Some(entries)

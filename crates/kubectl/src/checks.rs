@@ -57,7 +57,8 @@ pub(crate) async fn before_installation(client: &Client) -> anyhow::Result<Vec<C
 }
 
 pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check>> {
-    let (version, api_version) = (version(client).await?, CacheCluster::api_version(&()));
+    let version = version(client).await?;
+    let api_version = CacheCluster::api_version(&());
     let unknown = match client.list_api_group_resources(&api_version).await {
         Err(error) if is_missing(&error) => Some(format!("the API server does not serve {api_version}")),
         served => served.map(|_| None).map_err(plain)?,

@@ -37,14 +37,16 @@ pub(crate) async fn pods(
     client: &Client,
     cluster: &CacheCluster,
 ) -> anyhow::Result<(Vec<String>, Vec<String>)> {
-    let (mut running, mut waiting) = (Vec::new(), Vec::new());
+    let mut running = Vec::new();
+    let mut waiting = Vec::new();
     // Without a selector, the operator has not created any pods yet.
     let Some(selector) = cluster.status.as_ref().and_then(|status| status.selector.as_ref()) else {
         return Ok((running, waiting));
     };
     let api: Api<Pod> = Api::default_namespaced(client.clone());
     for pod in api.list(&ListParams::default().labels(selector)).await.map_err(plain)? {
-        let (name, status) = (pod.name_any(), pod.status.unwrap_or_default());
+        let name = pod.name_any();
+        let status = pod.status.unwrap_or_default();
         let mut containers = status.container_statuses.into_iter().flatten();
         match containers.find_map(|container| container.state?.waiting?.reason).or(status.phase) {
             Some(phase) if phase == "Running" => running.push(name),

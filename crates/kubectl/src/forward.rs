@@ -56,7 +56,9 @@ impl Forwards {
 /// Opens a new port-forward for each connection, so that a replaced pod is reachable again.
 async fn serve(listener: TcpListener, pods: Api<Pod>, pod: String, failure: Arc<OnceLock<String>>) {
     while let Ok((mut local, _)) = listener.accept().await {
-        let (pods, pod, failure) = (pods.clone(), pod.clone(), Arc::clone(&failure));
+        let pods = pods.clone();
+        let pod = pod.clone();
+        let failure = Arc::clone(&failure);
         tokio::spawn(async move {
             if let Err(error) = carry(&mut local, &pods, &pod).await {
                 failure.get_or_init(|| format!("the port-forward to {pod} failed: {}", error.root_cause()));

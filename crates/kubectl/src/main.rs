@@ -41,8 +41,8 @@ async fn connect_and_run(args: &mut Args) -> anyhow::Result<Outcome> {
     if args.has_address && !args.is_before_installation {
         return run(&args.shared, &args.command).await;
     }
-    let (mut forwards, time_limit) =
-        (Forwards::default(), args.shared.deadline.unwrap_or(DEFAULT_TIMEOUT).max(DEFAULT_TIMEOUT));
+    let mut forwards = Forwards::default();
+    let time_limit = args.shared.deadline.unwrap_or(DEFAULT_TIMEOUT).max(DEFAULT_TIMEOUT);
     let connected = timeout(time_limit, connect(args, &mut forwards)).await;
     let connected =
         connected.with_context(|| format!("the API server did not respond within {time_limit:?}")).flatten();

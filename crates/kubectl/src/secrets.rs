@@ -17,7 +17,8 @@ use crate::args::Args;
 /// Adds to the arguments what the cluster's data port requires.
 pub(crate) async fn add(client: &Client, cluster: &CacheCluster, args: &mut Args) -> anyhow::Result<()> {
     if let Some(access) = cluster.spec.access.as_ref().filter(|_| args.shared.token_file.is_none()) {
-        let (name, verbs) = (&access.secret_name, args.verbs());
+        let name = &access.secret_name;
+        let verbs = args.verbs();
         // Access rules use group names, but the command may use an alias.
         let aliased = |alias| cluster.spec.groups.iter().find(|group| group.aliases.contains(alias));
         let group = args.group.as_ref().map(|name| aliased(name).map_or(name, |group| &group.name));

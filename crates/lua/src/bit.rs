@@ -44,7 +44,8 @@ pub(crate) fn library(lua: &Lua) -> Result<Table> {
     }
     // A negative number of digits asks for upper case.
     let to_hex = |_: &Lua, (number, digits): (f64, Option<f64>)| {
-        let (number, digits) = (to_bits(number), digits.map_or(8, to_bits));
+        let number = to_bits(number);
+        let digits = digits.map_or(8, to_bits);
         let text = if digits < 0 { format!("{number:08X}") } else { format!("{number:08x}") };
         Ok(text[8 - digits.unsigned_abs().min(8) as usize..].to_owned())
     };

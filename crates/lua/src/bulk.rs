@@ -18,7 +18,8 @@ const CHANGES: [(&str, Change); 3] = [
 
 /// Replaces `string.rep`, `string.lower`, `string.upper`, `string.reverse` and `table.concat`.
 pub(crate) fn install(lua: &Lua, meter: &Rc<Meter>) -> Result<()> {
-    let (string, table): (Table, Table) = (lua.globals().raw_get("string")?, lua.globals().raw_get("table")?);
+    let string: Table = lua.globals().raw_get("string")?;
+    let table: Table = lua.globals().raw_get("table")?;
     for (name, change) in CHANGES {
         let meter = Rc::clone(meter);
         let changed = move |lua: &Lua, text: LuaString| {
@@ -29,9 +30,11 @@ pub(crate) fn install(lua: &Lua, meter: &Rc<Meter>) -> Result<()> {
         };
         string.raw_set(name, lua.create_function(changed)?)?;
     }
-    let (repeat_meter, join_meter) = (Rc::clone(meter), Rc::clone(meter));
+    let repeat_meter = Rc::clone(meter);
+    let join_meter = Rc::clone(meter);
     let repeat = move |lua: &Lua, (text, times): (LuaString, f64)| {
-        let (text, times) = (text.as_bytes(), times as usize);
+        let text = text.as_bytes();
+        let times = times as usize;
         repeat_meter.allow_buffer(text.len().saturating_mul(times))?;
         lua.create_string(text.repeat(times))
     };
@@ -44,7 +47,8 @@ fn join(
     meter: &Meter,
     (items, separator, first, last): (Table, Option<LuaString>, Option<f64>, Option<f64>),
 ) -> Result<LuaString> {
-    let (first, last) = (first.unwrap_or(1.0) as i64, last.unwrap_or(items.raw_len() as f64) as i64);
+    let first = first.unwrap_or(1.0) as i64;
+    let last = last.unwrap_or(items.raw_len() as f64) as i64;
     let mut text = Vec::new();
     for at in first..=last {
         let item = lua.coerce_string(items.raw_get(at)?)?;

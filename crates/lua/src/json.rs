@@ -13,7 +13,9 @@ const ITEM_BYTES: usize = 64;
 const OBJECT_BYTES: usize = 640;
 
 pub(crate) fn library(lua: &Lua, meter: &Rc<Meter>) -> Result<Table> {
-    let (library, encode_meter, decode_meter) = (lua.create_table()?, Rc::clone(meter), Rc::clone(meter));
+    let library = lua.create_table()?;
+    let encode_meter = Rc::clone(meter);
+    let decode_meter = Rc::clone(meter);
     let encode = lua.create_function(move |lua, value: Value| {
         let mut encoder = Encoder { lua, meter: &encode_meter, text: Vec::new() };
         encoder.value(value, 0)?;
@@ -94,7 +96,8 @@ impl Encoder<'_> {
 
     /// The greatest key, if there are keys and all are positive integers.
     fn array_length(&self, table: &Table) -> Result<Option<i64>> {
-        let (mut length, mut items) = (0, 0);
+        let mut length = 0;
+        let mut items = 0;
         for pair in table.pairs::<Value, Value>() {
             self.meter.charge(1)?;
             let (Value::Integer(at @ 1..), _) = pair? else { return Ok(None) };

@@ -103,7 +103,8 @@ impl<'a> Matcher<'a> {
 
     /// Matches a class with the quantifier at `item`, and what follows.
     fn repetition(&mut self, at: usize, class: &[u8], item: usize, depth: usize) -> Result<Option<usize>> {
-        let (quantifier, mut end) = (self.pattern[item], at);
+        let quantifier = self.pattern[item];
+        let mut end = at;
         if quantifier == b'-' {
             loop {
                 let matched = self.rest(end, item + 1, depth + 1)?;

@@ -19,7 +19,8 @@ pub(crate) fn install(lua: &Lua, meter: &Rc<Meter>) -> Result<Function> {
     let [find_meter, match_meter, gsub_meter, gmatch_meter] = [(); 4].map(|()| Rc::clone(meter));
     let find =
         move |lua: &Lua, (subject, pattern, from, plain): (LuaString, LuaString, Option<f64>, bool)| {
-            let (subject, pattern) = (subject.as_bytes(), pattern.as_bytes());
+            let subject = subject.as_bytes();
+            let pattern = pattern.as_bytes();
             let Some((found, captures)) = first_match(&find_meter, &subject, &pattern, from, plain)? else {
                 return lua.pack_multi(Value::Nil);
             };
@@ -27,7 +28,8 @@ pub(crate) fn install(lua: &Lua, meter: &Rc<Meter>) -> Result<Function> {
         };
     library.raw_set("find", lua.create_function(find)?)?;
     let first = move |lua: &Lua, (subject, pattern, from): (LuaString, LuaString, Option<f64>)| {
-        let (subject, pattern) = (subject.as_bytes(), pattern.as_bytes());
+        let subject = subject.as_bytes();
+        let pattern = pattern.as_bytes();
         match first_match(&match_meter, &subject, &pattern, from, false)? {
             Some((found, captures)) => values(lua, &subject, &or_whole(captures, found)),
             None => lua.pack_multi(Value::Nil),
@@ -48,7 +50,8 @@ pub(crate) fn install(lua: &Lua, meter: &Rc<Meter>) -> Result<Function> {
         };
     library.raw_set("gsub", lua.create_function(gsub)?)?;
     lua.create_function(move |lua, (subject, pattern, from): (LuaString, LuaString, usize)| {
-        let (subject, pattern) = (subject.as_bytes(), pattern.as_bytes());
+        let subject = subject.as_bytes();
+        let pattern = pattern.as_bytes();
         let mut matcher = Matcher::new(&subject, &pattern, &gmatch_meter);
         let Some(found) = matcher.find(from..=subject.len())? else { return lua.pack_multi(Value::Nil) };
         let next = found.end + usize::from(found.is_empty());
@@ -89,7 +92,10 @@ fn substitute(
     let mut matcher = Matcher::new(subject, anchored.unwrap_or(pattern), meter);
     let last_start = if anchored.is_some() { 0 } else { subject.len() };
     // The parts are kept in the interpreter's heap, because a replacement function can call `gsub` again.
-    let (parts, mut copied, mut from, mut count) = (lua.create_table()?, 0, 0, 0);
+    let parts = lua.create_table()?;
+    let mut copied = 0;
+    let mut from = 0;
+    let mut count = 0;
     while count < most
         && let Some(found) = matcher.find(from..=last_start)?
     {
@@ -146,7 +152,8 @@ fn expand(
     found: &Range<usize>,
     captures: &[Capture],
 ) -> Result<Vec<u8>> {
-    let (mut text, mut bytes) = (Vec::new(), template.iter().copied());
+    let mut text = Vec::new();
+    let mut bytes = template.iter().copied();
     while let Some(byte) = bytes.next() {
         if byte != b'%' {
             text.push(byte);

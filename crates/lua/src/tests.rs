@@ -120,7 +120,8 @@ fn scripts_see_only_these_globals_and_cannot_be_bytecode() {
 
 #[test]
 fn a_script_that_exceeds_a_limit_is_stopped_even_if_it_catches_errors() {
-    let (instructions, memory) = (Abort::Instructions(LIMITS.instructions), Abort::Memory(LIMITS.memory));
+    let instructions = Abort::Instructions(LIMITS.instructions);
+    let memory = Abort::Memory(LIMITS.memory);
     let unsupported =
         |name| Abort::Refused(format!("the script uses '{name}', which this server does not support"));
     let large = "local s, t = ('x'):rep(1e5), {} for i = 1, 1000 do t[i] = s end";

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 /// time, so those entries expire on time.
 #[must_use]
 pub fn boot_time() -> Clock {
-    let (base, origin) = (Instant::now(), since_boot());
+    let base = Instant::now();
+    let origin = since_boot();
     Clock::new(move || base + since_boot().saturating_sub(origin))
 }
 

@@ -71,7 +71,8 @@ impl ClusterServer {
     /// Rejects calls meant for another node or process, and records the caller's version.
     fn check_caller(&self, caller: Option<&wire::Caller>) -> Result<(), Status> {
         let Some(caller) = caller else { return Ok(()) };
-        let (name, boot) = (self.control.name(), self.control.boot());
+        let name = self.control.name();
+        let boot = self.control.boot();
         if !caller.expected_node.is_empty() && caller.expected_node != name {
             let expected = &caller.expected_node;
             return Err(Status::failed_precondition(format!("this is the node {name}, not {expected}")));
@@ -176,9 +177,11 @@ impl ClusterService for ClusterServer {
         &self,
         request: Request<wire::FetchRequest>,
     ) -> Result<Response<Self::FetchStream>, Status> {
-        let (connection, ticket) = (Connection::of(request.extensions()), request.get_ref().ticket);
+        let connection = Connection::of(request.extensions());
+        let ticket = request.get_ref().ticket;
         let (caller, call) = self.receive(request.into_inner())?;
-        let (server, permits) = (self.clone(), AttachedPermits::default());
+        let server = self.clone();
+        let permits = AttachedPermits::default();
         let answer = async move {
             let answered = match server.parked.collect(ticket) {
                 Some(reply) => {
@@ -195,9 +198,11 @@ impl ClusterService for ClusterServer {
             }
         };
         let fetching = Some(PendingAnswer::begin(Box::pin(answer)));
-        let (server, stream_permits) = (self.clone(), permits.clone());
+        let server = self.clone();
+        let stream_permits = permits.clone();
         let responses = stream::unfold(fetching, move |fetching| {
-            let (server, stream_permits) = (server.clone(), stream_permits.clone());
+            let server = server.clone();
+            let stream_permits = stream_permits.clone();
             async move {
                 Some(match fetching?.next().await {
                     Progress::Answer((response, permit)) => {
@@ -223,8 +228,8 @@ impl ClusterService for ClusterServer {
         &self,
         request: Request<wire::PeekRequest>,
     ) -> Result<Response<wire::PeekResponse>, Status> {
-        let (deadline, unsent) =
-            (call_deadline(request.metadata().as_ref())?, Connection::of(request.extensions()).unsent);
+        let deadline = call_deadline(request.metadata().as_ref())?;
+        let unsent = Connection::of(request.extensions()).unsent;
         let (caller, mut call) = self.receive(request.into_inner())?;
         call.deadline = deadline;
         let answered = self.answer_with_permit(&caller, &call, &unsent).await;
@@ -346,7 +351,8 @@ impl ClusterService for ClusterServer {
         &self,
         request: Request<Streaming<wire::ExchangeRequest>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
-        let (connection, permits) = (Connection::of(request.extensions()), AttachedPermits::default());
+        let connection = Connection::of(request.extensions());
+        let permits = AttachedPermits::default();
         let answers = Exchange::new(self.clone(), connection, permits.clone(), request.into_inner());
         Ok(streaming_response(Box::pin(answers.map(Ok)), permits))
     }

@@ -73,8 +73,9 @@ impl NodeControl {
         program: Arc<dyn Program>,
         groups: Arc<Groups>,
     ) -> Self {
-        let (draining, outdated_peers, outdated_peer_added) =
-            (Arc::default(), Mutex::default(), Notify::new());
+        let draining = Arc::default();
+        let outdated_peers = Mutex::default();
+        let outdated_peer_added = Notify::new();
         NodeControl {
             membership,
             peers,
@@ -209,7 +210,8 @@ impl NodeControl {
 
     fn target_mismatch(&self, request: &ApplyRequest) -> Option<String> {
         let me = self.me();
-        let (name, uid) = (&request.expected_node, &request.expected_pod_uid);
+        let name = &request.expected_node;
+        let uid = &request.expected_pod_uid;
         if !name.is_empty() && **name != *me.name {
             return Some(format!("this is the node {}, not {name}", me.name));
         }
@@ -238,7 +240,8 @@ impl Control for NodeControl {
     }
 
     fn apply(&self, request: ApplyRequest) -> BoxFuture<'_, ApplyResponse> {
-        let (wait, known) = (long_poll::requested_wait(request.wait_ms), request.known_state);
+        let wait = long_poll::requested_wait(request.wait_ms);
+        let known = request.known_state;
         let response = self.handle_push(request);
         if wait.is_zero() || response.outcome() != ApplyOutcome::Unchanged {
             return Box::pin(ready(response));

@@ -26,7 +26,8 @@ pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
             return;
         }
     }
-    let (leases, start) = (groups.leases(), Instant::now());
+    let leases = groups.leases();
+    let start = Instant::now();
     while !leases.serves_now() || is_starting_voter(&groups) {
         if start.elapsed() >= leases.bound() * MAX_BOUNDS {
             if !leases.serves_now() {
@@ -82,7 +83,8 @@ mod tests {
         let readiness = Readiness::new();
         let waiting = tokio::spawn(wait(readiness.condition("grants", "none yet"), Arc::clone(&groups)));
         groups.adopt(Arc::new(View::alone("a").unwrap()));
-        let (leases, bound) = (groups.leases(), groups.leases().bound());
+        let leases = groups.leases();
+        let bound = groups.leases().bound();
         sleep(bound / 2).await;
         leases.add_lease(
             "a",

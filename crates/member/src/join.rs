@@ -123,7 +123,8 @@ impl PendingJoin {
         let authority = Authority::of_shared_key(&join.key)?;
         let identity = Identity::new(CLUSTER, Role::Node);
         let issued = authority.issue(&identity, SystemTime::now() - BACKDATED, VALIDITY)?;
-        let (chain, key) = (issued.chain_pem.as_bytes(), issued.key_pem.as_bytes());
+        let chain = issued.chain_pem.as_bytes();
+        let key = issued.key_pem.as_bytes();
         let credentials = Credentials::from_pem(chain, key, authority.certificate_pem().as_bytes())?;
         let own = own_address(bound, advertise, &join.addresses, resolve).await?;
         let is_name =
@@ -203,7 +204,8 @@ async fn own_address(
         return Ok(bound);
     }
     let names = advertise.map_or_else(|| others.to_vec(), |advertised| vec![advertised.to_owned()]);
-    let (start, mut has_warned) = (Instant::now(), false);
+    let start = Instant::now();
+    let mut has_warned = false;
     loop {
         let found = join_all(names.iter().cloned().map(resolve)).await;
         let is_complete = found.iter().all(Result::is_ok);
@@ -313,7 +315,8 @@ mod tests {
     /// Catches: a process that announces 127.0.0.1 to other hosts, because its own name resolves to 127.0.1.1.
     #[test]
     fn an_external_address_is_preferred_to_a_loopback_address() {
-        let (bound, here) = ("0.0.0.0:8081".parse().unwrap(), "127.0.1.1:8081".parse().unwrap());
+        let bound = "0.0.0.0:8081".parse().unwrap();
+        let here = "127.0.1.1:8081".parse().unwrap();
         let source = |other: SocketAddr| {
             Some(if other.ip().is_loopback() { [127, 0, 0, 1].into() } else { [10, 0, 0, 1].into() })
         };

@@ -79,7 +79,9 @@ mod tests {
     #[test]
     fn only_the_health_of_a_loader_counts_as_a_change() {
         let hash = |reach: LoaderReach, failure: &str| {
-            let (group, loader, failure) = ("users".to_owned(), "people".to_owned(), failure.to_owned());
+            let group = "users".to_owned();
+            let loader = "people".to_owned();
+            let failure = failure.to_owned();
             let loader = LoaderState { group, loader, reach: reach.into(), failure, findings: Vec::new() };
             state_hash(&ApplyResponse { loaders: vec![loader], ..ApplyResponse::default() })
         };

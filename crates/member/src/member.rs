@@ -194,7 +194,8 @@ impl Member {
     /// Waits until the other members have taken over the entries of key-value groups. With `--join`, where members
     /// manage the ring, it also waits until they own this draining member's keys and have a quorum without it.
     pub fn hand_over(&self) -> impl Future<Output = ()> + use<> {
-        let (has_joined, control) = (self.gossip.is_some(), Arc::clone(&self.parts.control));
+        let has_joined = self.gossip.is_some();
+        let control = Arc::clone(&self.parts.control);
         let handoff = wait_for_handoff(Arc::clone(&self.parts.membership));
         let groups = Arc::clone(self.groups());
         async move {
@@ -215,7 +216,8 @@ impl Member {
     /// Gives up the read lease and tells the other members, so that their writes do not wait for it to expire (G7).
     /// Call it just before the port closes: this member caches nothing afterwards.
     pub fn release_lease(&self) -> impl Future<Output = ()> + use<> {
-        let (groups, control) = (Arc::clone(self.groups()), Arc::clone(&self.parts.control));
+        let groups = Arc::clone(self.groups());
+        let control = Arc::clone(&self.parts.control);
         async move {
             groups.release_lease();
             control.announce().await;

@@ -201,7 +201,8 @@ mod tests {
             let memory = Memory::of(configured, container, host_memory, 50);
             (memory.limit, memory.groups, memory.origin)
         };
-        let (small, large) = (256 << 20, 1 << 30);
+        let small = 256 << 20;
+        let large = 1 << 30;
         assert_eq!(
             detect(Some(large), Some(small), Some(large)),
             (small, small / 2, Origin::BelowConfigured)

@@ -55,7 +55,8 @@ impl Parts {
     /// Starts serving on a bound port.
     #[must_use]
     pub fn serve(&self, acceptor: Box<dyn Acceptor>, endpoints: Endpoints, limits: Limits) -> Port {
-        let (outgoing, metrics) = (self.outgoing.clone(), self.metrics.connections.clone());
+        let outgoing = self.outgoing.clone();
+        let metrics = self.metrics.connections.clone();
         Port::open(|end| listener::serve(acceptor, endpoints, limits, end, outgoing, metrics))
     }
 }
@@ -176,7 +177,8 @@ fn start_gossip(
     (membership, groups): (&Arc<Membership>, &Arc<Groups>),
     background: &mut JoinSet<()>,
 ) -> (NodeControl, Option<Gossip>) {
-    let (draining, groups) = (Arc::<AtomicBool>::default(), Arc::clone(groups));
+    let draining = Arc::<AtomicBool>::default();
+    let groups = Arc::clone(groups);
     let is_draining = Arc::clone(&draining);
     let local_status = move || LocalStatus {
         serves: groups.leases().serves_now(),
@@ -195,7 +197,8 @@ mod tests {
     /// Catches: nodes on several hosts that call each other at 0.0.0.0.
     #[test]
     fn a_node_announces_no_address_that_others_cannot_call() {
-        let (any, reachable) = ("0.0.0.0:8081".parse().unwrap(), "10.0.0.1:8081".parse().unwrap());
+        let any = "0.0.0.0:8081".parse().unwrap();
+        let reachable = "10.0.0.1:8081".parse().unwrap();
         let bound = Config::local("a");
         assert_eq!(
             (announced_address(&bound, any), announced_address(&bound, reachable)),

@@ -175,7 +175,8 @@ impl TonicPeers {
                 reply
             }),
             request => Box::pin(async move {
-                let (label, is_purge) = (request.label(), matches!(request, Request::Purge(_)));
+                let label = request.label();
+                let is_purge = matches!(request, Request::Purge(_));
                 let reply = requests::send(&to, request).await;
                 if is_purge && reply.is_ok() {
                     self.purged.inc();

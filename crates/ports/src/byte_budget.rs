@@ -99,7 +99,8 @@ mod tests {
     #[test]
     fn a_reservation_grows_only_while_enough_bytes_are_free() {
         let budget = ByteBudget::new(1 << 20);
-        let (mut first, mut second) = (Reserved::default(), Reserved::default());
+        let mut first = Reserved::default();
+        let mut second = Reserved::default();
         assert!(budget.grow(&mut first, 256 << 10) && budget.grow(&mut first, 512 << 10));
         assert!(budget.grow(&mut first, 1), "it is already that large");
         assert!(budget.grow(&mut second, 512 << 10));

@@ -46,7 +46,8 @@ impl Dialer {
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         tcp.set_tcp_user_timeout(Some(USER_TIMEOUT));
         Dialer::new(move |address| {
-            let (tcp, uri) = (tcp.clone(), uri(address));
+            let tcp = tcp.clone();
+            let uri = uri(address);
             Box::pin(async move {
                 let stream = tcp.oneshot(uri).await.map_err(|error| {
                     // Callers tell a refused connection from other failures.

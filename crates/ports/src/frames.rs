@@ -58,7 +58,8 @@ mod tests {
         let mut bytes = BytesMut::new();
         sent.iter().for_each(|message| put(message, &mut bytes));
         for chunk in 1..=bytes.len() {
-            let (mut frames, mut received) = (Frames::<ExchangeRequest>::default(), BytesMut::new());
+            let mut frames = Frames::<ExchangeRequest>::default();
+            let mut received = BytesMut::new();
             let mut read = Vec::new();
             for chunk in bytes.chunks(chunk) {
                 received.extend_from_slice(chunk);

@@ -80,7 +80,8 @@ async fn serve_plain(
     hits: &dyn Hits,
     shut_down: &CancellationToken,
 ) -> Result<bool, BoxError> {
-    let (served, mut responses) = (service.served(), Responses::default());
+    let served = service.served();
+    let mut responses = Responses::default();
     // One timer for all requests, because setting one per request costs as much as a key lookup.
     let mut idle = pin!(poll_on_wake(async {
         shut_down.run_until_cancelled(served.last_use.wait_until_idle(HEAD_TIMEOUT)).await;
@@ -137,7 +138,8 @@ fn answer_arrived(
         if responses.text.len() >= SMALL_BYTES {
             return Next::Send;
         }
-        let (arrived, max_bytes) = (stream.peeked(), MAX_HEAD_BYTES as usize);
+        let arrived = stream.peeked();
+        let max_bytes = MAX_HEAD_BYTES as usize;
         let mut headers = [const { MaybeUninit::uninit() }; MAX_HEADERS];
         let mut head = httparse::Request::new(&mut []);
         let bytes = match head.parse_with_uninit_headers(arrived, &mut headers) {

@@ -86,9 +86,12 @@ pub async fn serve(
     outgoing: Outgoing,
     metrics: ConnectionMetrics,
 ) {
-    let (ending, counts) = (end.clone(), metrics.clone());
+    let ending = end.clone();
+    let counts = metrics.clone();
     let served = move |opening: Opening| {
-        let (endpoints, end, metrics) = (endpoints.clone(), ending.clone(), counts.clone());
+        let endpoints = endpoints.clone();
+        let end = ending.clone();
+        let metrics = counts.clone();
         let outgoing = outgoing.clone();
         async move { serve_connection(opening, endpoints, limits, end, &outgoing, &metrics).await }
     };
@@ -115,7 +118,8 @@ pub async fn accept_all<F>(
         };
         metrics.opened.with([limits.port]).inc();
         // Boxed, because the task would otherwise store it twice: before and after it moves into the `select!`.
-        let (served, abort) = (Box::pin(connection(opening)), end.abort.clone());
+        let served = Box::pin(connection(opening));
+        let abort = end.abort.clone();
         connections.spawn(async move {
             tokio::select! {
                 biased;
@@ -171,7 +175,8 @@ async fn serve_connection(
         metrics.refused.with([limits.port]).inc();
         return;
     };
-    let (unsent, ending) = (UnsentResponses::new(outgoing), CancellationToken::new());
+    let unsent = UnsentResponses::new(outgoing);
+    let ending = CancellationToken::new();
     let connection = Connection { unsent: unsent.clone(), ending: ending.clone(), caller };
     let last_use = LastUse::now();
     let tasks = CallTasks::new(unsent.clone());

@@ -301,8 +301,8 @@ impl UnsentResponses {
                 continue;
             }
             let outgoing = &self.shared.outgoing;
-            let (is_under_pressure, is_exhausted) =
-                (outgoing.budget.has_waiting(), outgoing.is_call_budget_exhausted());
+            let is_under_pressure = outgoing.budget.has_waiting();
+            let is_exhausted = outgoing.is_call_budget_exhausted();
             // Small responses have no permits, but hold their calls' reservations.
             let is_stalled = |progress: &Arc<SendProgress>| {
                 progress.is_stalled(is_under_pressure || (is_exhausted && progress.permits.is_empty()))
@@ -357,7 +357,8 @@ mod tests {
     /// Catches: a connection with many calls that takes all the places in the queue.
     #[tokio::test(start_paused = true)]
     async fn a_connection_with_one_call_does_not_wait_for_all_calls_of_the_others() {
-        let (outgoing, start) = (Outgoing::new(8 << 20), Instant::now());
+        let outgoing = Outgoing::new(8 << 20);
+        let start = Instant::now();
         let send = |unsent: UnsentResponses| async move {
             let _permit =
                 unsent.reserve("g", 1 << 20, start + Duration::from_secs(600)).await.expect("in time");

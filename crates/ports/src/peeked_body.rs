@@ -85,7 +85,8 @@ where
 
 /// The size of a body that begins with `read`, and continues with a rest of this size.
 pub(super) fn size_after(read: &Bytes, rest: &SizeHint) -> SizeHint {
-    let (mut size, read) = (SizeHint::new(), read.len() as u64);
+    let mut size = SizeHint::new();
+    let read = read.len() as u64;
     size.set_lower(rest.lower() + read);
     if let Some(upper) = rest.upper() {
         size.set_upper(upper + read);

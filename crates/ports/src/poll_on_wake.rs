@@ -21,7 +21,8 @@ impl Wake for Signal {
 /// Polls a future only when its own waker fires. In a plain `select!` with a connection, it would be polled for every
 /// request. `FuturesUnordered` does the same, but writes to shared memory each time.
 pub async fn poll_on_wake(future: impl Future<Output = ()>) {
-    let (mut future, mut signal) = (Box::pin(future), None::<Arc<Signal>>);
+    let mut future = Box::pin(future);
+    let mut signal = None::<Arc<Signal>>;
     poll_fn(|cx| {
         let signal = match &signal {
             Some(signal) if signal.task.will_wake(cx.waker()) => {
@@ -51,7 +52,8 @@ mod tests {
     #[test]
     fn a_future_is_polled_for_its_own_wakes_and_for_a_new_task() {
         let task = || Arc::new(Signal { task: Waker::noop().clone(), is_woken: AtomicBool::new(false) });
-        let (tasks, polls) = ([task(), task()], RefCell::new(Vec::<Waker>::new()));
+        let tasks = [task(), task()];
+        let polls = RefCell::new(Vec::<Waker>::new());
         let wakers = tasks.clone().map(Waker::from);
         let mut future = pin!(poll_on_wake(poll_fn(|cx| {
             polls.borrow_mut().push(cx.waker().clone());

@@ -50,7 +50,8 @@ pub fn dialer(reloader: Option<&Reloader>) -> Dialer {
     let tcp = Dialer::tcp();
     let Some(reloader) = reloader.cloned() else { return tcp };
     Dialer::new(move |address| {
-        let (dialing, reloader) = (tcp.dial(address), reloader.clone());
+        let dialing = tcp.dial(address);
+        let reloader = reloader.clone();
         Box::pin(async move {
             let io = connect(&reloader, dialing.await?).await.map_err(io::Error::other)?;
             Ok(Box::new(io) as BoxedIo)

@@ -194,7 +194,8 @@ impl ConnectionService {
 
     /// Routes a request that is known not to be a small hit.
     pub(super) fn call_router(&self, request: Request<Incoming>) -> BoxFuture<'static, ServiceResult> {
-        let (arrived, call) = (self.0.last_use.touch(), self.0.connection.unsent.begin_call());
+        let arrived = self.0.last_use.touch();
+        let call = self.0.connection.unsent.begin_call();
         Box::pin(self.clone().route(request.map(Body::new), arrived, call))
     }
 

@@ -83,7 +83,8 @@ async fn sort_connections(
                 continue;
             }
         };
-        let (members, application) = (members.clone(), application.clone());
+        let members = members.clone();
+        let application = application.clone();
         let sorted = tokio::spawn(async move {
             if let Ok(Some(is_member)) = timeout(FIRST_BYTE, is_member(&stream, cluster)).await {
                 let port = if is_member { members } else { application };

@@ -102,7 +102,8 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
 
 impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let (mut inner, before) = (self.0.lock(), buf.filled().len());
+        let mut inner = self.0.lock();
+        let before = buf.filled().len();
         if inner.answers_first {
             cx.waker().wake_by_ref();
             return Poll::Pending;

@@ -195,7 +195,8 @@ async fn cancel_abandoned(abandoned: oneshot::Receiver<CancelToken>, address: So
     for _ in 0..CANCEL_ATTEMPTS {
         // If this fails, the statement still ends at its time limit. It has a task of its own, because the statement
         // may end first, and PgBouncer 1.18 exits if the sender of a cancel request leaves before it is answered.
-        let (token, tls) = (token.clone(), tls.clone());
+        let token = token.clone();
+        let tls = tls.clone();
         let request = async move { timeout(CANCEL_INTERVAL, cancel(&token, address, tls)).await.is_ok() };
         drop(join(tokio::spawn(request), sleep(CANCEL_INTERVAL)).await);
     }

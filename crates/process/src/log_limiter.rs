@@ -28,7 +28,8 @@ impl LogLimiter {
 
     /// Whether this warning should be logged now; it then counts as logged.
     pub fn is_due(&self, warning: impl Hash) -> bool {
-        let (hash, mut logged) = (self.hasher.hash_one(warning), self.logged.lock());
+        let hash = self.hasher.hash_one(warning);
+        let mut logged = self.logged.lock();
         if logged.len() >= MAX_REMEMBERED {
             logged.retain(|_, at| at.elapsed() < self.pause);
         }

@@ -104,7 +104,8 @@ impl LocalCache {
     ) -> Arc<Self> {
         let now = leases.clock().now();
         let caches = Arc::new(settings.new_caches(false));
-        let (window, lag) = (settings.purge_timeout, settings.source_lag);
+        let window = settings.purge_timeout;
+        let lag = settings.source_lag;
         let effect = PurgeEffect { window, lag, ..PurgeEffect::default() };
         let hasher = simulation::random_state();
         Arc::new(LocalCache {
@@ -179,7 +180,8 @@ impl LocalCache {
         if state.view().is_some_and(|present| view.version() < present.version()) {
             return;
         }
-        let (version, must_drop_copies) = (view.version(), !view.may_keep());
+        let version = view.version();
+        let must_drop_copies = !view.may_keep();
         let caches = state.caches.clone();
         let new_previous_rings =
             state.previous_rings.after_adopting(state.view(), &view, self.leases.clock().now());
@@ -421,7 +423,8 @@ impl LocalCache {
         let insert = || {
             // The state is read under the generation lock, so a concurrent view or budget change is either seen here,
             // or finds and drops the entry.
-            let (present, now) = (self.state.load(), self.leases.clock().now());
+            let present = self.state.load();
+            let now = self.leases.clock().now();
             let may_keep = present.serves(now)
                 && Arc::ptr_eq(&present.caches, &state.caches)
                 && !asked.is_outdated_by(self.tombstone_of(key, entry));

@@ -261,7 +261,8 @@ impl Fetches {
         }
         let keys = misses.iter().map(|miss| miss.request.key.clone()).collect();
         let call = self.cache.call_to_peer(version, deadline, FetchManyRequest { keys });
-        let (outcomes, keys) = (self.cache.peers.ask(owner, call).await?.answer, misses.len());
+        let outcomes = self.cache.peers.ask(owner, call).await?.answer;
+        let keys = misses.len();
         if (1..=keys).contains(&outcomes.len()) {
             return Ok(outcomes);
         }
@@ -328,7 +329,8 @@ impl Fetches {
     /// these loads.
     async fn load_instead(self: &Arc<Self>, misses: Vec<Miss>, context: &FetchContext) {
         let requests = key_requests(&self.cache, misses.iter().map(|miss| miss.request.key.clone()));
-        let (state, mut loads) = (self.cache.state.load_full(), Vec::new());
+        let state = self.cache.state.load_full();
+        let mut loads = Vec::new();
         let start_load = |(request, fetch): (&KeyRequest, &Miss)| {
             let (waiter, miss) = self.loads.join_or_start_load(request, &state, Origin::Client, None)?;
             let time = CallTime::until(fetch.deadline().max(context.deadline));

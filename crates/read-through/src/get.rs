@@ -103,7 +103,8 @@ impl Gets {
         deadline: Instant,
     ) -> Vec<PendingGet> {
         // The generations are read before the view: see `load_conditions`.
-        let (requests, state) = (key_requests(&self.cache, keys), self.cache.state.load_full());
+        let requests = key_requests(&self.cache, keys);
+        let state = self.cache.state.load_full();
         let Some(view) = &state.view else {
             return requests.iter().map(|_| Err(Err(GetError::NotReady.into()))).collect();
         };
@@ -111,7 +112,8 @@ impl Gets {
         if !serves {
             self.cache.count_many(Count::PassedThrough, requests.len() as u64);
         }
-        let (mut loads, mut fetches) = (Vec::new(), Vec::new());
+        let mut loads = Vec::new();
+        let mut fetches = Vec::new();
         let start_flight = |request: &KeyRequest| {
             self.cache.recorder.note(Event::Wait, &request.key, origin);
             let mine = rules::must_answer_locally(origin == Origin::Peer) || is_mine(view, &request.key);

@@ -198,7 +198,8 @@ impl Handoff {
 
     /// Caches the entries of an answer. Returns the bytes of their values, and how many entries were kept.
     fn keep_all(&self, pull: &PullRequest, entries: Vec<Option<Item>>) -> (u64, u64) {
-        let (mut bytes, mut taken) = (0, 0);
+        let mut bytes = 0;
+        let mut taken = 0;
         for ((key, (hash, purge_state)), entry) in pull.keys.iter().zip(&pull.purge_states).zip(entries) {
             let Some(entry) = entry else { continue };
             bytes += entry.value_bytes() as u64;
@@ -239,7 +240,8 @@ impl Handoff {
 
 /// Pulls from one previous owner at a time, because all their key lists together would be too large.
 async fn pull_from_all(handoff: &Weak<Handoff>, donors: &[String]) {
-    let (began, taken) = (Instant::now(), AtomicU64::new(0));
+    let began = Instant::now();
+    let taken = AtomicU64::new(0);
     let all = async {
         for donor in donors {
             if pull_from(handoff, donor, &taken).await == HandoffStep::Stop {
@@ -249,7 +251,8 @@ async fn pull_from_all(handoff: &Weak<Handoff>, donors: &[String]) {
     };
     // Entries are useless once the previous ring is forgotten.
     let in_time = timeout(PREVIOUS_RING_LIFETIME, all).await.is_ok();
-    let (taken, seconds) = (taken.into_inner(), began.elapsed().as_secs_f64());
+    let taken = taken.into_inner();
+    let seconds = began.elapsed().as_secs_f64();
     if let Some(handoff) = handoff.upgrade().filter(|_| taken > 0) {
         tracing::info!(group = %handoff.cache.name, entries = taken, seconds, in_time, "handoff finished");
     }

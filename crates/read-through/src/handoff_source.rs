@@ -76,7 +76,8 @@ impl HandoffSource {
 
 /// Looks up as many leading keys as fit into one response, at least one.
 pub fn leading_items(keys: &[Key], look_up: impl Fn(&[u8]) -> Option<Item>) -> Vec<Option<Item>> {
-    let (mut entries, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+    let mut entries = Vec::with_capacity(keys.len());
+    let mut bytes = 0;
     for key in keys {
         let entry = look_up(key.as_bytes());
         bytes += entry.as_ref().map_or(0, Item::bytes);

@@ -37,7 +37,9 @@ pub(crate) fn hot_keys(cache: &LocalCache) -> Vec<HotKey> {
 
 /// What this node knows about a key.
 pub(crate) fn explain(cache: &LocalCache, key: &Key) -> Explanation {
-    let (state, now, hash) = (cache.state.load(), cache.leases.clock().now(), cache.hasher.hash_one(key));
+    let state = cache.state.load();
+    let now = cache.leases.clock().now();
+    let hash = cache.hasher.hash_one(key);
     let main = state.caches.main.find(key.as_bytes(), now).map(|entry| (entry.item(), false));
     let hot = state.caches.hot.as_ref().and_then(|hot| hot.find(key.as_bytes(), now));
     let copies = main.into_iter().chain(hot.map(|entry| (entry.item(), true)));

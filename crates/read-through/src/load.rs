@@ -214,7 +214,9 @@ impl Loads {
         if answers.len() == misses.len() {
             return Ok(answers);
         }
-        let (name, results, keys) = (loader.name(), answers.len(), misses.len());
+        let name = loader.name();
+        let results = answers.len();
+        let keys = misses.len();
         let message = format!(
             "{name}: {results} results for {keys} keys in one call; the loader must return one result per key"
         );
@@ -269,7 +271,8 @@ impl Loads {
         loaded: Loaded,
         metadata: Metadata,
     ) -> (Served, Option<NotCached>) {
-        let (hash, settings) = (*hash, self.cache.settings());
+        let hash = *hash;
+        let settings = self.cache.settings();
         let now = self.cache.leases.clock().now();
         self.cache.note_loaded(hash, now);
         let entry = Item { entry: conditions.entry(loaded, &settings, hash, now), metadata };
@@ -328,7 +331,8 @@ impl Loads {
 fn split_into_calls(misses: Vec<Miss>, max_keys: usize) -> Vec<Vec<Miss>> {
     let (waiting, misses): (Vec<Miss>, Vec<Miss>) =
         misses.into_iter().partition(|miss| miss.flight.is_queued());
-    let (mut calls, mut bytes) = (Vec::<Vec<Miss>>::new(), 0);
+    let mut calls = Vec::<Vec<Miss>>::new();
+    let mut bytes = 0;
     for miss in misses {
         let size = miss.request.key.as_bytes().len();
         bytes += size;

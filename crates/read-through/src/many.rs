@@ -136,7 +136,8 @@ where
     let flights = places_by_flight(&batch_keys).into_iter().zip(pending);
     let flights = flights.map(|(places, pending)| (places, gets.wait(pending, origin, deadline)));
     let flight_results = batch.collect_results(flights.collect()).await;
-    let (mut flight_results, answered) = (flight_results.into_iter(), batch.len());
+    let mut flight_results = flight_results.into_iter();
+    let answered = batch.len();
     discard_all(batch_keys.split_off(answered));
     let mut results = Vec::<FlightResult>::with_capacity(answered);
     for key in batch_keys {
@@ -161,9 +162,11 @@ fn look_up_all(
     keys: Vec<Result<Key, KeyError>>,
     origin: Origin,
 ) -> (Vec<BatchKey<'_>>, Vec<Key>) {
-    let (state, now) = (gets.cache.state.load(), gets.cache.leases.clock().now());
+    let state = gets.cache.state.load();
+    let now = gets.cache.leases.clock().now();
     let lookup_time = state.lookup_time(origin);
-    let (mut firsts, mut misses) = (HashMap::new(), Vec::new());
+    let mut firsts = HashMap::new();
+    let mut misses = Vec::new();
     let look_up = |(index, key): (usize, Result<Key, KeyError>)| {
         let key = match key {
             Ok(key) => key,

@@ -206,7 +206,8 @@ fn stale_or_error(
     if !found.may_replace_error(&cache.settings(), now) {
         return Err(error);
     }
-    let (generation, version) = (request.purge_state.generation, found.entry.source_version());
+    let generation = request.purge_state.generation;
+    let version = found.entry.source_version();
     let purge = cache.tombstones.matching(request.key.as_bytes(), found.entry.tags());
     let serves = || cache.state.load().serves(now) && !purge.is_after(request.purge_state.checkpoint.at);
     if !cache.generations.if_current(request.hash, generation, version, serves).unwrap_or(false) {

@@ -140,7 +140,8 @@ impl Peeks {
         let now = self.cache.leases.clock().now();
         let state = self.cache.state.load();
         let view = state.view().filter(|_| state.serves(now));
-        let (mut peeks, mut unanswered) = (Vec::new(), Vec::new());
+        let mut peeks = Vec::new();
+        let mut unanswered = Vec::new();
         for miss in misses {
             let request = &miss.request;
             // A flight that can be joined until it is sent must not be answered by an older entry than the Gets that

@@ -119,7 +119,9 @@ mod tests {
     #[test]
     fn a_replaced_ring_is_remembered_for_a_minute() {
         let now = Instant::now();
-        let (one, same, two) = (view(1, &[B], vec![]), view(2, &[B], vec![]), view(3, &[A], vec![]));
+        let one = view(1, &[B], vec![]);
+        let same = view(2, &[B], vec![]);
+        let two = view(3, &[A], vec![]);
         let none = PreviousRings::default();
         assert!(none.after_adopting(Some(&one), &same, now).is_none());
         assert!(none.after_adopting(None, &one, now).is_none());

@@ -85,7 +85,8 @@ fn raise_generation_late(
     now: Instant,
     effect: PurgeEffect,
 ) -> Generation {
-    let (group, key) = (cache.clone(), key.clone());
+    let group = cache.clone();
+    let key = key.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let hash = group.hasher.hash_one(&key);
@@ -129,8 +130,8 @@ pub(crate) fn store(
     let hash = cache.hasher.hash_one(key);
     let now = cache.leases.clock().now();
     let state = cache.state.load_full();
-    let (policy, second) =
-        (state.aging_policy(CacheKind::Main, key, &entry.metadata), cache.leases.second(now));
+    let policy = state.aging_policy(CacheKind::Main, key, &entry.metadata);
+    let second = cache.leases.second(now);
     let Some(prepared) = state.caches.main.prepare(key, entry, policy, second, now) else {
         cache.count(Count::NoRoom);
         return Ok(true);

@@ -80,7 +80,8 @@ impl Recorder {
             Ok(answer) => Ok(answer.entry.value().map(<[u8]>::len)),
             Err(error) => Err(error.to_string().chars().take(MAX_FAILURE_CHARS).collect::<String>().into()),
         };
-        let (ended, fate) = (self.clock.now(), not_kept.map_or(Ok(expires), Err));
+        let ended = self.clock.now();
+        let fate = not_kept.map_or(Ok(expires), Err);
         self.activity.note_load(key.as_bytes(), hash, LastLoad { ended, duration, result, fate });
     }
 

@@ -109,7 +109,8 @@ impl Refreshes {
         if started_here {
             self.cache.count(Count::Refreshes);
         }
-        let (refreshes, found) = (self.clone(), found.clone());
+        let refreshes = self.clone();
+        let found = found.clone();
         tokio::spawn(async move {
             let result = waiter.wait(deadline).await;
             let failed = match &result {

@@ -57,7 +57,8 @@ pub(crate) async fn set(
     let version = entry.source_version;
     let mut removal = removes.new_removal(what, version, true, deadline)?;
     let started = Instant::now();
-    let (in_task, hash) = (removes.clone(), cache.hasher.hash_one(&key));
+    let in_task = removes.clone();
+    let hash = cache.hasher.hash_one(&key);
     let at_call = called.generation;
     let purge = trace::spawn(async move {
         let (_permit, was_queued) = in_task.wait_for_permit(deadline).await?;

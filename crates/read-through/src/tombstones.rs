@@ -151,7 +151,8 @@ impl Tombstones {
     /// Like [`Tombstones::matching`], for the purges before a checkpoint. If a later one has replaced their tombstone,
     /// the last purge before the checkpoint stands for them.
     pub(crate) fn matching_before(&self, key: &[u8], tags: StoredTags<'_>, before: Checkpoint) -> Tombstone {
-        let (found, last) = (self.matching(key, tags), before.last_purge);
+        let found = self.matching(key, tags);
+        let last = before.last_purge;
         Tombstone { at: found.at.min(last.at), window_end: found.window_end.min(last.window_end) }
     }
 

@@ -50,7 +50,8 @@ fn start(names: &[&str], peers: Arc<HealthyPeers>, clock: Clock) -> (Arc<ReadThr
     let members = names.iter().map(|name| Member::active(*name, format!("{name}:1"))).collect();
     let voters = names.iter().map(ToString::to_string).collect();
     let snapshot = Snapshot::new("u", version, version, voters, members).expect("a valid snapshot");
-    let (view, leases) = (Arc::new(View::new(names[0], Arc::new(snapshot))), Leases::new(clock));
+    let view = Arc::new(View::new(names[0], Arc::new(snapshot)));
+    let leases = Leases::new(clock);
     leases.adopt(&view, || ());
     let term = leases.heartbeat_plan().expect("there are voters").term;
     for voter in names {
@@ -104,7 +105,8 @@ async fn set_with_pause(nth: usize, removes: bool) -> Option<bool> {
 
 #[tokio::test(start_paused = true)]
 async fn a_late_set_on_a_single_node_is_stored_only_if_no_remove_overtook_it() {
-    let (mut nth, mut stored) = (1, 0);
+    let mut nth = 1;
+    let mut stored = 0;
     while let Some(is_stored) = set_with_pause(nth, true).await {
         assert!(!is_stored, "paused at reading {nth} of the clock");
         stored += usize::from(set_with_pause(nth, false).await == Some(true));

@@ -61,7 +61,9 @@ impl SharedRing {
             nodes.iter().map(|node| (self.url_of(node), node.name.as_str())).collect();
         urls.sort();
         let duplicate = urls.windows(2).find(|pair| pair[0].0 == pair[1].0)?;
-        let (url, one, other) = (&duplicate[0].0, duplicate[0].1, duplicate[1].1);
+        let url = &duplicate[0].0;
+        let one = duplicate[0].1;
+        let other = duplicate[1].1;
         Some(format!(
             "goPeers.nodeUrl gives the nodes {one} and {other} the same URL, {url}, so Go processes would treat them as one node; use {{name}} in it where nodes share a host"
         ))

@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn without_a_fleet_the_cluster_uses_its_own_ring() {
-        let (placement, ring) = (Placement::new(&nodes(), None), Ring::new(&nodes()));
+        let placement = Placement::new(&nodes(), None);
+        let ring = Ring::new(&nodes());
         assert_eq!((placement.hash(), placement.ranked(b"k", 3)), (ring.hash(), ring.ranked(b"k", 3)));
         assert_ne!(placement.hash(), Placement::new(&nodes(), Some(&fleet())).hash());
     }

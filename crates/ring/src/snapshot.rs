@@ -317,7 +317,8 @@ mod tests {
     #[test]
     fn a_duplicate_voter_is_rejected_in_every_membership() {
         let version = |sequence| Version::new(1, sequence);
-        let (twice, members) = (vec!["a".to_owned(); 2], vec![Member::active("a", "h:1")]);
+        let twice = vec!["a".to_owned(); 2];
+        let members = vec![Member::active("a", "h:1")];
         let is_refused = |snapshot: Result<Snapshot, Vec<SnapshotError>>| {
             assert_eq!(snapshot, Err(vec![SnapshotError::DuplicateGrantor("a".to_owned())]));
         };

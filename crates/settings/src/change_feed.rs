@@ -156,8 +156,9 @@ impl Table {
     /// Like [`Table::key_parts`], for the template of the key or else of the tag.
     #[must_use]
     pub fn template_parts(&self) -> Option<Vec<KeyPart>> {
-        let (mut parts, mut rest, mut columns) =
-            (Vec::new(), self.key.as_deref().or(self.tag.as_deref())?, 0);
+        let mut parts = Vec::new();
+        let mut rest = self.key.as_deref().or(self.tag.as_deref())?;
+        let mut columns = 0;
         while !rest.is_empty() {
             let end = rest.find(['{', '}']).unwrap_or(rest.len());
             if end > 0 {

@@ -156,7 +156,8 @@ impl Credentials {
         });
         let mut names = HashSet::new();
         for header in &self.headers {
-            let (path, name) = (&entry(&format!("{path}.headers"), &header.name), header.name.to_lowercase());
+            let path = &entry(&format!("{path}.headers"), &header.name);
+            let name = header.name.to_lowercase();
             header.check(path, &name, errors);
             errors.require(self.bearer_token.is_none() || name != "authorization", || {
                 format!("{path} must not be set together with bearerToken, which sets this header")

@@ -222,7 +222,8 @@ impl Group {
         errors.require(self.aliases.iter().all(|alias| !alias.is_empty()), || {
             format!("{path}.aliases must have no empty name")
         });
-        let (budget, largest) = (self.max_bytes.whole(), self.max_value_bytes.whole());
+        let budget = self.max_bytes.whole();
+        let largest = self.max_value_bytes.whole();
         for (field, text, bytes) in
             [("maxBytes", &self.max_bytes, budget), ("maxValueBytes", &self.max_value_bytes, largest)]
         {

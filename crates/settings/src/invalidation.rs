@@ -53,7 +53,8 @@ impl Default for Invalidation {
 impl Invalidation {
     /// Rejects values that would allow an invalidated entry to reappear.
     pub(crate) fn check(&self, errors: &mut ValidationErrors) {
-        let (bound, purge) = (self.staleness_bound_seconds, self.purge_timeout_milliseconds);
+        let bound = self.staleness_bound_seconds;
+        let purge = self.purge_timeout_milliseconds;
         errors.require(bound > Seconds::default() && bound <= MAX_STALENESS_BOUND_SECONDS.into(), || {
             format!("invalidation.stalenessBoundSeconds is {bound}; it must be greater than 0 and at most {MAX_STALENESS_BOUND_SECONDS}")
         });

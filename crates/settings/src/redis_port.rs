@@ -63,7 +63,8 @@ impl RedisPort {
                 "redis.group must be set together with redis.databases: it is database 0".to_owned()
             }),
         }
-        let (count, mut numbers) = (self.databases.len(), HashSet::new());
+        let count = self.databases.len();
+        let mut numbers = HashSet::new();
         errors.require(count <= MAX_DATABASES, || {
             format!("redis.databases has {count} entries; at most {MAX_DATABASES} are allowed")
         });

@@ -284,8 +284,10 @@ fn credentials_have_valid_headers_that_nodes_do_not_set_themselves() {
     let with = |address: &str, credentials: &str| {
         errors(&format!("loaders: [{{ name: a, {address}, credentials: {{ {credentials} }} }}]")).join("; ")
     };
-    let (http, https) = ("http: { url: 'http://a/{key}' }", "http: { url: 'https://a/{key}' }");
-    let (grpc, grpcs) = ("grpc: { target: 'a:1' }", "grpc: { target: 'a:1' }, tls: {}");
+    let http = "http: { url: 'http://a/{key}' }";
+    let https = "http: { url: 'https://a/{key}' }";
+    let grpc = "grpc: { target: 'a:1' }";
+    let grpcs = "grpc: { target: 'a:1' }, tls: {}";
     let from = "valueFrom: { secretName: keys, key: api-key }";
     let certificate = "clientCertificate: { secretName: mine }";
     for (address, valid) in [

@@ -112,7 +112,8 @@ impl Feed {
     }
 
     fn report(&self) -> FeedState {
-        let (caught_up, findings) = (self.state.is_caught_up(), self.state.findings());
+        let caught_up = self.state.is_caught_up();
+        let findings = self.state.findings();
         FeedState { database: self.database.name.clone(), whole: caught_up, findings }
     }
 }
@@ -203,7 +204,8 @@ impl Feeds {
 
     /// Follows the feeds in use, for as long as the node runs.
     pub async fn follow(&self, groups: Arc<Groups>) {
-        let (mut in_use, mut tasks) = (self.in_use.subscribe(), JoinSet::new());
+        let mut in_use = self.in_use.subscribe();
+        let mut tasks = JoinSet::new();
         let mut running: HashMap<String, (Arc<Feed>, AbortHandle)> = HashMap::new();
         loop {
             let feeds = in_use.borrow_and_update().clone();

@@ -180,13 +180,15 @@ impl Loaders {
         let credentials = Credentials::new(settings.credentials.clone(), self.secrets.clone());
         let source: Box<dyn Source> = match &settings.kind {
             LoaderKind::Grpc { target, authority } => {
-                let (target, authority) = (target.clone(), authority.as_deref());
+                let target = target.clone();
+                let authority = authority.as_deref();
                 let dialer = Dialer::grpc(settings.tls.as_ref(), settings.timeout);
                 let calls = settings.max_in_flight;
                 Box::new(GrpcLoader::new(name, target, authority, dialer, calls, credentials, budget))
             }
             LoaderKind::Http(template) => {
-                let (template, resolver) = (template.clone(), Resolver::system(&template.target()));
+                let resolver = Resolver::system(&template.target());
+                let template = template.clone();
                 Box::new(HttpLoader::new(settings, template, resolver, cache_limits, credentials, budget))
             }
             LoaderKind::Sql { database, query, tag_column, .. } => {

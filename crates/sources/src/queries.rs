@@ -105,9 +105,10 @@ impl Queries {
     }
 
     fn watch(&self, group: &Arc<str>, subject: Subject) -> Watched {
-        let (verdict, mut checks) = (Arc::<Mutex<Verdict>>::default(), JoinSet::new());
-        let (connections, metric) =
-            (self.databases.get(&subject.database), self.metrics.findings.with([&**group]));
+        let verdict = Arc::<Mutex<Verdict>>::default();
+        let mut checks = JoinSet::new();
+        let connections = self.databases.get(&subject.database);
+        let metric = self.metrics.findings.with([&**group]);
         checks.spawn(subject.clone().check(Arc::clone(group), connections, Arc::clone(&verdict), metric));
         Watched { subject, verdict, _checks: checks, is_changed: false, flush: JoinSet::new() }
     }

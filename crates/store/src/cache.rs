@@ -185,7 +185,8 @@ impl Cache {
     /// Frees the hidden entries in up to `slots` slots, from a position on. Returns their keys, and the position at
     /// which the sweep continues; `None` at the end.
     pub fn sweep(&self, from: Position, slots: usize) -> (Vec<Key>, Option<Position>) {
-        let (next, mut keys) = (self.store.advance(from, slots), Vec::new());
+        let next = self.store.advance(from, slots);
+        let mut keys = Vec::new();
         self.store.visit(from, next, &mut |entry| keys.extend(self.hiding.hides(entry).then(|| entry.key())));
         keys.retain(|key| self.remove_if(key.as_bytes(), |entry| self.hiding.hides(entry)));
         (keys, next)
@@ -334,7 +335,8 @@ impl Caches {
     ) -> Self {
         let share =
             |of: u64| u64::try_from(u128::from(of) * u128::from(hot_percent.min(50)) / 100).unwrap_or(of);
-        let (hot, hot_keys) = (share(max_bytes), max_keys.map(share));
+        let hot = share(max_bytes);
+        let hot_keys = max_keys.map(share);
         let main_keys = max_keys.zip(hot_keys).map(|(all, hot)| all - hot);
         // With very few keys all of them go into main.
         let hot = if hot_keys == Some(0) { 0 } else { hot };

@@ -158,7 +158,8 @@ impl Metadata {
     /// # Errors
     /// See [`TagError`]. Nothing is changed.
     pub fn set_tags(&mut self, tags: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Result<(), TagError> {
-        let (mut fields, mut bytes) = (Vec::new(), 0);
+        let mut fields = Vec::new();
+        let mut bytes = 0;
         for (earlier, tag) in tags.into_iter().enumerate() {
             let tag = check_tag(tag.as_ref())?;
             bytes += tag.len();

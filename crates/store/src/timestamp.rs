@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn timestamps_before_and_after_the_epoch_convert_back() {
-        let (epoch, second) = (*EPOCH, Duration::from_secs(1));
+        let epoch = *EPOCH;
+        let second = Duration::from_secs(1);
         for moment in [epoch - second / 3, epoch, epoch + second * 7 / 3] {
             assert_eq!(Timestamp::of(moment).instant(), moment);
             let later = Timestamp::of(moment).after(second);

@@ -70,7 +70,8 @@ impl Verifier {
         now: UnixTime,
     ) -> Result<(), Error> {
         let certificate = parse(der)?;
-        let (validity, now) = (certificate.validity(), now.as_secs().cast_signed());
+        let validity = certificate.validity();
+        let now = now.as_secs().cast_signed();
         if now < validity.not_before.timestamp() {
             return Err(CertificateError::NotValidYet.into());
         }

@@ -86,7 +86,8 @@ fn check_cluster<T>(ours: &Identity, connection: &ConnectionCommon<T>) -> Result
     let certificate = connection.peer_certificates().and_then(<[_]>::first);
     let theirs = certificate.map_or(Err(IdentityError::NoName), Identity::of)?;
     if theirs.cluster != ours.cluster {
-        let (ours, theirs) = (ours.cluster.to_string(), theirs.cluster.to_string());
+        let ours = ours.cluster.to_string();
+        let theirs = theirs.cluster.to_string();
         return Err(HandshakeError::OtherCluster { ours, theirs });
     }
     Ok(theirs)

@@ -41,7 +41,8 @@ pub trait Renewable: Sized + Send + Sync + 'static {
     fn expiry_warning(&self) -> Option<String> {
         let Range { start, end } = self.valid();
         let warning_time = WARNING_TIME.min(end.duration_since(start).unwrap_or_default() / WARNING_FRACTION);
-        let (left, hours) = (self.remaining(), self.remaining().as_secs() / 3600);
+        let left = self.remaining();
+        let hours = self.remaining().as_secs() / 3600;
         (left < warning_time)
             .then(|| format!("the certificate expires in {hours} hours and has not been renewed"))
     }

@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn only_unchanged_messages_of_a_trusted_authority_are_accepted() {
-        let ((ours, ours_der), (other, other_der)) = (authority("ours"), authority("other"));
+        let (ours, ours_der) = authority("ours");
+        let (other, other_der) = authority("other");
         let signature = ours.sign(b"a ring").expect("a signature");
         let verify_by =
             |trusted: &[CertificateDer<'_>], signer: &Authority, message: &[u8], signature: &[u8]| {

@@ -124,7 +124,8 @@ fn a_database_has_an_address_or_a_url_and_no_password_in_the_object() {
         database["name"] = json!("shop");
         [("/spec/databases", json!([database]))]
     };
-    let (from, url) = (json!({"secretName": "shop-app", "key": "uri"}), "postgresql://cache@db:5432/shop");
+    let from = json!({"secretName": "shop-app", "key": "uri"});
+    let url = "postgresql://cache@db:5432/shop";
     assert_accepted(&[
         &with(json!({"urlFrom": from, "tls": {"caFrom": from}, "feedAddress": "db:5432"})),
         &with(json!({"url": url, "secretName": "login"})),

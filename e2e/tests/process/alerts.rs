@@ -23,7 +23,8 @@ fn every_alert_fires_when_it_should_and_has_a_runbook() {
         assert!(output.success, "promtool {arguments:?} reports: {}{}", output.stdout, output.stderr);
     }
     let file = |name: &str| page::file(&format!("{FOLDER}/{name}")).unwrap();
-    let (rules, tests) = (file("rules.yaml"), file("tests.yaml"));
+    let rules = file("rules.yaml");
+    let tests = file("tests.yaml");
     let reference = |name: &str| page::file(&format!("docs/operations/{name}")).unwrap();
     let runbooks = reference("alerts.md");
     let alerts: Vec<&str> = rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
@@ -34,7 +35,8 @@ fn every_alert_fires_when_it_should_and_has_a_runbook() {
         let link = format!("runbook_url: {RUNBOOKS}#{}\n", alert.to_lowercase());
         assert!(rules.contains(&link), "{alert} does not name its runbook");
     }
-    let (metrics, conditions) = (reference("metrics.md"), reference("conditions.md"));
+    let metrics = reference("metrics.md");
+    let conditions = reference("conditions.md");
     for line in rules.lines().filter(|line| !line.trim().starts_with('#')) {
         let words = line.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         for metric in words.filter(|word| word.starts_with("groupcache_")) {

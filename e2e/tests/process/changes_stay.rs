@@ -87,8 +87,8 @@ impl Key {
     /// Sets or deletes the key at a node; false if the node rejects that.
     fn write(&self, node: SocketAddr, value: Option<&str>) -> Result<bool> {
         if self.by_redis {
-            let (node, name) =
-                (SocketAddr::new(node.ip(), OWN_PORTS[3]), format!("{}:{}", self.group, self.name));
+            let node = SocketAddr::new(node.ip(), OWN_PORTS[3]);
+            let name = format!("{}:{}", self.group, self.name);
             let reply = match value {
                 Some(value) => redis::send_within(node, &["SET", &name, value], WRITE_TIMEOUT)?,
                 None => redis::send_within(node, &["DEL", &name], WRITE_TIMEOUT)?,
@@ -144,7 +144,9 @@ impl LastWrite {
 /// Writes a key at one node until the round is over or a write fails. After a failure, sends newer writes to the other
 /// nodes until it succeeds.
 fn write_key(data: &[SocketAddr], first: usize, key: Key, is_over: &AtomicBool) -> Result<LastWrite> {
-    let (started, mut at, mut results) = (Instant::now(), first, Vec::new());
+    let started = Instant::now();
+    let mut at = first;
+    let mut results = Vec::new();
     for number in 1.. {
         let written = key.write(data[at], LastWrite::value(number).as_deref());
         results.push(format!("{number} at node {at} after {:?}: {written:?}", started.elapsed()));
@@ -163,12 +165,15 @@ fn write_key(data: &[SocketAddr], first: usize, key: Key, is_over: &AtomicBool) 
 
 /// Lets callers write their keys during a fault of one node.
 fn run_round(lan: &Lan, nodes: &mut Nodes, round: usize) -> Result<Vec<LastWrite>> {
-    let (data, is_over) = (nodes.data(), AtomicBool::new(false));
+    let data = nodes.data();
+    let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         let call = |caller: usize| {
-            let (group, by_redis) = (GROUPS[caller % 3], caller % 2 == 1);
+            let group = GROUPS[caller % 3];
+            let by_redis = caller % 2 == 1;
             let key = Key { group, name: format!("{round}-{caller}"), by_redis };
-            let (data, is_over) = (&data, &is_over);
+            let data = &data;
+            let is_over = &is_over;
             scope.spawn(move || write_key(data, caller / 6 % NODES, key, is_over))
         };
         let callers: Vec<_> = (0..CALLERS).map(call).collect();
@@ -196,7 +201,9 @@ fn write_and_check() -> Result<String> {
     });
     let mut nodes = Nodes::start_at(&lan.nodes, "changes_stay", &configuration)?;
     let duration = settings::number("SECONDS").map_or(Duration::ZERO, Duration::from_secs);
-    let (started, mut rounds, mut written) = (Instant::now(), 0, Vec::new());
+    let started = Instant::now();
+    let mut rounds = 0;
+    let mut written = Vec::new();
     while rounds < FAULTS.len() || started.elapsed() < duration {
         let round = run_round(&lan, &mut nodes, rounds)?;
         round.iter().try_for_each(|written| written.check(&nodes.data()))?;

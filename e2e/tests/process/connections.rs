@@ -71,7 +71,8 @@ fn load(nodes: &Nodes, group: &str, keys: std::ops::Range<usize>) -> Result<Vec<
     let data: Vec<SocketAddr> = nodes.data();
     let callers: Vec<_> = (0..CALLERS)
         .map(|caller| {
-            let (node, group) = (data[caller % data.len()], group.to_owned());
+            let node = data[caller % data.len()];
+            let group = group.to_owned();
             let keys: Vec<usize> = keys.clone().skip(caller).step_by(CALLERS).collect();
             thread::spawn(move || {
                 let mut caller = Caller::of(node);
@@ -136,7 +137,8 @@ fn nginx(folder: &Path, [http, grpc]: [SocketAddr; 2], backend: SocketAddr) -> R
 
 fn loaders() -> Result<String> {
     let folder = tempfile::tempdir()?;
-    let (mut running, mut loaders) = (Vec::new(), Vec::new());
+    let mut running = Vec::new();
+    let mut loaders = Vec::new();
     for language in Language::ALL {
         for protocol in PROTOCOLS {
             let address = ports::free(1)?[0];
@@ -172,8 +174,8 @@ fn unresponsive_address() -> Result<String> {
     let mut running = Vec::new();
     for host in loader_hosts {
         for (protocol, port) in PROTOCOLS.into_iter().zip(PORTS) {
-            let (name, address) =
-                (format!("unresponsive-{}", host.name), SocketAddr::new(host.address, port));
+            let name = format!("unresponsive-{}", host.name);
+            let address = SocketAddr::new(host.address, port);
             running.push(Language::Go.loader(&name, protocol, Some(host), address)?);
         }
     }

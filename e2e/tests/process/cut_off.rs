@@ -62,7 +62,8 @@ fn cut_off() -> Result<String> {
         node.wait_serving(true)?;
     }
     let passed = passed()? - passed_before;
-    let (gets, longest) = (readers.gets(), readers.longest());
+    let gets = readers.gets();
+    let longest = readers.longest();
     let failures = readers.end();
 
     lan.restore(CUT_NODE)?;

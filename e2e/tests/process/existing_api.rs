@@ -197,7 +197,8 @@ fn no_key_leaves_the_path_of_the_template_at_nginx() {
     let keys = starts
         .iter()
         .flat_map(|start| steps.iter().flat_map(move |step| ends.map(|end| format!("{start}{step}{end}"))));
-    let (mut passed, mut refused) = (0, 0);
+    let mut passed = 0;
+    let mut refused = 0;
     for key in keys {
         for group in ["lasting", "other"] {
             let response = http::send("GET", cache.0.data()[0], &path(group, &key)).unwrap();
@@ -236,7 +237,9 @@ fn the_shop_works_as_documented() {
 /// Runs the commands of a page that starts an API on port 8000, and three nodes.
 fn run_page(name: &str, folder: &Path) -> anyhow::Result<()> {
     let port = |count| ports::free(count).map(|free| free[0].port());
-    let (api, data, admin) = (port(1)?, port(3)?, port(3)?);
+    let api = port(1)?;
+    let data = port(3)?;
+    let admin = port(3)?;
     let programs = [settings::path("GROUPCACHE_NODE")?, settings::path("GROUPCACHECTL")?]
         .map(|program| program.parent().map(PathBuf::from).unwrap_or_default());
     let path = env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect::<Vec<_>>();

@@ -32,7 +32,8 @@ pub(crate) fn start_redis(folder: &tempfile::TempDir) -> Result<(ChildProcess, S
 }
 
 fn run() -> Result<()> {
-    let (libraries, sources) = (settings::path("FRAMEWORKS")?, workspace().join("e2e/frameworks"));
+    let libraries = settings::path("FRAMEWORKS")?;
+    let sources = workspace().join("e2e/frameworks");
     let configuration = json!({
         "resources": {"limits": {"memory": "512Mi"}},
         "groups": [{"name": "cache", "loader": "None", "copies": 2, "maxBytes": "64Mi"}],

@@ -32,7 +32,8 @@ fn random_bytes_at_every_port_do_not_stop_a_node() {
     let mut nodes = Nodes::start("garbage", 1, loader.address).unwrap();
     let node = &mut nodes.nodes[0];
 
-    let (mut sent, mut slowest) = (0, Duration::ZERO);
+    let mut sent = 0;
+    let mut slowest = Duration::ZERO;
     for address in node.addresses() {
         for garbage in GARBAGE {
             for cut in [garbage.len(), garbage.len() / 2] {

@@ -32,9 +32,11 @@ fn count_failures(fleet: &GoFleet) -> Result<u64> {
 /// Catches: a ring that differs from the library's, in which keys have two owners and two loads; a peer endpoint that
 /// is incompatible with a library.
 fn check_single_loads(fleet: &mut GoFleet, keys: &[String]) -> Result<u64> {
-    let (before, failures) = (fleet.source.loads(), count_failures(fleet)?);
+    let before = fleet.source.loads();
+    let failures = count_failures(fleet)?;
     let gets = fleet.get_everywhere(keys, &HashMap::new())?;
-    let (loads, failures) = (fleet.source.loads() - before, count_failures(fleet)? - failures);
+    let loads = fleet.source.loads() - before;
+    let failures = count_failures(fleet)? - failures;
     let least = keys.len() as u64;
     assert!(
         (least..=least + failures).contains(&loads),

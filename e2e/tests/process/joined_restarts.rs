@@ -49,7 +49,8 @@ impl Ring<'_> {
 
     /// Sets a new key at each node in service.
     fn set_everywhere(&mut self) -> Result<()> {
-        let (started, addresses) = (Instant::now(), self.serving().map(|(_, data)| data).collect::<Vec<_>>());
+        let started = Instant::now();
+        let addresses = self.serving().map(|(_, data)| data).collect::<Vec<_>>();
         for data in addresses {
             wait::until(&format!("a Set at {data}"), LIMIT, || {
                 let response = http::send_body("PUT", data, &target(self.keys), "value")?;
@@ -94,7 +95,8 @@ impl Ring<'_> {
 
     /// A rolling restart; then a node is killed and restarted, and `lost` are killed. Returns the longest start.
     fn restart_and_lose(&mut self, lost: &[usize]) -> Result<Duration> {
-        let (mut longest, last) = (Duration::ZERO, self.in_service.len() - 1);
+        let mut longest = Duration::ZERO;
+        let last = self.in_service.len() - 1;
         for at in 0..=last {
             self.in_service[at].store(false, Ordering::Relaxed);
             self.nodes.stop(at)?;
@@ -113,9 +115,11 @@ impl Ring<'_> {
 
 /// Gets a key at a node until `is_over`; returns the longest time in service without its value.
 fn longest_unavailability(data: SocketAddr, in_service: &AtomicBool, is_over: &AtomicBool) -> Duration {
-    let (mut longest, mut since) = (Duration::ZERO, None);
+    let mut longest = Duration::ZERO;
+    let mut since = None;
     while !is_over.load(Ordering::Relaxed) {
-        let (sent, was_in_service) = (Instant::now(), in_service.load(Ordering::Relaxed));
+        let sent = Instant::now();
+        let was_in_service = in_service.load(Ordering::Relaxed);
         let has_value =
             http::get_within(data, &target(0), MAX_UNAVAILABLE).is_ok_and(|response| response.status == 200);
         let is_unavailable = was_in_service && !has_value && in_service.load(Ordering::Relaxed);
@@ -140,12 +144,14 @@ fn run(
         "groups": [{"name": "sessions", "mode": "Replicated", "maxBytes": "16Mi"}],
     });
     let nodes = Nodes::join_at(&lan.nodes, name, &configuration)?;
-    let (data, is_over) = (nodes.data(), AtomicBool::new(false));
+    let data = nodes.data();
+    let is_over = AtomicBool::new(false);
     let in_service: Vec<AtomicBool> = (0..count).map(|_| AtomicBool::new(true)).collect();
     let mut ring = Ring { nodes, in_service: &in_service, keys: 0, stall: Duration::ZERO };
     ring.set_everywhere()?;
     let (start, unavailable) = thread::scope(|scope| {
-        let (in_service, is_over) = (&in_service, &is_over);
+        let in_service = &in_service;
+        let is_over = &is_over;
         let read =
             |(data, in_service)| scope.spawn(move || longest_unavailability(data, in_service, is_over));
         let readers: Vec<_> = data.into_iter().zip(in_service).map(read).collect();
@@ -153,7 +159,8 @@ fn run(
         is_over.store(true, Ordering::Relaxed);
         (start, readers.into_iter().map(|reader| reader.join().expect("a reader panicked")).max())
     });
-    let (start, unavailable) = (start?, unavailable.unwrap_or_default());
+    let start = start?;
+    let unavailable = unavailable.unwrap_or_default();
     ensure!(
         unavailable <= MAX_UNAVAILABLE,
         "a node that was ready rejected Gets for {}",

@@ -91,11 +91,13 @@ fn run(name: &'static str, discovery: Discovery, seconds: u64) {
     };
     Setup { nodes: count, discovery, bound: BOUND }.run(name, move |lan, nodes| {
         let histories = Histories::new(redis_ports(&nodes.nodes));
-        let (mut node_losses, mut rounds) = (Vec::new(), 0);
+        let mut node_losses = Vec::new();
+        let mut rounds = 0;
         histories.record(|| {
             histories.wait_for_writes()?;
             while rounds < MIN_FAULTS || histories.now() < duration {
-                let (disruption, began) = (disruptions[rounds % disruptions.len()], histories.now());
+                let disruption = disruptions[rounds % disruptions.len()];
+                let began = histories.now();
                 println!("{:9.4} {disruption:?} at n{}", began.as_secs_f64(), rounds % count);
                 disruption.inject(lan, nodes, rounds % count)?;
                 wait_until_healed(&nodes.nodes)?;

@@ -87,7 +87,8 @@ fn wait_until_recovered(node: SocketAddr, round: &str) -> Result<Duration> {
 }
 
 fn faults() -> Result<String> {
-    let (failing, healthy) = (CountingSource::start(Duration::ZERO)?, CountingSource::start(Duration::ZERO)?);
+    let failing = CountingSource::start(Duration::ZERO)?;
+    let healthy = CountingSource::start(Duration::ZERO)?;
     let configuration = json!({
         "groups": [
             {"name": "failing", "loader": "failing", "maxBytes": "16Mi"},
@@ -122,7 +123,8 @@ fn faults() -> Result<String> {
         failing.set_mode(mode);
         failing.set_delay(delay);
         let herd = std::thread::spawn({
-            let (node, round) = (data[0], round.to_owned());
+            let node = data[0];
+            let round = round.to_owned();
             move || slowest_failure(node, &round)
         });
         let slowest = slowest_unaffected(data[0], round)?;

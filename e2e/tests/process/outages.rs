@@ -46,7 +46,9 @@ fn kill_owner() -> Result<String> {
     let readers = Readers::begin(&data[..1], CALLERS / 2, "counters", KEYS);
     let others = Readers::begin(&data[2..], CALLERS / 2, "counters", KEYS);
     thread::sleep(BEFORE);
-    let (loads, _) = (source.loads(), (readers.longest(), others.longest()));
+    let loads = source.loads();
+    let _ = readers.longest();
+    let _ = others.longest();
     nodes.nodes[1].process()?.signal("KILL")?;
     let before = readers.gets();
     wait::until("Gets after the kill", Duration::from_secs(30), || {

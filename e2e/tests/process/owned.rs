@@ -34,7 +34,8 @@ fn configuration(copies: usize) -> Value {
 
 /// Sends a request for each key, to all nodes in turn. Returns how many were answered with this status.
 fn count(nodes: &Nodes, keys: usize, (method, status): (&str, u16)) -> Result<usize> {
-    let (data, value) = (nodes.data(), "v".repeat(if method == "PUT" { VALUE_BYTES } else { 0 }));
+    let data = nodes.data();
+    let value = "v".repeat(if method == "PUT" { VALUE_BYTES } else { 0 });
     let call = |n: usize| {
         let target = format!("/v1/groups/{GROUP}/keys/key-{n}");
         wait::until(&format!("{method} {target}"), LIMIT, || {
@@ -90,7 +91,9 @@ fn add_through_faults() -> Result<String> {
     lan.enter()?;
     let mut nodes = Nodes::start_at(&lan.nodes, "owned-add", &configuration(2))?;
     let ports: Vec<SocketAddr> = nodes.nodes.iter().map(Node::redis).collect();
-    let (acknowledged, unknown, is_over) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
+    let acknowledged = AtomicU64::new(0);
+    let unknown = AtomicU64::new(0);
+    let is_over = AtomicBool::new(false);
     let add_one = |node: SocketAddr| {
         while !is_over.load(Ordering::Relaxed) {
             let is_acknowledged = add(node, "1").is_some();
@@ -117,7 +120,8 @@ fn add_through_faults() -> Result<String> {
         is_over.store(true, Ordering::Relaxed);
         result
     })?;
-    let (acknowledged, unknown) = (acknowledged.into_inner(), unknown.into_inner());
+    let acknowledged = acknowledged.into_inner();
+    let unknown = unknown.into_inner();
     let total = wait::until("the total", LIMIT, || add(ports[0], "0").context("no answer"))?;
     let result =
         format!("{acknowledged} increments were acknowledged and {unknown} not; the total is {total}");

@@ -17,7 +17,8 @@ use groupcache_e2e::settings;
 fn the_postgres_tutorial_works_as_documented() {
     let scenario = Scenario::begin("postgres");
     let port = |count| ports::free(count).unwrap()[0].port();
-    let (data, admin) = (port(3), port(3));
+    let data = port(3);
+    let admin = port(3);
     let server = postgres::start("postgres").unwrap();
 
     let programs = ["GROUPCACHE_NODE", "GROUPCACHECTL"]

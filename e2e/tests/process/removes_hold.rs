@@ -38,7 +38,9 @@ fn check_with(source: &CountingSource, name: &'static str, count: usize) -> Resu
     let check = Check::begin(source, &data, "counters", load);
     let started = Instant::now();
     let duration = settings::number("SECONDS").map_or(Duration::ZERO, Duration::from_secs);
-    let (mut rounds, mut least, mut cut_off) = (0, u64::MAX, 0);
+    let mut rounds = 0;
+    let mut least = u64::MAX;
+    let mut cut_off = 0;
     loop {
         least = least.min(wait_for_removes(&check)?);
         // A rolling restart.

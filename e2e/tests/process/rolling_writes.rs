@@ -51,7 +51,8 @@ fn restart_all(name: &str, discovery: Discovery) -> Result<String> {
         nodes.launch(node)?;
         wait_for_all(&nodes)?;
     }
-    let (writes, verdict) = (writes.ensure_none_stalled(), check.end());
+    let writes = writes.ensure_none_stalled();
+    let verdict = check.end();
     verdict.ensure_none_stale()?;
     Ok(format!("{NODES} nodes restarted: {}; {}", writes?, verdict.summary()))
 }

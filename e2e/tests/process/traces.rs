@@ -66,7 +66,8 @@ fn explain(nodes: &Nodes, key: &str) -> Result<Value> {
 fn owner_and_other(nodes: &Nodes, key: &str) -> Result<[SocketAddr; 2]> {
     let explained = explain(nodes, key)?;
     let owner = nodes.nodes.iter().position(|node| explained["owners"][0] == node.name);
-    let (owner, ports) = (owner.ok_or_else(|| anyhow::anyhow!("no owner in {explained}"))?, nodes.data());
+    let owner = owner.ok_or_else(|| anyhow::anyhow!("no owner in {explained}"))?;
+    let ports = nodes.data();
     Ok([ports[owner], ports[(owner + 1) % ports.len()]])
 }
 
@@ -115,8 +116,8 @@ fn a_trace_goes_through_node_owner_and_loader() {
             .collect()
     };
     let attempts = collector.wait_for("both ends of two purges, and two attempts", |spans| {
-        let (purges, attempts) =
-            (of_trace(spans, 5, "groupcache.cluster/purge"), of_trace(spans, 6, "loader source"));
+        let purges = of_trace(spans, 5, "groupcache.cluster/purge");
+        let attempts = of_trace(spans, 6, "loader source");
         ensure!(purges.len() >= 4 && attempts.len() == 2, "{} purges, {attempts:?}", purges.len());
         Ok(attempts)
     });
@@ -208,7 +209,8 @@ fn calls_succeed_whatever_the_collector_does() {
     run("frozen", &["--otlp-endpoint", &url], "failed to export spans");
 
     let folder = tempfile::tempdir().unwrap();
-    let (certificate, key) = (folder.path().join("tls.crt"), folder.path().join("tls.key"));
+    let certificate = folder.path().join("tls.crt");
+    let key = folder.path().join("tls.key");
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     fs::write(&certificate, issued.cert.pem()).unwrap();
     fs::write(&key, issued.signing_key.serialize_pem()).unwrap();

@@ -52,7 +52,8 @@ fn wait_for_all(nodes: &Nodes) -> Result<()> {
 }
 
 fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
-    let (previous, current) = (settings::path("PREVIOUS_RELEASE_NODE")?, settings::path("GROUPCACHE_NODE")?);
+    let previous = settings::path("PREVIOUS_RELEASE_NODE")?;
+    let current = settings::path("GROUPCACHE_NODE")?;
     let lan = Lan::create(name, NODES)?;
     lan.enter()?;
     let counters = CountingSource::start_at(lan.clients.address, LOAD_TIME)?;
@@ -80,7 +81,8 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
         entries.ensure_readable(&data, when)?;
     }
 
-    let (report, [owned, replicated]) = (load::stop_process(callers)?, checks.map(Check::end));
+    let report = load::stop_process(callers)?;
+    let [owned, replicated] = checks.map(Check::end);
     report.ensure_no_errors("during the upgrade and the rollback")?;
     owned.ensure_none_stale()?;
     replicated.ensure_none_stale()?;

@@ -167,9 +167,10 @@ mod tests {
 
     /// When and why a request of `bytes` times out if it arrives at this rate, with or without memory pressure.
     async fn time_out(bytes: u64, bytes_per_second: usize, under_pressure: bool) -> (u64, ReceiveError) {
-        let (incoming, began) = (Incoming::new(16 << 20), Instant::now());
-        let (mut reservation, mut others) =
-            (incoming.reservation(), [incoming.reservation(), incoming.reservation()]);
+        let incoming = Incoming::new(16 << 20);
+        let began = Instant::now();
+        let mut reservation = incoming.reservation();
+        let mut others = [incoming.reservation(), incoming.reservation()];
         reservation.grow_to(bytes).unwrap();
         // Leaves too little memory for a request of the maximum size.
         others.iter_mut().for_each(|other| other.grow_to(2 << 20).unwrap());

@@ -40,7 +40,8 @@ pub(crate) async fn set(
     deadline: Instant,
 ) -> Result<wire::SetResponse, CallError> {
     let wire::SetRequest { group, key, value, ttl_ms, source_version, content_type, tags } = request;
-    let (mut metadata, ttl) = (metadata_with(content_type.as_bytes())?, ttl_ms.map(Duration::from_millis));
+    let mut metadata = metadata_with(content_type.as_bytes())?;
+    let ttl = ttl_ms.map(Duration::from_millis);
     metadata.set_tags(tags)?;
     calls.set(&group, key, NewValue { value, metadata, ttl, source_version }, deadline).await?;
     Ok(wire::SetResponse {})

@@ -77,7 +77,8 @@ pub fn data(
     control: Arc<dyn Control>,
     go: &Arc<GoPeers>,
 ) -> anyhow::Result<(Endpoints, HealthReporter)> {
-    let (incoming, access) = (calls.incoming(), calls.access());
+    let incoming = calls.incoming();
+    let access = calls.access();
     let go_peers = GoPeerServer { calls: calls.clone(), go: Arc::clone(go) };
     let (reporter, health) = tonic_health::server::health_reporter();
     let cache =
@@ -93,7 +94,8 @@ pub fn data(
             .with_service_name("grpc.health.v1.Health")
     };
     // Older tools, grpcurl among them, know only v1alpha.
-    let (v1, v1alpha) = (reflection().build_v1(), reflection().build_v1alpha());
+    let v1 = reflection().build_v1();
+    let v1alpha = reflection().build_v1alpha();
     let unary = |limit| from_fn_with_state((incoming.clone(), limit), unary_body::reserve_memory);
     let set = SizeLimits { bytes: MAX_SET_BYTES, value: Some(MAX_VALUE_BYTES as usize) };
     let other_calls = SizeLimits { bytes: MAX_REQUEST_BYTES, value: None };

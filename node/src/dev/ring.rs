@@ -247,7 +247,8 @@ impl Ring {
     /// Offers the current snapshot to every node.
     fn push(&self) -> anyhow::Result<()> {
         let Some(ledger) = &self.ledger else { return Ok(()) };
-        let (signed, mut result) = (ledger.to_wire(), Ok(()));
+        let signed = ledger.to_wire();
+        let mut result = Ok(());
         for node in self.nodes.values() {
             if let Some(Outcome::Refused(errors)) = node.offer(ledger.version(), &signed) {
                 result =

@@ -29,7 +29,8 @@ impl FamilyServer {
 #[tonic::async_trait]
 impl GroupCache for FamilyServer {
     async fn get(&self, request: Request<wire::GetRequest>) -> Result<Response<wire::GetResponse>, Status> {
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         let unsent = Connection::of(request.extensions()).unsent;
         let wire::GetRequest { group, key } = request.into_inner();
         // A name that is not UTF-8 becomes an invalid one, and is rejected as such.

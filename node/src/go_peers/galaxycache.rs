@@ -49,8 +49,8 @@ impl GalaxyCache for GoPeerServer {
     async fn get_from_peer(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         self.check_galaxycache()?;
         self.go.metrics.asked.with(["get"]).inc();
-        let (deadline, calls) =
-            (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)).as_owner());
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request)).as_owner();
         let unsent = Connection::of(request.extensions()).unsent;
         let GetRequest { galaxy, key } = request.into_inner();
         self.go.check_placement(self.calls.groups().view().as_deref(), None, &key);
@@ -68,7 +68,8 @@ impl GalaxyCache for GoPeerServer {
     async fn peek_peer(&self, request: Request<PeekRequest>) -> Result<Response<PeekResponse>, Status> {
         self.check_galaxycache()?;
         self.go.metrics.asked.with(["peek"]).inc();
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         let unsent = Connection::of(request.extensions()).unsent;
         let PeekRequest { galaxy, key } = request.into_inner();
         let entry = calls.peek(&galaxy, &key).map_err(|error| peer_status(&error))?;

@@ -127,7 +127,8 @@ impl GoPeerServer {
             return text_response(StatusCode::NOT_FOUND, "the loader has no such key");
         };
         let expire = answer.entry.remaining(self.calls.now()).map_or(0, unix_nanos);
-        let (mut before, mut after) = (Vec::new(), Vec::new());
+        let mut before = Vec::new();
+        let mut after = Vec::new();
         encode_key(1, WireType::LengthDelimited, &mut before);
         encode_varint(value.len() as u64, &mut before);
         encode_key(3, WireType::Varint, &mut after);

@@ -186,7 +186,8 @@ impl Batch {
     /// Answers a call from the cache, or starts it.
     fn answer(&mut self, call: wire::BatchCall, now: Instant, message: &mut Message) {
         let Some(CurrentGroup { name, group, .. }) = &self.current_group else { return };
-        let (id, timeout) = (call.id, Duration::from_millis(call.deadline_ms));
+        let id = call.id;
+        let timeout = Duration::from_millis(call.deadline_ms);
         let group = match group {
             Ok(group) => group,
             Err(error) => return message.add(id, 0, Answer::Failure(failure(error))),
@@ -194,7 +195,8 @@ impl Batch {
         match call.wanted {
             Some(Wanted::Key(key)) => {
                 if let Some(answer) = group.serve_cached(&key, Origin::Client) {
-                    let (bytes, response) = (answer.bytes(), get_response(&answer, now));
+                    let bytes = answer.bytes();
+                    let response = get_response(&answer, now);
                     if bytes < SMALL_BYTES {
                         return message.add(id, bytes, Answer::Get(response));
                     }
@@ -208,7 +210,8 @@ impl Batch {
                 message.add(id, 0, Answer::GetMany(wire::GetManyResponse::default()));
             }
             Some(Wanted::Keys(wire::Keys { keys, packed })) => {
-                let (name, cached) = (Arc::clone(name), CachedAnswers::of(group, &keys, packed, now));
+                let name = Arc::clone(name);
+                let cached = CachedAnswers::of(group, &keys, packed, now);
                 let mut rest = &keys[..];
                 if cached.len() > 0
                     && let Some(permit) = self.connection.unsent.try_reserve(&name, cached.bytes)
@@ -231,7 +234,8 @@ impl Batch {
     /// Starts a call. Its keys are copied, because slices would keep the whole message in memory.
     fn start(&mut self, id: u64, timeout: Duration, group: Arc<str>, mut keys: Vec<Bytes>, single: bool) {
         let deadline = deadlines::deadline((!timeout.is_zero()).then_some(timeout));
-        let (context, unsent) = (self.context.clone(), self.connection.unsent.clone());
+        let context = self.context.clone();
+        let unsent = self.connection.unsent.clone();
         let key_bytes: usize = keys.iter().map(Bytes::len).sum();
         self.key_bytes += key_bytes;
         let refused = self.reservation.grow_to(self.key_bytes as u64).err();

@@ -45,7 +45,8 @@ impl CacheService for DataServer {
         mut request: Request<wire::GetRequest>,
     ) -> Result<Response<wire::GetResponse>, Status> {
         let hit = request.extensions_mut().remove();
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         let unsent = Connection::of(request.extensions()).unsent;
         let mut request = request.into_inner();
         // Copy the key: it points into the message's 8 KiB buffer, and the call may wait a long time.
@@ -68,7 +69,8 @@ impl CacheService for DataServer {
         &self,
         request: Request<wire::GetManyRequest>,
     ) -> Result<Response<wire::GetManyResponse>, Status> {
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         let unsent = Connection::of(request.extensions()).unsent;
         let wire::GetManyRequest { group, keys } = request.into_inner();
         let results = Box::pin(calls.get_many(&group, keys, deadline, &unsent)).await;
@@ -83,7 +85,8 @@ impl CacheService for DataServer {
         &self,
         request: Request<wire::RemoveRequest>,
     ) -> Result<Response<wire::RemoveResponse>, Status> {
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         let wire::RemoveRequest { group, key, source_version } = request.into_inner();
         let removed = calls.remove(&group, vec![key], source_version, deadline).await;
         into_response(removed.map(|()| (wire::RemoveResponse {}, None)))
@@ -93,7 +96,8 @@ impl CacheService for DataServer {
         &self,
         request: Request<wire::RemoveManyRequest>,
     ) -> Result<Response<wire::RemoveManyResponse>, Status> {
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         let wire::RemoveManyRequest { group, keys } = request.into_inner();
         let removed = calls.remove(&group, keys, None, deadline).await;
         into_response(removed.map(|()| (wire::RemoveManyResponse {}, None)))
@@ -103,14 +107,16 @@ impl CacheService for DataServer {
         &self,
         request: Request<wire::RemoveMatchingRequest>,
     ) -> Result<Response<wire::RemoveMatchingResponse>, Status> {
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         let wire::RemoveMatchingRequest { group, tags, prefixes } = request.into_inner();
         let removed = calls.remove_matching(&group, tags, prefixes, deadline).await;
         into_response(removed.map(|()| (wire::RemoveMatchingResponse {}, None)))
     }
 
     async fn set(&self, request: Request<wire::SetRequest>) -> Result<Response<wire::SetResponse>, Status> {
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         into_response(
             messages::set(calls, request.into_inner(), deadline).await.map(|response| (response, None)),
         )
@@ -120,7 +126,8 @@ impl CacheService for DataServer {
         &self,
         request: Request<wire::FlushRequest>,
     ) -> Result<Response<wire::FlushResponse>, Status> {
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         let flushed = calls.flush(&request.into_inner().group, deadline).await;
         into_response(flushed.map(|()| (wire::FlushResponse {}, None)))
     }
@@ -129,7 +136,8 @@ impl CacheService for DataServer {
         &self,
         request: Request<wire::FillRequest>,
     ) -> Result<Response<wire::FillResponse>, Status> {
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         let filled = calls.fill(request.into_inner(), deadline).await;
         into_response(filled.map(|()| (wire::FillResponse {}, None)))
     }
@@ -138,7 +146,8 @@ impl CacheService for DataServer {
         &self,
         request: Request<wire::UpdateRequest>,
     ) -> Result<Response<wire::UpdateResponse>, Status> {
-        let (deadline, calls) = (deadline_of(request.metadata())?, self.calls.of(caller_of(&request)));
+        let deadline = deadline_of(request.metadata())?;
+        let calls = self.calls.of(caller_of(&request));
         let unsent = Connection::of(request.extensions()).unsent;
         into_response(update::answer(calls, request.into_inner(), deadline, &unsent).await)
     }
@@ -147,7 +156,8 @@ impl CacheService for DataServer {
         &self,
         request: Request<Streaming<wire::StreamRequest>>,
     ) -> Result<Response<Self::StreamStream>, Status> {
-        let (connection, permits) = (Connection::of(request.extensions()), AttachedPermits::default());
+        let connection = Connection::of(request.extensions());
+        let permits = AttachedPermits::default();
         let context = StreamContext { calls: self.calls.clone(), caller: caller_of(&request) };
         let answers = stream::answers(context, request.into_inner(), connection, permits.clone());
         let mut response: Response<Self::StreamStream> = Response::new(Box::pin(answers));
@@ -159,7 +169,8 @@ impl CacheService for DataServer {
         &self,
         request: Request<Streaming<wire::BatchRequest>>,
     ) -> Result<Response<Self::BatchStream>, Status> {
-        let (connection, permits) = (Connection::of(request.extensions()), AttachedPermits::default());
+        let connection = Connection::of(request.extensions());
+        let permits = AttachedPermits::default();
         let context = StreamContext { calls: self.calls.clone(), caller: caller_of(&request) };
         let answers = Batch::new(context, connection, permits.clone(), request.into_inner());
         let mut response: Response<Self::BatchStream> = Response::new(Box::pin(answers));

@@ -126,7 +126,8 @@ pub(crate) fn parse_path(uri: &Uri) -> Result<KeyPath<'_>, CallError> {
     if uri.query().is_some() {
         return Err(invalid("query parameters are not supported; encode a ? in a key as %3F"));
     }
-    let (group, key) = (percent_decoded(group)?, key.map(percent_decoded).transpose()?);
+    let group = percent_decoded(group)?;
+    let key = key.map(percent_decoded).transpose()?;
     let group = match group {
         Cow::Borrowed(group) => str::from_utf8(group).map(Cow::Borrowed).ok(),
         Cow::Owned(group) => String::from_utf8(group).map(Cow::Owned).ok(),

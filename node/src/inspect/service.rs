@@ -16,7 +16,8 @@ use crate::inspect::{Inspector, hot_keys};
 
 /// The routes of the service, behind the check of tokens.
 pub(crate) fn routes(inspector: Inspector) -> Router {
-    let (incoming, access) = (inspector.calls.incoming().clone(), inspector.calls.access().clone());
+    let incoming = inspector.calls.incoming().clone();
+    let access = inspector.calls.access().clone();
     let service = InspectServiceServer::new(inspector).max_decoding_message_size(MAX_QUERY_BYTES);
     Router::new()
         .route_service(&format!("/{SERVICE_NAME}/{{call}}"), service)

@@ -62,9 +62,12 @@ pub(super) async fn run(
     key: Option<GroupKey>,
     work: impl Fn(&Call) -> CallResult + Send + Sync + 'static,
 ) -> CallResult {
-    let (server, deadline, work) = (&call.connection.server, deadlines::deadline(None), Arc::new(work));
+    let server = &call.connection.server;
+    let deadline = deadlines::deadline(None);
+    let work = Arc::new(work);
     let run_slowly = |draft| {
-        let (call, work) = (Call { draft, may_block: true, ..call.clone() }, Arc::clone(&work));
+        let call = Call { draft, may_block: true, ..call.clone() };
+        let work = Arc::clone(&work);
         server.slow_runs.run(move || work(&call), deadline)
     };
     let Some(name) = key else {

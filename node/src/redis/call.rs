@@ -241,8 +241,10 @@ impl Call {
         if let Some(draft) = self.draft_for(&[Verb::Get])? {
             return Ok(names.iter().map(|_| see(draft.answer())).collect());
         }
-        let (calls, deadline) = (self.calls(), deadlines::deadline(None));
-        let (mut seen, mut places) = (Vec::with_capacity(names.len()), Vec::with_capacity(names.len()));
+        let calls = self.calls();
+        let deadline = deadlines::deadline(None);
+        let mut seen = Vec::with_capacity(names.len());
+        let mut places = Vec::with_capacity(names.len());
         for (group, at, keys) in self.by_group(names)? {
             let first = places.len();
             places.extend(at);
@@ -291,7 +293,8 @@ impl Call {
         if !self.tracks {
             return Vec::new();
         }
-        let (now, here) = (self.connection.server.calls.now(), Instant::now());
+        let now = self.connection.server.calls.now();
+        let here = Instant::now();
         let until = |answer: &Served| here.checked_add(answer.entry.remaining(now)?);
         read.into_iter().filter_map(|(key, answer)| Some((key.clone(), until(answer)?))).collect()
     }

@@ -157,7 +157,8 @@ impl Command {
 
 /// The error for an unknown command, which echoes its beginning as Redis does.
 fn unknown(words: &[Bytes]) -> Reply {
-    let (mut args, mut left) = (String::new(), SHOWN_BYTES);
+    let mut args = String::new();
+    let mut left = SHOWN_BYTES;
     for word in &words[1..] {
         let word = excerpt(&word[..word.len().min(left)]);
         left = left.saturating_sub(word.len());

@@ -53,7 +53,8 @@ impl Draft {
             (Update::Keep, _) => return Ok(result),
             (Update::Remove, _) => (None, Update::Remove),
             (Update::Store(value, _), _) if value.len() > self.settings.max_value_bytes => {
-                let (bytes, limit) = (Some(value.len() as u64), self.settings.max_value_bytes);
+                let bytes = Some(value.len() as u64);
+                let limit = self.settings.max_value_bytes;
                 return Err(CallError::ValueTooLarge { bytes, limit });
             }
             (Update::Store(value, Expiry::Keep), (Some(present), so_far)) => {

@@ -43,7 +43,8 @@ impl Output {
 
     /// All of the output, in order.
     pub(super) fn slices(&self) -> Vec<IoSlice<'_>> {
-        let (mut slices, mut start) = (Vec::with_capacity(2 * self.values.len() + 1), 0);
+        let mut slices = Vec::with_capacity(2 * self.values.len() + 1);
+        let mut start = 0;
         for (position, value) in &self.values {
             slices.extend([IoSlice::new(&self.text[start..*position]), IoSlice::new(value)]);
             start = *position;

@@ -2,7 +2,8 @@
 
 /// True if the whole text matches the pattern. The time is bounded by the product of their lengths.
 pub(super) fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut at, mut text_at) = (0, 0);
+    let mut at = 0;
+    let mut text_at = 0;
     // The backtracking point: just after the last `*`, which then consumes one more character.
     let mut last_star: Option<(usize, usize)> = None;
     while text_at < text.len() {
@@ -42,7 +43,8 @@ fn match_one(pattern: &[u8], byte: u8) -> Option<usize> {
 /// Like [`match_one`], for the character class after a `[`. Without a `]` it extends to the end of the pattern.
 fn match_class(class: &[u8], byte: u8) -> Option<usize> {
     let is_negated = class.first() == Some(&b'^');
-    let (mut at, mut is_listed) = (usize::from(is_negated), false);
+    let mut at = usize::from(is_negated);
+    let mut is_listed = false;
     loop {
         match &class[at..] {
             [] | [b']', ..] => {

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 /// The words of a line; `None` if a quote is not closed, or is closed within a word.
 pub(super) fn words(line: &[u8]) -> Option<Vec<Bytes>> {
-    let (mut words, mut rest) = (Vec::new(), line.trim_ascii_start());
+    let mut words = Vec::new();
+    let mut rest = line.trim_ascii_start();
     while !rest.is_empty() {
         let mut word = Vec::new();
         while let Some((byte, after)) = rest.split_first()

@@ -138,7 +138,8 @@ impl ReceiveBuffer {
             }
         }
         self.word_end = 0;
-        let (command, block_bytes) = (self.bytes.split_to(at).freeze(), self.block_bytes);
+        let command = self.bytes.split_to(at).freeze();
+        let block_bytes = self.block_bytes;
         let word = |word: Range<usize>| {
             if (LARGE_WORD_BYTES..block_bytes / 2).contains(&word.len()) {
                 Bytes::copy_from_slice(&command[word])
@@ -259,7 +260,8 @@ mod tests {
     async fn a_large_word_is_copied_only_if_it_would_keep_a_much_larger_buffer() {
         let command = [b"*1\r\n$100000\r\n", &[b'v'; 100_000][..], b"\r\n"].concat();
         for (commands, is_copied) in [(1, false), (10, true)] {
-            let (sent, mut received) = (command.repeat(commands), ReceiveBuffer::default());
+            let sent = command.repeat(commands);
+            let mut received = ReceiveBuffer::default();
             let mut io = &sent[..];
             while received.read(&mut io).await.unwrap() {}
             let buffer = received.bytes.as_ptr_range();

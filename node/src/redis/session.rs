@@ -140,7 +140,8 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             self.end = Some(reason.to_owned());
             return Ok(());
         }
-        let (found, max_bytes) = (self.find_command(&words), self.connection.server.max_transaction_bytes);
+        let found = self.find_command(&words);
+        let max_bytes = self.connection.server.max_transaction_bytes;
         if let Some(reply) = self.client.transactions.queue(&words, found.as_ref().err(), max_bytes) {
             return self.finish(Ok(reply.into())).await;
         }
@@ -148,7 +149,8 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Ok(command) => command,
             Err(refused) => return self.finish(Err(refused.into())).await,
         };
-        let (fits, queue) = (self.work.queue.try_reserve(&self.connection.server.running), &self.work.queue);
+        let fits = self.work.queue.try_reserve(&self.connection.server.running);
+        let queue = &self.work.queue;
         let (run, is_write) = match command.action {
             Action::Read(run) => (run, false),
             Action::Write(run) if queue.writes == 0 => (run, true),
@@ -189,7 +191,8 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Either::Left(result) => self.finish(result).await,
             Either::Right(result) => {
                 let keys = keys.unwrap_or_else(|| call.key_hashes(command.keys));
-                let (read, bytes) = ((!is_write).then_some(run), bytes_of(&call.words));
+                let read = (!is_write).then_some(run);
+                let bytes = bytes_of(&call.words);
                 self.work.queue.push_running(Started { read, call, keys, bytes }, result);
                 Ok(())
             }
@@ -312,7 +315,9 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         }
         self.connection.server.statistics.count_commands(std::mem::take(&mut self.uncounted));
         let permits = permit.into_iter().collect();
-        let (unsent, replies, output) = (&self.connection.unsent, &self.replies, &mut self.output);
+        let unsent = &self.connection.unsent;
+        let replies = &self.replies;
+        let output = &mut self.output;
         let written = async {
             if replies.has_large_values() {
                 unsent.write_vectored(output, &mut replies.slices(), permits).await

@@ -108,7 +108,8 @@ impl Tracker {
                     Err(RecvError::Closed) => std::future::pending().await,
                 },
                 () = &mut due, if next.is_some() => {
-                    let (now, mut state) = (Instant::now(), self.state.lock());
+                    let now = Instant::now();
+                    let mut state = self.state.lock();
                     while let Some(mut repeat) = repeats.pop_front_if(|repeat| repeat.at <= now) {
                         repeat.own_writes.retain(|write| write.is_confirmed());
                         self.handle_purge(&mut state, &repeat.purge, &repeat.own_writes, true);
@@ -276,14 +277,16 @@ impl Tracking {
     /// Starts to track keys. `options`: those of CLIENT TRACKING ON.
     pub(super) fn begin(tracker: &Arc<Tracker>, options: &[Bytes]) -> Result<Self, String> {
         let (prefixes, is_noloop) = parse_options(options)?;
-        let (wake, follows_prefixes) = (Arc::new(Notify::new()), prefixes.is_some());
+        let wake = Arc::new(Notify::new());
+        let follows_prefixes = prefixes.is_some();
         let mut state = tracker.state.lock();
         // The bit that the fewest other clients have.
         let sharing = |bit: &u32| state.clients.values().filter(|other| other.reader.0 == 1 << bit).count();
         let reader = Readers(1 << (0..u64::BITS).min_by_key(sharing).unwrap_or_default());
         let id = state.next_id;
         state.next_id += 1;
-        let (to_invalidate, waiting_bytes) = (Some(Vec::new()), 0);
+        let to_invalidate = Some(Vec::new());
+        let waiting_bytes = 0;
         let client = Client { reader, prefixes, to_invalidate, waiting_bytes, wake: Arc::clone(&wake) };
         state.clients.insert(id, client);
         drop(state);
@@ -395,7 +398,9 @@ fn invalidate(keys: Reply) -> Reply {
 
 /// Parses the options of CLIENT TRACKING ON: the prefixes with BCAST, otherwise `None`; and whether NOLOOP is set.
 fn parse_options(mut options: &[Bytes]) -> Result<(Option<Vec<Bytes>>, bool), String> {
-    let (mut all, mut is_noloop, mut prefixes) = (false, false, Vec::new());
+    let mut all = false;
+    let mut is_noloop = false;
+    let mut prefixes = Vec::new();
     while let Some((option, rest)) = options.split_first() {
         options = match (&*option.to_ascii_uppercase(), rest) {
             (b"BCAST", rest) => {

@@ -338,7 +338,8 @@ mod tests {
             ];
             let args = Args::try_parse_from(["groupcache-node"].into_iter().chain(flags)).unwrap();
             let config = args.into_config().unwrap();
-            let (cluster, redis) = (config.member.cluster_address, config.redis_address.unwrap());
+            let cluster = config.member.cluster_address;
+            let redis = config.redis_address.unwrap();
             format!("{} {cluster} {redis} {}", config.data_address, config.admin_address)
         };
         assert_eq!(ports("fd00::1"), "[::]:8080 [::]:8081 [::]:6379 127.0.0.1:9");

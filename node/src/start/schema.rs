@@ -26,7 +26,8 @@ static RULES: LazyLock<CompiledSchema> = LazyLock::new(|| compile_schema(&PARSED
 /// All validation errors, formatted as an API server would.
 pub(crate) fn check(object: &Value, before: Option<&Value>) -> Result<Value, Vec<String>> {
     let schema = &*PARSED;
-    let (written, mut object) = (&object["spec"], object.clone());
+    let written = &object["spec"];
+    let mut object = object.clone();
     remove_nulls(&mut object);
     let object = kube_cel::apply_defaults(schema, &object);
     let errors = structure::errors(schema, &object);

@@ -78,7 +78,8 @@ impl Collector {
             variables.is_grpc(args.otlp_protocol.as_deref()).unwrap_or(uri.port_u16() == Some(GRPC_PORT));
         let tls =
             HttpsConnectorBuilder::new().with_tls_config(tls(args, variables, &address)?).https_or_http();
-        let (builder, network_error) = (opentelemetry_otlp::SpanExporter::builder(), NetworkError::default());
+        let builder = opentelemetry_otlp::SpanExporter::builder();
+        let network_error = NetworkError::default();
         let exporter = if is_grpc {
             let channel = Endpoint::from(uri).connect_with_connector_lazy(tls.enable_http2().build());
             builder.with_tonic().with_protocol(Protocol::Grpc).with_channel(channel).build()
@@ -91,7 +92,8 @@ impl Collector {
                 .build()
         };
         tracing::info!(collector = address, grpc = is_grpc, "sending traces");
-        let (runtime, warnings) = (Handle::current(), LogLimiter::new(WARNING_PAUSE));
+        let runtime = Handle::current();
+        let warnings = LogLimiter::new(WARNING_PAUSE);
         let timeout = variables.timeout();
         Ok(Some(Collector {
             exporter: Arc::new(exporter?),
@@ -118,7 +120,9 @@ fn tls(args: &TraceArgs, variables: &Variables<'_>, address: &str) -> anyhow::Re
 
 impl SpanExporter for Collector {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        let (exporter, spans, limit) = (Arc::clone(&self.exporter), batch.len(), self.timeout);
+        let exporter = Arc::clone(&self.exporter);
+        let spans = batch.len();
+        let limit = self.timeout;
         // The caller is a thread without a runtime.
         let export = self.runtime.spawn(async move { timeout(limit, exporter.export(batch)).await });
         let result = match export.await {

@@ -160,7 +160,8 @@ fn frames(bytes: &[u8]) -> bool {
 
 /// Packed results: unpacking gives one result for each length, and uses no byte twice.
 fn check_packed(packed: cache::Packed) {
-    let (count, bytes) = (packed.lengths.len(), packed.values.len());
+    let count = packed.lengths.len();
+    let bytes = packed.values.len();
     let outcomes: Vec<_> = packed.unpack().map(|answer| answer.outcome).collect();
     let value = |outcome: &Option<cache::get_response::Outcome>| match outcome {
         Some(cache::get_response::Outcome::Value(value)) => value.len(),

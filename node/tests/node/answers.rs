@@ -104,7 +104,8 @@ async fn loads_that_exceed_concurrency_and_queue_are_rejected_immediately() {
     let first = spawn_get("slow-1");
     source.wait_for_slow_loads(1).await;
     // One of these waits in the queue, and the other one finds it full. The order in which they arrive is random.
-    let (second, third) = (spawn_get("slow-2"), spawn_get("slow-3"));
+    let second = spawn_get("slow-2");
+    let third = spawn_get("slow-3");
     let (refused, queued) = match futures::future::select(second, third).await {
         futures::future::Either::Left((refused, queued)) => (refused, queued),
         futures::future::Either::Right((refused, queued)) => (refused, queued),

@@ -119,10 +119,13 @@ async fn no_get_fails_when_a_node_dies_under_load() {
     let source = Source::start().await;
     let mut cluster = Cluster::start(3, users(source.address)).await;
     let client = connect(Client::builder(), &cluster.nodes).await;
-    let (answered, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
+    let answered = Arc::new(AtomicU64::new(0));
+    let stop = Arc::new(AtomicBool::new(false));
     let callers: Vec<_> = (0..200)
         .map(|caller| {
-            let (client, answered, stop) = (client.clone(), answered.clone(), stop.clone());
+            let client = client.clone();
+            let answered = answered.clone();
+            let stop = stop.clone();
             tokio::spawn(async move {
                 for n in 0.. {
                     if stop.load(Ordering::Relaxed) {
@@ -160,7 +163,8 @@ async fn a_slow_load_does_not_delay_other_calls_and_ends_with_its_caller() {
         let client = client.clone();
         tokio::spawn(async move { client.get("users", key).await })
     };
-    let (get, abandoned_get) = (spawn_get("slow-1"), spawn_get("slow-2"));
+    let get = spawn_get("slow-1");
+    let abandoned_get = spawn_get("slow-2");
     source.wait_for_slow_loads(2).await;
     let many = ["a", "slow-1", "b"].map(Bytes::from).to_vec();
     let get_many = tokio::spawn({

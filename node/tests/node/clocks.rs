@@ -85,13 +85,15 @@ async fn serve(router: axum::Router) -> SocketAddr {
 }
 
 fn peers(clock: Clock) -> Arc<dyn Peers> {
-    let ((versions, _), metrics) = (mpsc::channel(1), PeerMetrics::default());
+    let (versions, _) = mpsc::channel(1);
+    let metrics = PeerMetrics::default();
     Arc::new(TonicPeers::new("x".into(), 1, Dialer::tcp(), long_idle_timeout(), versions, metrics, clock))
 }
 
 /// Asserts that by this clock the entry has just been loaded.
 fn assert_is_new(entry: &Entry, clock: &Clock) {
-    let (now, left) = (clock.now(), entry.remaining(clock.now()).unwrap());
+    let now = clock.now();
+    let left = entry.remaining(clock.now()).unwrap();
     assert!(left <= TTL && left > TTL / 2, "{left:?}");
     assert!(entry.loaded <= now && now - entry.loaded < MAX_TEST_TIME, "{:?}", now - entry.loaded);
 }
@@ -102,7 +104,8 @@ async fn applications_get_the_remaining_ttl_of_entries() {
     let node = NodeAfterSleep::start().await;
     let mut client = CacheServiceClient::new(channel(node.data).await);
     let check = |answer: &GetResponse| {
-        let (left, age) = (answer.ttl_remaining_ms.unwrap(), answer.age_ms);
+        let left = answer.ttl_remaining_ms.unwrap();
+        let age = answer.age_ms;
         assert!(
             u128::from(left) <= TTL.as_millis() && u128::from(age) < MAX_TEST_TIME.as_millis(),
             "{answer:?}"

@@ -27,7 +27,8 @@ async fn a_thousand_gets_of_an_uncached_key_cause_one_load() {
         cluster.wait_until_serving().await;
         let before = without_lease();
         let gets = (0..1000).map(|n| {
-            let (mut client, mut request) = (clients[n % 3].clone(), tonic::Request::new(get(key.clone())));
+            let mut client = clients[n % 3].clone();
+            let mut request = tonic::Request::new(get(key.clone()));
             request.set_timeout(Duration::from_secs(30));
             tokio::spawn(async move { client.get(request).await })
         });
@@ -72,7 +73,8 @@ async fn two_nodes_that_take_each_other_for_the_owner_still_answer() {
         assert_eq!(apply(node, pushed).await.faults, Vec::<String>::new());
     }
     let gets = (0..20).map(|n| {
-        let (node, key) = (&cluster.nodes[n % 2], format!("slow-{}", n / 2));
+        let node = &cluster.nodes[n % 2];
+        let key = format!("slow-{}", n / 2);
         async move { (value(node, &key).await, key) }
     });
     // Each of ten keys is requested at both nodes, and loaded once by each of them.

@@ -52,13 +52,16 @@ fn write(folder: &Path, issued: &IssuedCertificate, trusted: &[&Authority]) {
 /// The credentials of a caller with this role.
 fn credentials(issuer: &Authority, role: Role, trusted: &[&Authority]) -> Reloader {
     let issued = issue(issuer, role);
-    let (chain, key, roots) = (issued.chain_pem, issued.key_pem, bundle(trusted));
+    let chain = issued.chain_pem;
+    let key = issued.key_pem;
+    let roots = bundle(trusted);
     Reloader::new(Credentials::from_pem(chain.as_bytes(), key.as_bytes(), roots.as_bytes()).unwrap())
 }
 
 /// A client for a node's cluster port that uses these credentials.
 fn tls_client(node: &Node, credentials: &Reloader) -> ClusterServiceClient<Channel> {
-    let (credentials, address) = (credentials.clone(), node.cluster);
+    let credentials = credentials.clone();
+    let address = node.cluster;
     let dial = move |_: http::Uri| {
         let credentials = credentials.clone();
         async move {
@@ -87,7 +90,8 @@ struct TlsCluster {
 
 impl TlsCluster {
     async fn start(source: &Source, authority: &Authority) -> Self {
-        let (mut nodes, mut folders) = (Vec::new(), Vec::new());
+        let mut nodes = Vec::new();
+        let mut folders = Vec::new();
         for name in ["a", "b", "c"] {
             let folder = tempfile::tempdir().unwrap();
             write(folder.path(), &issue(authority, Role::Node), &[authority]);
@@ -142,7 +146,8 @@ impl TlsCluster {
 #[tokio::test]
 async fn a_snapshot_without_a_trusted_signature_is_rejected() {
     let source = Source::start().await;
-    let (ours, other) = (authority("ours"), authority("other"));
+    let ours = authority("ours");
+    let other = authority("other");
     let tls_cluster = TlsCluster::start(&source, &ours).await;
     let node = &tls_cluster.cluster.nodes[0];
     let newer = Version::new(1, 2);
@@ -174,7 +179,8 @@ async fn nodes_work_with_tls_as_they_do_without() {
 
 #[tokio::test]
 async fn a_caller_without_a_certificate_of_this_cluster_cannot_connect() {
-    let (source, ours) = (Source::start().await, authority("ours"));
+    let source = Source::start().await;
+    let ours = authority("ours");
     let tls_cluster = TlsCluster::start(&source, &ours).await;
     let node = &tls_cluster.cluster.nodes[0];
 
@@ -191,7 +197,8 @@ async fn a_caller_without_a_certificate_of_this_cluster_cannot_connect() {
 /// Fails if the cluster port does not check the caller's role.
 #[tokio::test]
 async fn nodes_must_not_push_snapshots_and_the_operator_must_not_read_values() {
-    let (source, ours) = (Source::start().await, authority("ours"));
+    let source = Source::start().await;
+    let ours = authority("ours");
     let tls_cluster = TlsCluster::start(&source, &ours).await;
     let node = &tls_cluster.cluster.nodes[0];
     let peer = credentials(&ours, Role::Node, &[&ours]);
@@ -221,12 +228,17 @@ async fn nodes_must_not_push_snapshots_and_the_operator_must_not_read_values() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_call_fails_when_the_certificate_authority_is_replaced() {
-    let (source, old, new) = (Source::start().await, authority("old"), authority("new"));
+    let source = Source::start().await;
+    let old = authority("old");
+    let new = authority("new");
     let mut tls_cluster = TlsCluster::start(&source, &old).await;
-    let (stop, answered) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let answered = Arc::new(AtomicU64::new(0));
     let mut callers = Vec::new();
     for (n, node) in tls_cluster.cluster.nodes.iter().enumerate() {
-        let (mut client, stop, answered) = (client(node).await, Arc::clone(&stop), Arc::clone(&answered));
+        let mut client = client(node).await;
+        let stop = Arc::clone(&stop);
+        let answered = Arc::clone(&answered);
         callers.push(tokio::spawn(async move {
             for round in 0.. {
                 if stop.load(Ordering::Relaxed) {

@@ -52,7 +52,8 @@ async fn a_stored_page_keeps_its_type_on_every_path_and_is_sandboxed() {
 #[tokio::test]
 async fn every_write_over_http_replaces_the_type() {
     let cluster = start_key_value(1).await;
-    let (node, path) = (cluster.nodes[0].data, "/v1/groups/sessions/keys/k");
+    let node = cluster.nodes[0].data;
+    let path = "/v1/groups/sessions/keys/k";
     for (headers, served) in [
         ("content-type: application/json\r\n", "application/json"),
         ("content-type: application/x-www-form-urlencoded\r\n", "application/octet-stream"),

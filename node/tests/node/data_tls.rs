@@ -91,7 +91,8 @@ async fn exchange(mut stream: TlsStream<TcpStream>, request: &str) -> String {
 
 #[tokio::test]
 async fn every_api_is_served_over_tls_and_none_without() {
-    let (source, ours) = (Source::start().await, authority("ours"));
+    let source = Source::start().await;
+    let ours = authority("ours");
     let (cluster, _folder) = start(&ours, &source).await;
     let node = &cluster.nodes[0];
 
@@ -127,7 +128,8 @@ async fn every_api_is_served_over_tls_and_none_without() {
 
 #[tokio::test]
 async fn an_invalid_handshake_only_closes_its_own_connection() {
-    let (source, ours) = (Source::start().await, authority("ours"));
+    let source = Source::start().await;
+    let ours = authority("ours");
     let (cluster, _folder) = start(&ours, &source).await;
     let node = &cluster.nodes[0];
     let noise: Vec<u8> = (0..4096u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
@@ -170,13 +172,17 @@ async fn connections_without_a_complete_handshake_or_a_request_are_closed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_call_fails_when_the_certificate_is_replaced() {
-    let (source, old, new) = (Source::start().await, authority("old"), authority("new"));
+    let source = Source::start().await;
+    let old = authority("old");
+    let new = authority("new");
     let (cluster, folder) = start(&old, &source).await;
     let node = &cluster.nodes[0];
-    let (stop, answered) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let answered = Arc::new(AtomicU64::new(0));
     let mut grpc = client(node, &old).await;
     let caller = tokio::spawn({
-        let (stop, answered) = (Arc::clone(&stop), Arc::clone(&answered));
+        let stop = Arc::clone(&stop);
+        let answered = Arc::clone(&answered);
         async move {
             for round in 0.. {
                 if stop.load(Ordering::Relaxed) {
@@ -207,7 +213,8 @@ async fn no_call_fails_when_the_certificate_is_replaced() {
 
 #[tokio::test]
 async fn a_node_does_not_start_with_an_invalid_certificate() {
-    let (ours, folder) = (authority("ours"), tempfile::tempdir().unwrap());
+    let ours = authority("ours");
+    let folder = tempfile::tempdir().unwrap();
     let start = async || {
         let config = Config { data_tls_dir: Some(folder.path().to_owned()), ..config("a") };
         format!("{:#}", Node::start(config, Shutdown::new(), None).await.unwrap_err())

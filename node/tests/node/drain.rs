@@ -40,8 +40,10 @@ async fn a_draining_node_still_serves_before_it_closes_its_ports() {
     let node = Node::start(config, shutdown.clone(), None).await.unwrap();
     let members = vec![Member::active("a", node.cluster.to_string())];
     apply(&node, snapshot(Version::new(1, 1), members, users(source.address))).await;
-    let (readiness, data) = (node.readiness().clone(), node.data);
-    let (mut client, mut peer) = (client(&node).await, cluster_client(&node));
+    let readiness = node.readiness().clone();
+    let data = node.data;
+    let mut client = client(&node).await;
+    let mut peer = cluster_client(&node);
     let slow = tokio::spawn({
         let mut client = client.clone();
         async move { client.get(get("slow")).await }
@@ -104,7 +106,8 @@ async fn a_draining_node_ends_a_stream_with_a_status_after_the_last_answer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_one_retry_no_call_fails_while_a_node_drains_under_load() {
     let source = Source::start().await;
-    let (shutdown, mut nodes) = (Shutdown::new(), Vec::new());
+    let shutdown = Shutdown::new();
+    let mut nodes = Vec::new();
     for name in ["a", "b", "c"] {
         let times = (Duration::from_millis(200), Duration::from_millis(300));
         let config = Config { drain_delay: times.0, drain_spread: times.1, ..config(name) };
@@ -129,9 +132,12 @@ async fn with_one_retry_no_call_fails_while_a_node_drains_under_load() {
     };
     let callers: Vec<_> = (0..16)
         .map(|caller| {
-            let (mut clients, stop, answered) = (clients.clone(), stop.clone(), Arc::clone(&answered));
+            let mut clients = clients.clone();
+            let stop = stop.clone();
+            let answered = Arc::clone(&answered);
             tokio::spawn(async move {
-                let (mut sent, mut failed) = (0usize, Vec::new());
+                let mut sent = 0usize;
+                let mut failed = Vec::new();
                 while !stop.is_cancelled() {
                     let request = get(format!("key-{caller}-{}", sent % 50));
                     let mut answer = clients[sent % 3].get(request.clone()).await;
@@ -157,7 +163,8 @@ async fn with_one_retry_no_call_fails_while_a_node_drains_under_load() {
     // Afterwards some calls must meet the node that has stopped.
     wait_for_100_calls().await;
     stop.cancel();
-    let (mut sent, mut failed) = (0, Vec::new());
+    let mut sent = 0;
+    let mut failed = Vec::new();
     for caller in callers {
         let (count, errors) = caller.await.unwrap();
         sent += count;
@@ -170,7 +177,8 @@ async fn with_one_retry_no_call_fails_while_a_node_drains_under_load() {
 /// before it has finished.
 #[tokio::test]
 async fn a_draining_node_waits_less_than_25_seconds_for_a_slow_call() {
-    let (source, shutdown) = (Source::start().await, Shutdown::new());
+    let source = Source::start().await;
+    let shutdown = Shutdown::new();
     let node = Node::start(config("a"), shutdown.clone(), None).await.unwrap();
     let members = vec![Member::active("a", node.cluster.to_string())];
     let mut slow_loader = users(source.address);
@@ -412,7 +420,8 @@ async fn voters_make_no_remove_wait_for_a_node_that_has_stopped() {
     let key = cluster.key_of(2, "k");
     let stopping = cluster.nodes.pop().unwrap();
     client(&stopping).await.get(get(key.clone())).await.unwrap();
-    let (groups, boot) = (Arc::clone(stopping.groups()), stopping.membership().me().boot);
+    let groups = Arc::clone(stopping.groups());
+    let boot = stopping.membership().me().boot;
     shutdown.drain();
     stopping.run().await;
 

@@ -53,7 +53,8 @@ async fn a_slow_value_is_computed_once_for_hundreds_of_callers() {
 #[tokio::test]
 async fn a_value_is_computed_while_hundreds_wait_for_another_one() {
     let (_cluster, client) = start().await;
-    let (fills, release) = (AtomicUsize::new(0), Notify::new());
+    let fills = AtomicUsize::new(0);
+    let release = Notify::new();
     let slow = || async {
         fills.fetch_add(1, Ordering::SeqCst);
         release.notified().await;

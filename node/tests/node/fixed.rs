@@ -87,7 +87,8 @@ async fn a_member_that_announces_0_0_0_0_is_called_at_its_listed_address() {
     let source = Source::start().await;
     let all = [("a", free_port()), ("b", free_port())];
     let snapshot = fixed_snapshot(&all, users(source.address));
-    let (a, b) = (start_fixed(all[0], snapshot.clone()).await, start_fixed(all[1], snapshot).await);
+    let a = start_fixed(all[0], snapshot.clone()).await;
+    let b = start_fixed(all[1], snapshot).await;
     let cluster = Cluster { nodes: vec![a, b], configuration: users(source.address) };
     cluster.wait_until_serving().await;
     let boot = cluster.nodes[1].membership().me().boot;

@@ -53,11 +53,13 @@ impl ScriptedLoader {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let calls: Arc<Mutex<Vec<_>>> = Arc::default();
-        let (script, log): (Arc<Script>, _) = (Arc::new(script), Arc::clone(&calls));
+        let script: Arc<Script> = Arc::new(script);
+        let log = Arc::clone(&calls);
         tokio::spawn(async move {
             for number in 1.. {
                 let Ok((stream, _)) = listener.accept().await else { return };
-                let (script, log) = (Arc::clone(&script), Arc::clone(&log));
+                let script = Arc::clone(&script);
+                let log = Arc::clone(&log);
                 tokio::spawn(async move {
                     // An error means that the connection has ended.
                     let _ = serve(stream, number, &*script, &log).await;
@@ -77,7 +79,8 @@ async fn serve(
     stream.set_nodelay(true)?;
     stream.read_exact(&mut [0; PREFACE_BYTES]).await?;
     stream.write_all(&frame(SETTINGS, 0, 0, &[])).await?;
-    let (mut number, mut last_answered) = (0, 0);
+    let mut number = 0;
+    let mut last_answered = 0;
     loop {
         let mut head = [0; 9];
         stream.read_exact(&mut head).await?;

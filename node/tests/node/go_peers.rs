@@ -76,7 +76,8 @@ async fn sets_and_removes_of_go_processes_take_effect_at_the_node() {
     let source = Source::start().await;
     let cluster =
         Cluster::start(1, with_go_peers(Library::GroupcacheGo, vec![], &users(source.address))).await;
-    let (node, path) = (&cluster.nodes[0], "/_groupcache/users/k");
+    let node = &cluster.nodes[0];
+    let path = "/_groupcache/users/k";
     let set = async |value: &'static str, expire| {
         let set = SetRequest {
             group: Bytes::from_static(b"users"),
@@ -182,7 +183,8 @@ async fn a_load_in_flight_does_not_undo_a_remove_or_set_of_a_go_process() {
     http(address, "DELETE", "/_groupcache/users/slow-removed", "").await;
     let set = spawn_get("slow-set");
     source.wait_for_slow_loads(1).await;
-    let (group, key) = (Bytes::from_static(b"users"), Bytes::from_static(b"slow-set"));
+    let group = Bytes::from_static(b"users");
+    let key = Bytes::from_static(b"slow-set");
     let body = SetRequest { group, key, value: Some(Bytes::from_static(b"new")), expire: None };
     http_put(address, "/_groupcache/users/slow-set", "", &body.encode_to_vec()).await;
     source.release_slow_loads(9);

@@ -112,7 +112,8 @@ async fn start_beside(library: Library, process: &Process, source: SocketAddr) -
 
 #[tokio::test]
 async fn a_go_process_gets_requests_for_its_keys_and_all_removes() {
-    let (source, process) = (Source::start().await, Process::start().await);
+    let source = Source::start().await;
+    let process = Process::start().await;
     let (cluster, key) = start_beside(Library::Mailgun, &process, source.address).await;
     let node = &cluster.nodes[0];
     let answer = client(node).await.get(get(key.clone())).await.unwrap().into_inner();
@@ -135,7 +136,8 @@ async fn a_go_process_gets_requests_for_its_keys_and_all_removes() {
 
 #[tokio::test]
 async fn a_process_whose_library_has_no_remove_gets_none_and_makes_sets_fail() {
-    let (source, process) = (Source::start().await, Process::start().await);
+    let source = Source::start().await;
+    let process = Process::start().await;
     let (cluster, key) = start_beside(Library::Golang, &process, source.address).await;
     client(&cluster.nodes[0]).await.remove(remove(&key)).await.unwrap();
     let refused = client(&cluster.nodes[0]).await.set(set(&key, "new")).await.unwrap_err();
@@ -147,12 +149,14 @@ async fn a_process_whose_library_has_no_remove_gets_none_and_makes_sets_fail() {
 
 #[tokio::test]
 async fn a_process_that_misbehaves_fails_no_get_and_is_counted_by_its_problem() {
-    let (source, process) = (Source::start().await, Process::start().await);
+    let source = Source::start().await;
+    let process = Process::start().await;
     let (cluster, key) = start_beside(Library::Mailgun, &process, source.address).await;
     let node = &cluster.nodes[0];
     let status = |status, text| ProcessResponse::Status(status, text);
     let value_at = |expire, date| ProcessResponse::Value { expire, date };
-    let (now, hour) = (SystemTime::now(), Duration::from_secs(3_600));
+    let now = SystemTime::now();
+    let hour = Duration::from_secs(3_600);
     let nanos = |time: SystemTime| {
         Some(i64::try_from(time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_nanos()).unwrap())
     };
@@ -185,7 +189,8 @@ async fn a_process_that_misbehaves_fails_no_get_and_is_counted_by_its_problem() 
 
 #[tokio::test]
 async fn an_error_of_the_processs_loader_is_returned_and_not_retried() {
-    let (source, process) = (Source::start().await, Process::start().await);
+    let source = Source::start().await;
+    let process = Process::start().await;
     let (cluster, key) = start_beside(Library::GroupcacheGo, &process, source.address).await;
     let path = format!("/v1/groups/users/keys/{key}");
     *process.answer.lock() = ProcessResponse::Status(StatusCode::SERVICE_UNAVAILABLE, "the disk is full\n");
@@ -200,7 +205,8 @@ async fn an_error_of_the_processs_loader_is_returned_and_not_retried() {
 /// Fails if Go processes must acknowledge writes to a group that they do not know.
 #[tokio::test]
 async fn a_key_value_group_is_not_shared_with_go_processes() {
-    let (source, process) = (Source::start().await, Process::start().await);
+    let source = Source::start().await;
+    let process = Process::start().await;
     let mut settings = settings(&users(source.address)).unwrap();
     let sessions = "{ name: sessions, mode: Replicated, maxBytes: 1Mi }";
     settings.groups.push(serde_yaml::from_str(sessions).unwrap());
@@ -218,10 +224,13 @@ async fn a_key_value_group_is_not_shared_with_go_processes() {
     assert_eq!(process.take_requests(), Vec::<String>::new());
     // A Go process sends a write to each node separately, so concurrent writes could leave the nodes with different
     // values.
-    let (node, path) = (cluster.nodes[0].data, "/_groupcache/sessions/1");
-    let (group, ours) = ("sessions".to_owned(), set("1", "ours"));
+    let node = cluster.nodes[0].data;
+    let path = "/_groupcache/sessions/1";
+    let group = "sessions".to_owned();
+    let ours = set("1", "ours");
     client.set(SetRequest { group: group.clone(), ..ours }).await.unwrap();
-    let (key, value) = (Bytes::from_static(b"1"), Some(Bytes::from_static(b"theirs")));
+    let key = Bytes::from_static(b"1");
+    let value = Some(Bytes::from_static(b"theirs"));
     let theirs = family::SetRequest { key, value, ..family::SetRequest::default() };
     for answer in
         [http_put(node, path, "", &theirs.encode_to_vec()).await, http(node, "DELETE", path, "").await]

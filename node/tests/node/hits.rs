@@ -119,8 +119,8 @@ async fn a_hit_over_http_gets_the_routers_response() {
     ] {
         let path = format!("{keys}/{key}");
         http(router, "GET", &path, "").await;
-        let (hit, routed) =
-            (http(hits, "GET", &path, headers).await, http(router, "GET", &path, headers).await);
+        let hit = http(hits, "GET", &path, headers).await;
+        let routed = http(router, "GET", &path, headers).await;
         assert_eq!(without_times(&hit), without_times(&routed), "{key} {headers}");
     }
     // These requests are left to the router although the key is cached.
@@ -150,14 +150,16 @@ async fn a_hit_over_grpc_gets_the_routers_response() {
             "the key is not cached yet"
         );
         router.get(get(key)).await.unwrap();
-        let (hit, routed) = (hits.get(get(key)).await.unwrap(), router.get(get(key)).await.unwrap());
+        let hit = hits.get(get(key)).await.unwrap();
+        let routed = router.get(get(key)).await.unwrap();
         let headers = |metadata: &tonic::metadata::MetadataMap| {
             let mut headers = metadata.clone().into_headers();
             headers.remove("date");
             headers
         };
         assert_eq!(headers(hit.metadata()), headers(routed.metadata()));
-        let (hit, routed) = (hit.into_inner(), routed.into_inner());
+        let hit = hit.into_inner();
+        let routed = routed.into_inner();
         assert_eq!((hit.outcome, hit.source), (routed.outcome, routed.source));
         assert!(hit.ttl_remaining_ms >= routed.ttl_remaining_ms && hit.age_ms <= routed.age_ms);
     }

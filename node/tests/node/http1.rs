@@ -46,7 +46,8 @@ impl Hits for Counted {
 async fn exchange(address: SocketAddr, requests: &str, piece: usize) -> String {
     let stream = TcpStream::connect(address).await.unwrap();
     stream.set_nodelay(true).unwrap();
-    let ((mut reader, mut writer), mut responses) = (stream.into_split(), Vec::new());
+    let (mut reader, mut writer) = stream.into_split();
+    let mut responses = Vec::new();
     let send = async {
         for piece in requests.as_bytes().chunks(piece) {
             // It fails if the connection was closed after an invalid request, and so may the reading.
@@ -68,11 +69,13 @@ async fn exchange(address: SocketAddr, requests: &str, piece: usize) -> String {
 /// number of hits that are answered without hyper.
 async fn compare(cases: &[(String, usize)]) {
     for piece in [usize::MAX, 7] {
-        let (cached, count) = (["k", "none", "empty", "large", "ü/x"], Arc::new(AtomicUsize::new(0)));
-        let (ours, alone) = (endpoints_with(&cached).await, endpoints_with(&cached).await);
+        let cached = ["k", "none", "empty", "large", "ü/x"];
+        let count = Arc::new(AtomicUsize::new(0));
+        let ours = endpoints_with(&cached).await;
+        let alone = endpoints_with(&cached).await;
         let hits = Some(Arc::new(Counted(ours.hits.clone().unwrap(), Arc::clone(&count))) as Arc<dyn Hits>);
-        let (ours, alone) =
-            (serve(Endpoints { hits, ..ours }).await, serve(Endpoints { hits: None, ..alone }).await);
+        let ours = serve(Endpoints { hits, ..ours }).await;
+        let alone = serve(Endpoints { hits: None, ..alone }).await;
         for (case, plain) in cases {
             let requests = [get("k", ""), case.clone(), get("k", ""), get("k", CLOSE)].concat();
             let expected = exchange(alone, &requests, piece).await;
@@ -156,7 +159,8 @@ async fn any_other_request_leaves_the_connection_to_hyper() {
 async fn requests_behind_a_slow_load_wait_for_it_and_a_large_hit_is_counted_once() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
-    let (node, large) = (&cluster.nodes[0], "x".repeat(900 << 10));
+    let node = &cluster.nodes[0];
+    let large = "x".repeat(900 << 10);
     source.put("large", &large);
     send_raw(node.data, (get("large", "") + &get("k", CLOSE)).as_bytes()).await;
 

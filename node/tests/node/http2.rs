@@ -160,7 +160,8 @@ impl Client {
 
     /// The data of `count` responses, by stream.
     async fn responses(&mut self, count: usize) -> BTreeMap<u32, Vec<u8>> {
-        let (mut data, mut ended) = (BTreeMap::<u32, Vec<u8>>::new(), 0);
+        let mut data = BTreeMap::<u32, Vec<u8>>::new();
+        let mut ended = 0;
         while ended < count {
             let (kind, flags, stream, payload) = self.receive().await;
             if kind == DATA {

@@ -111,7 +111,8 @@ async fn keys_with_special_characters_are_not_changed() {
 async fn responses_have_the_headers_for_conditional_requests() {
     let source = Source::start().await;
     let cluster = Cluster::start(2, users(source.address)).await;
-    let (a, b) = (cluster.nodes[0].data, cluster.nodes[1].data);
+    let a = cluster.nodes[0].data;
+    let b = cluster.nodes[1].data;
     let path = "/v1/groups/users/keys/page";
     source.put("page", "one");
     let answer = http(a, "GET", path, "").await;
@@ -148,7 +149,8 @@ async fn a_value_over_the_limit_is_rejected_with_or_without_a_content_length() {
     let mut configuration = users(source.address);
     configuration.groups[0].max_value_bytes = 1000;
     let cluster = Cluster::start(1, configuration).await;
-    let (address, path) = (cluster.nodes[0].data, "/v1/groups/users/keys/k");
+    let address = cluster.nodes[0].data;
+    let path = "/v1/groups/users/keys/k";
     assert!(http_put(address, path, "", &[b'x'; 1000]).await.starts_with("HTTP/1.1 204 "));
     // Much larger than a socket's buffer. If the node did not read the rest, the client would see a broken connection.
     for value in [vec![b'x'; 1001], vec![b'x'; 6 << 20]] {

@@ -175,7 +175,8 @@ fn keys_of_any_bytes_reach_the_loader_unchanged() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let (_cluster, client, http_address) = runtime.block_on(async {
         let cluster = Cluster::start(2, with_http_loader(&start_web_server().await.url)).await;
-        let (client, http_address) = (client(&cluster.nodes[0]).await, cluster.nodes[1].data);
+        let client = client(&cluster.nodes[0]).await;
+        let http_address = cluster.nodes[1].data;
         (cluster, client, http_address)
     });
     let mut runner = TestRunner::new(Cases { failure_persistence: None, ..Cases::with_cases(64) });

@@ -121,8 +121,8 @@ async fn unfinished_requests_of_eight_clients_stay_within_the_memory_limit() {
     // 1/8 of the memory is for data in flight, and 1/4 of that for requests: 2.5 values of the maximum size.
     let cluster = start_nodes(1, &source, 640 << 20).await;
     let node = &cluster.nodes[0];
-    let (grpc, http) =
-        (|| tokio::spawn(send_half_over_grpc(node.data)), || tokio::spawn(send_half_over_http(node.data)));
+    let grpc = || tokio::spawn(send_half_over_grpc(node.data));
+    let http = || tokio::spawn(send_half_over_http(node.data));
     let first: Vec<_> = vec![grpc(), http()];
     let incoming_bytes = async || metric(node, "groupcache_incoming_bytes").await;
     let wait_for_both = async {
@@ -295,7 +295,8 @@ async fn clients_that_stop_sending_lose_their_memory_when_another_one_is_rejecte
             );
         }
     }
-    let (mut status, mut error) = ([0; 12], String::new());
+    let mut status = [0; 12];
+    let mut error = String::new();
     http.read_exact(&mut status).await.unwrap();
     assert_eq!(&status, b"HTTP/1.1 503");
     redis.read_to_string(&mut error).await.unwrap();

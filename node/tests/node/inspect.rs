@@ -22,7 +22,8 @@ async fn a_node_reports_its_ring_its_hot_keys_and_why_a_key_is_not_cached() {
     let mut inspect = InspectServiceClient::new(channel(node.data).await);
     let status = inspect.status(StatusRequest {}).await.unwrap().into_inner();
     assert_eq!((&*status.node, &*status.version, &*status.members[0].state), ("a", "1.1", "Active"));
-    let (group, loader) = (&status.groups[0], status.groups[0].loader.as_ref().unwrap());
+    let group = &status.groups[0];
+    let loader = status.groups[0].loader.as_ref().unwrap();
     assert_eq!((group.gets, group.load_failures, group.hits + group.loads), (203, 3, 203));
     assert!(loader.failure.as_ref().unwrap().contains("the disk is gone") && !loader.recent_loads.is_empty());
 
@@ -76,7 +77,8 @@ async fn the_admin_port_shows_keys_only_for_a_token_that_may_read_them() {
     let source = Source::start().await;
     let (with_tokens, _folder) = start_with_tokens(&source).await;
     let open = Cluster::start(1, users(source.address)).await;
-    let (node, open) = (&with_tokens.nodes[0], &open.nodes[0]);
+    let node = &with_tokens.nodes[0];
+    let open = &open.nodes[0];
     for (node, group) in [(node, "users"), (node, "orders"), (open, "users")] {
         let request = groupcache_proto::cache::GetRequest {
             group: group.into(),

@@ -31,7 +31,8 @@ struct Fixture {
 
 impl Fixture {
     async fn start() -> Self {
-        let (authority, folder) = (Authority::new("ours"), tempfile::tempdir().unwrap());
+        let authority = Authority::new("ours");
+        let folder = tempfile::tempdir().unwrap();
         let server = TlsLoader::start(authority.mutual_config()).await;
         let secrets = Secrets::new(folder.path().to_owned());
         let fixture = Fixture { authority, server, folder, secrets };

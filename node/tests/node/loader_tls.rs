@@ -90,7 +90,8 @@ impl Authority {
 
     /// The TLS settings of a loader that must have a certificate of this CA.
     fn trusted(&self, name: Option<&str>) -> Option<LoaderTls> {
-        let (ca_bundle, server_name) = (Some(self.pem.clone()), name.map(str::to_owned));
+        let ca_bundle = Some(self.pem.clone());
+        let server_name = name.map(str::to_owned);
         Some(LoaderTls { ca_bundle, server_name })
     }
 }
@@ -116,22 +117,25 @@ impl TlsLoader {
     pub(crate) async fn start(server_config: ServerConfig) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (server_config, calls) =
-            (Arc::new(Mutex::new(Arc::new(server_config))), Arc::<Mutex<Vec<Call>>>::default());
-        let (current_config, log) = (Arc::clone(&server_config), Arc::clone(&calls));
+        let server_config = Arc::new(Mutex::new(Arc::new(server_config)));
+        let calls = Arc::<Mutex<Vec<Call>>>::default();
+        let current_config = Arc::clone(&server_config);
+        let log = Arc::clone(&calls);
         let router = Routes::new(LoaderServiceServer::new(Source::start().await))
             .into_axum_router()
             .route("/users/{key}", routing::get(value));
         tokio::spawn(async move {
             while let Ok((tcp, _)) = listener.accept().await {
                 let acceptor = TlsAcceptor::from(Arc::clone(&*current_config.lock()));
-                let (router, log) = (router.clone(), Arc::clone(&log));
+                let router = router.clone();
+                let log = Arc::clone(&log);
                 tokio::spawn(async move {
                     let Ok(stream) = acceptor.accept(tcp).await else { return };
                     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
                     let certificate = certificates.first().map(|first| first.clone().into_owned());
                     let log_calls = MapRequestLayer::new(move |request: axum::extract::Request| {
-                        let (uri, headers) = (request.uri().clone(), request.headers().clone());
+                        let uri = request.uri().clone();
+                        let headers = request.headers().clone();
                         log.lock().push(Call { uri, headers, certificate: certificate.clone() });
                         request
                     });
@@ -220,14 +224,17 @@ async fn loaders_with_a_valid_certificate_are_called() {
     assert_eq!(node.get_from(by_address.grpc(), Some(several)).await, Ok(()));
 
     let calls: Vec<String> = by_name.calls.lock().iter().map(|call| call.uri.to_string()).collect();
-    let (target, path) = (by_name.address, "groupcache.loader.v1.LoaderService/Load");
+    let target = by_name.address;
+    let path = "groupcache.loader.v1.LoaderService/Load";
     let expected = [format!("https://{target}/{path}"), format!("https://users.example:443/{path}")];
     assert_eq!((&calls[0], &calls[2]), (&expected[0], &expected[1]), "{calls:?}");
 }
 
 #[tokio::test]
 async fn loaders_with_an_invalid_certificate_are_not_called_and_the_error_says_why() {
-    let (ours, theirs, again) = (Authority::new("ours"), Authority::new("theirs"), Authority::new("ours"));
+    let ours = Authority::new("ours");
+    let theirs = Authority::new("theirs");
+    let again = Authority::new("ours");
     let good = TlsLoader::start(ours.server_config("127.0.0.1", 2100)).await;
     let other = TlsLoader::start(ours.server_config(NAME, 2100)).await;
     let old = TlsLoader::start(ours.server_config("127.0.0.1", 2020)).await;
@@ -281,7 +288,8 @@ async fn a_loader_with_tls_settings_is_never_called_without_tls() {
 
 #[tokio::test]
 async fn certificate_authorities_can_be_replaced_while_the_node_runs() {
-    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let old = Authority::new("old");
+    let new = Authority::new("new");
     let loader = TlsLoader::start(old.server_config("127.0.0.1", 2100)).await;
     let mut node = TestNode::start().await;
     for kind in [loader.grpc(), loader.http()] {

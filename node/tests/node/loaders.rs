@@ -314,7 +314,8 @@ async fn start_stalling_loader(request_count: Arc<Mutex<usize>>) -> LoaderKind {
 async fn a_stalled_loader_does_not_delay_other_groups() {
     let request_count: Arc<Mutex<usize>> = Arc::default();
     let source = Source::default();
-    let (stalling, working) = (start_stalling_loader(Arc::clone(&request_count)).await, source.start().await);
+    let stalling = start_stalling_loader(Arc::clone(&request_count)).await;
+    let working = source.start().await;
     let budget = MemoryBudget::new(8 << 20);
     let loaders = loaders(&budget, &[("stalls", &stalling), ("users", &working)]);
     let stalled: Vec<_> = (0..20)

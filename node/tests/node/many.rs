@@ -213,7 +213,8 @@ async fn an_invalid_fetch_many_is_rejected() {
 async fn a_slow_key_fails_alone_at_the_deadline_of_a_get_many() {
     let source = Source::start().await;
     let cluster = Cluster::start(2, users(source.address)).await;
-    let (mine, slow) = (cluster.key_of(0, "key"), cluster.key_of(1, "slow"));
+    let mine = cluster.key_of(0, "key");
+    let slow = cluster.key_of(1, "slow");
     let keys = [&mine, &slow].map(|key| Bytes::from(key.clone())).to_vec();
     let many = GetManyRequest { group: "users".into(), keys };
     let call = StreamRequest { id: 1, deadline_ms: 400, call: Some(stream_request::Call::GetMany(many)) };

@@ -222,7 +222,8 @@ async fn a_new_process_announces_itself_again_to_a_node_that_missed_it() {
     timeout(Duration::from_secs(30), wait_for_announcement).await.expect("node a refuses the announcement");
     apply(&cluster.nodes[0], outdated).await;
     cluster.wait_until_serving().await;
-    let (theirs, mine) = (cluster.key_of(1, "k"), cluster.key_of(0, "k"));
+    let theirs = cluster.key_of(1, "k");
+    let mine = cluster.key_of(0, "k");
     client(&cluster.nodes[0]).await.remove(remove(&theirs)).await.unwrap();
     assert_eq!(cluster.nodes[0].groups().get("users").unwrap().stats().removes_barred, 0);
     for key in [&theirs, &mine] {

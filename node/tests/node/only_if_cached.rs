@@ -65,7 +65,8 @@ async fn an_expired_value_is_neither_served_nor_refreshed() {
     let group = &mut configuration.groups[0];
     (group.ttl_ms, group.negative_ttl_ms, group.stale_while_revalidate_ms) = (200, 0, 600_000);
     let cluster = Cluster::start(1, configuration).await;
-    let (node, path) = (&cluster.nodes[0], "/v1/groups/users/keys/k");
+    let node = &cluster.nodes[0];
+    let path = "/v1/groups/users/keys/k";
     http(node.data, "GET", path, "").await;
     while !http(node.data, "GET", path, ONLY_IF_CACHED).await.starts_with("HTTP/1.1 504 ") {
         assert_eq!(source.loads_of("k"), 1);

@@ -30,11 +30,13 @@ impl Proxy {
             hold_from,
             close_all: Arc::default(),
         };
-        let (connections, close_all) = (Arc::clone(&proxy.connections), Arc::clone(&proxy.close_all));
+        let connections = Arc::clone(&proxy.connections);
+        let close_all = Arc::clone(&proxy.close_all);
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
                 let number = connections.fetch_add(1, Ordering::Relaxed);
-                let (close_all, first_held) = (Arc::clone(&close_all), first_held.clone());
+                let close_all = Arc::clone(&close_all);
+                let first_held = first_held.clone();
                 tokio::spawn(async move {
                     let far = TcpStream::connect(target).await.unwrap();
                     let (near_in, near_out) = near.into_split();

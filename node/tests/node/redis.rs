@@ -158,7 +158,8 @@ async fn errors_are_worded_as_in_redis_and_do_not_affect_other_clients() {
 async fn clients_with_tracking_get_invalidations_for_removes_at_any_node() {
     let source = Source::start().await;
     let cluster = Cluster::start(2, users(source.address)).await;
-    let (mut tracking, mut writer) = (Client::connect(&cluster, 0).await, Client::connect(&cluster, 1).await);
+    let mut tracking = Client::connect(&cluster, 0).await;
+    let mut writer = Client::connect(&cluster, 1).await;
     let hello = "%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n:";
     let switch_to_resp3 = async |client: &mut Client| {
         client.call("HELLO 3", hello).await;
@@ -264,7 +265,8 @@ async fn half_a_command_leaves_memory_to_others_and_times_out() {
 #[tokio::test]
 async fn a_pipeline_can_exceed_the_memory_for_responses() {
     let source = Source::start().await;
-    let (large, medium) = ("l".repeat(600 << 10), "m".repeat(16 << 10));
+    let large = "l".repeat(600 << 10);
+    let medium = "m".repeat(16 << 10);
     source.put("large", &large);
     source.put("medium", &medium);
     // One connection may have 1 MiB of unsent responses.
@@ -273,7 +275,8 @@ async fn a_pipeline_can_exceed_the_memory_for_responses() {
     cluster.configuration.groups.push(others);
     apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 2))).await;
     let mut client = Client::connect(&cluster, 0).await;
-    let (large, medium) = (format!("$614400\r\n{large}\r\n"), format!("$16384\r\n{medium}\r\n"));
+    let large = format!("$614400\r\n{large}\r\n");
+    let medium = format!("$16384\r\n{medium}\r\n");
     let both = format!("*2\r\n{large}{large}");
     let several = "MGET users:large others:large\r\nGET users:large\r\nTTL users:large\r\nGET others:large";
     client.call(several, &[&both, &large, ":-1\r\n", &large].concat()).await;

@@ -206,7 +206,8 @@ async fn add_up(cluster: Cluster) {
         }
     }
     // On a busy host a node may briefly lose its read lease. An increment that fails may have been applied.
-    let (acknowledged, distinct) = (sums.len(), sums.into_iter().collect::<BTreeSet<_>>());
+    let acknowledged = sums.len();
+    let distinct = sums.into_iter().collect::<BTreeSet<_>>();
     assert!(acknowledged > 0 && distinct.len() == acknowledged, "two additions had the same result");
     let total = loop {
         clients[0].send_lines("INCRBY total 0").await;
@@ -349,7 +350,8 @@ async fn a_command_may_have_more_keys_than_one_call_between_nodes() {
 async fn a_value_that_is_too_large_removes_the_one_that_it_would_replace() {
     let settings = r#"{"groups":[{"name":"app","loader":"None","maxBytes":"16Mi","maxValueBytes":"1Ki"}]}"#;
     let cluster = start_with(1, settings).await;
-    let (mut client, value) = (Client::connect(&cluster, 0).await, "x".repeat(2000));
+    let mut client = Client::connect(&cluster, 0).await;
+    let value = "x".repeat(2000);
     for (command, options, exists) in [("SET", "", 0), ("SET", "XX", 0), ("MSET", "", 0), ("APPEND", "", 1)] {
         client
             .call(&format!("SET a 1\r\n{command} a {value} {options}"), "+OK\r\n-ERR the value is 200")
@@ -388,8 +390,8 @@ async fn info_has_the_figures_that_monitoring_tools_read() {
 #[tokio::test]
 async fn with_noloop_a_client_learns_only_of_the_writes_of_others() {
     let cluster = start_key_value(2).await;
-    let (mut client, mut other) =
-        (Client::connect_tracking(&cluster, 0).await, Client::connect(&cluster, 1).await);
+    let mut client = Client::connect_tracking(&cluster, 0).await;
+    let mut other = Client::connect(&cluster, 1).await;
     let invalidation = |key: &str| format!(">2\r\n$10\r\ninvalidate\r\n*1\r\n$10\r\nsessions:{key}\r\n");
     for (options, own, foreign) in [("", "a", "b"), ("BCAST PREFIX sessions:", "c", "d")] {
         client.call(&format!("CLIENT TRACKING ON NOLOOP {options}"), "+OK\r\n").await;

@@ -64,7 +64,8 @@ async fn a_transaction_of_many_short_words_is_rejected_for_its_memory() {
     let cluster = start_nodes(1, &source, 192 << 20).await;
     let mut client = Client::connect(&cluster, 0).await;
     client.call("MULTI", "+OK\r\n").await;
-    let (command, mut refusals) = (format!("DEL{}", " k".repeat(1000)), Vec::new());
+    let command = format!("DEL{}", " k".repeat(1000));
+    let mut refusals = Vec::new();
     for _ in 0..250 {
         client.send_lines(&command).await;
         refusals.extend(Some(client.read_line().await).filter(|reply| reply != "+QUEUED\r\n"));
@@ -141,7 +142,8 @@ async fn commands_about_the_connection_wait_for_earlier_ones() {
 async fn many_commands_can_be_written_before_the_first_reply_is_read() {
     const COMMANDS: usize = 100_000;
     let source = Source::start().await;
-    let (key, value) = ("k".repeat(40), "v".repeat(100));
+    let key = "k".repeat(40);
+    let value = "v".repeat(100);
     source.put(&key, &value);
     let cluster = start_nodes(1, &source, 256 << 20).await;
     let mut client = Client::connect(&cluster, 0).await;

@@ -18,7 +18,8 @@ async fn execute(client: &mut Client, commands: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_is_applied_only_if_its_key_was_not_changed() {
     let cluster = start_key_value(2).await;
-    let (mut client, mut other) = (Client::connect(&cluster, 0).await, Client::connect(&cluster, 1).await);
+    let mut client = Client::connect(&cluster, 0).await;
+    let mut other = Client::connect(&cluster, 1).await;
     client.call("WATCH k", "+OK\r\n").await;
     other.call("SET another 1", "+OK\r\n").await;
     execute(&mut client, &["INCR k", "EXPIRE k 5000", "APPEND sessions:k x", "INCR k", "GET k", "TTL k"])
@@ -65,7 +66,8 @@ async fn a_transaction_is_applied_only_if_its_key_was_not_changed() {
 async fn clients_that_check_and_set_through_all_nodes_lose_no_write() {
     let cluster = start_key_value(3).await;
     let add_ten = async |node| {
-        let (mut client, mut added) = (Client::connect(&cluster, node).await, 0);
+        let mut client = Client::connect(&cluster, node).await;
+        let mut added = 0;
         while added < 10 {
             client.call("WATCH list\r\nSTRLEN list", "+OK\r\n:").await;
             let length: usize = client.read_line().await.trim().parse().unwrap();
@@ -129,7 +131,8 @@ async fn a_transaction_on_one_key_is_atomic_without_watch() {
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_of_a_pipeline_or_a_transaction_become_visible_in_their_order() {
     let cluster = start_owned(3, 2).await;
-    let (mut writer, mut reader) = (Client::connect(&cluster, 0).await, Client::connect(&cluster, 0).await);
+    let mut writer = Client::connect(&cluster, 0).await;
+    let mut reader = Client::connect(&cluster, 0).await;
     for round in 0..20 {
         // The update takes more calls between nodes than the SET.
         let writes = format!("SETNX value{round} 1\r\nSET ready{round} 1");

@@ -107,7 +107,8 @@ async fn calls_on_a_broken_connection_fail_immediately_and_the_next_call_succeed
     for round in 1..4 {
         let fetches: Vec<_> = (0..8)
             .map(|_| {
-                let (peers, a) = (Arc::clone(&peers), a.clone());
+                let peers = Arc::clone(&peers);
+                let a = a.clone();
                 tokio::spawn(async move { peers.ask(&a, fetch_request(&format!("slow-{round}"))).await })
             })
             .collect();
@@ -136,7 +137,8 @@ async fn an_unresponsive_connection_is_replaced() {
     let (_cluster, proxy, peers, a) = start_behind_proxy(&source).await;
     let purge = || Call { deadline: Instant::now() + Duration::from_millis(100), ..purge_request("k") };
     peers.ask(&a, purge_request("k")).await.unwrap();
-    let (started, before) = (Instant::now(), proxy.connections());
+    let started = Instant::now();
+    let before = proxy.connections();
     proxy.hold_from(0);
     while proxy.connections() < before + 2 {
         assert!(started.elapsed() < Duration::from_secs(20), "the silent connection is still used");
@@ -174,7 +176,8 @@ async fn a_draining_node_ends_its_streams_after_the_last_answer() {
     assert_eq!(fetched_value(peers.ask(&a, fetch_request("k")).await), "k");
     peers.ask(&a, purge_request("k")).await.unwrap();
     let slow = tokio::spawn({
-        let (peers, a) = (Arc::clone(&peers), a.clone());
+        let peers = Arc::clone(&peers);
+        let a = a.clone();
         async move { peers.ask(&a, fetch_request("slow")).await }
     });
     source.wait_for_slow_loads(1).await;

@@ -70,7 +70,8 @@ async fn http_callers_get_the_status_of_the_source() {
 #[tokio::test]
 async fn grpc_callers_and_the_rust_client_get_it_as_details() {
     let cluster = start().await;
-    let (other, keys) = (&cluster.nodes[1], ["203", "410", "403", "301"].map(|said| cluster.key_of(0, said)));
+    let other = &cluster.nodes[1];
+    let keys = ["203", "410", "403", "301"].map(|said| cluster.key_of(0, said));
     let refused = client(other).await.get(get(keys[2].clone())).await.unwrap_err();
     let info = refused.get_details_error_info().unwrap();
     assert_eq!((refused.code(), &*info.reason), (Code::PermissionDenied, "LOADER_FAILED"));

@@ -185,7 +185,8 @@ async fn a_thousand_concurrent_fetches_share_one_connection() {
     let source = Source::start().await;
     let (_cluster, proxy, peers, a) = start_behind_proxy(&source).await;
     let fetches = (0..1000).map(|n| {
-        let (peers, a) = (Arc::clone(&peers), a.clone());
+        let peers = Arc::clone(&peers);
+        let a = a.clone();
         tokio::spawn(async move { peers.ask(&a, fetch_request(&format!("slow-{}", n % 10))).await })
     });
     let fetches: Vec<_> = fetches.collect();
@@ -225,7 +226,8 @@ async fn a_node_of_the_previous_release_is_called_over_http() {
     let source = Source::start().await;
     let (cluster, _) = start_node(&source).await;
     let port = HttpClusterPort::start(&cluster.nodes[0]).await;
-    let (peers, a) = (peers(long_idle_timeout()), Member::active("a", port.address.to_string()));
+    let peers = peers(long_idle_timeout());
+    let a = Member::active("a", port.address.to_string());
     for _ in 0..2 {
         assert_eq!(fetched_value(peers.ask(&a, fetch_request("k")).await), "k");
         peers.ask(&a, purge_request("k")).await.unwrap();
@@ -255,7 +257,8 @@ async fn an_abandoned_fetch_is_cancelled_but_its_load_is_finished() {
     let (cluster, a) = start_node(&source).await;
     let peers = peers(long_idle_timeout());
     let fetch = tokio::spawn({
-        let (peers, a) = (Arc::clone(&peers), a.clone());
+        let peers = Arc::clone(&peers);
+        let a = a.clone();
         async move { peers.ask(&a, fetch_request("slow")).await }
     });
     source.wait_for_slow_loads(1).await;
@@ -275,7 +278,8 @@ async fn a_call_for_a_previous_process_is_rejected() {
     let source = Source::start().await;
     let (cluster, a) = start_node(&source).await;
     assert_eq!(value(&cluster.nodes[0], "k").await, "k");
-    let (peers, former) = (peers(long_idle_timeout()), Member { boot: a.boot ^ 1, ..a.clone() });
+    let peers = peers(long_idle_timeout());
+    let former = Member { boot: a.boot ^ 1, ..a.clone() };
     for key in ["k", "other"] {
         let answer = peers.ask(&former, fetch_request(key)).await;
         assert!(
@@ -313,7 +317,8 @@ async fn a_small_value_does_not_wait_behind_a_large_one() {
     // Holds all connections but the first one.
     proxy.hold_from(1);
     let large = tokio::spawn({
-        let (peers, a) = (Arc::clone(&peers), a.clone());
+        let peers = Arc::clone(&peers);
+        let a = a.clone();
         async move { peers.ask(&a, fetch_request("large")).await }
     });
     while proxy.connections() < 2 {
@@ -371,7 +376,8 @@ async fn other_calls_do_not_wait_behind_a_thousand_slow_fetches() {
     let peers = peers(long_idle_timeout());
     let fetches: Vec<_> = (0..1100)
         .map(|_| {
-            let (peers, a) = (Arc::clone(&peers), a.clone());
+            let peers = Arc::clone(&peers);
+            let a = a.clone();
             tokio::spawn(async move { peers.ask(&a, fetch_request("slow")).await })
         })
         .collect();

@@ -285,7 +285,8 @@ pub(crate) fn get(key: impl Into<Bytes>) -> GetRequest {
 }
 
 pub(crate) fn set(key: &str, value: impl Into<Bytes>) -> SetRequest {
-    let (group, key) = ("users".into(), Bytes::from(key.to_owned()));
+    let group = "users".into();
+    let key = Bytes::from(key.to_owned());
     SetRequest { group, key, value: value.into(), ..Default::default() }
 }
 

@@ -85,7 +85,8 @@ async fn the_tags_of_an_http_source_and_of_a_put_are_removed_over_http() {
 async fn the_rust_client_removes_tags_from_nodes_its_near_cache_and_tracking_clients() {
     let source = Source::start().await;
     let cluster = Cluster::start(2, users(source.address)).await;
-    let (key, owner) = (cluster.key_of(1, "k#tag=a#tag=b"), &cluster.nodes[1]);
+    let key = cluster.key_of(1, "k#tag=a#tag=b");
+    let owner = &cluster.nodes[1];
     let builder =
         Client::builder().deadline(Duration::from_secs(25)).near_cache(1 << 20, Duration::from_secs(60));
     let rust = builder.connect(&cluster.nodes[0].data.to_string()).await.unwrap();

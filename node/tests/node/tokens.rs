@@ -92,7 +92,8 @@ fn code<T>(result: Result<T, Status>) -> Code {
 /// Makes every unary call of an application with this token and group. Returns the code of each.
 async fn make_every_call(node: &Node, token: &str, group: &str) -> Vec<(&'static str, Code)> {
     let mut grpc = client(node).await;
-    let (group, key) = (group.to_owned(), bytes::Bytes::from_static(b"k"));
+    let group = group.to_owned();
+    let key = bytes::Bytes::from_static(b"k");
     let mut one = get("k");
     one.group.clone_from(&group);
     let many = GetManyRequest { group: group.clone(), keys: vec![key.clone()] };
@@ -249,7 +250,8 @@ async fn before_the_first_snapshot_every_call_is_rejected_as_unavailable() {
 async fn invalid_authorization_headers_are_rejected() {
     let source = Source::start().await;
     let (cluster, _folder) = start_with_tokens(&source).await;
-    let (address, path) = (cluster.nodes[0].data, "/v1/groups/users/keys/k");
+    let address = cluster.nodes[0].data;
+    let path = "/v1/groups/users/keys/k";
     let huge = "x".repeat(12 << 10);
     // The key is cached and the connection stays open, so that the token is checked before hyper, too.
     let valid = format!("AUTHORIZATION: bearer {READER}\r\n");
@@ -310,8 +312,8 @@ async fn each_message_of_a_stream_is_checked_against_the_current_tokens_and_rule
     let source = Source::start().await;
     let (cluster, folder) = start_with_tokens(&source).await;
     let node = &cluster.nodes[0];
-    let (mut reader, mut writer) =
-        (StreamClient::open(node, READER).await, StreamClient::open(node, WRITER).await);
+    let mut reader = StreamClient::open(node, READER).await;
+    let mut writer = StreamClient::open(node, WRITER).await;
     assert_eq!(reader.call(stream_request::Call::Get(get("k"))).await, Ok("k".into()));
     for call in [
         stream_request::Call::Set(set("k", "v")),

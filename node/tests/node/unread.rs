@@ -92,7 +92,8 @@ fn over_batch(key: &str) -> Request<Body> {
 }
 
 pub(crate) fn fetch(key: &str) -> cluster::FetchRequest {
-    let (group, key) = ("users".into(), Bytes::from(key.to_owned()));
+    let group = "users".into();
+    let key = Bytes::from(key.to_owned());
     cluster::FetchRequest { group, key, deadline_ms: 30_000, ..Default::default() }
 }
 
@@ -163,7 +164,8 @@ async fn unread_responses_stay_within_the_memory_limit_and_yield_memory_to_other
     for make_request in [over_http, over_grpc].iter().cycle().take(6) {
         let (sender, _) = connect(node.data).await;
         for _ in 0..3 {
-            let (mut sender, request) = (sender.clone(), make_request("large"));
+            let mut sender = sender.clone();
+            let request = make_request("large");
             unread.push(tokio::spawn(async move { sender.send_request(request).await }));
         }
     }
@@ -204,7 +206,8 @@ async fn unread_streams_stay_within_the_memory_limit_and_are_closed() {
         let (sender, ended) = connect(address).await;
         let mut unread = Vec::new();
         for _ in 0..streams {
-            let (mut sender, request) = (sender.clone(), make_request(key));
+            let mut sender = sender.clone();
+            let request = make_request(key);
             unread.push(tokio::spawn(async move { sender.send_request(request).await }));
         }
         // Large responses use all of it. Of smaller ones, some have reserved memory but were not written yet.
@@ -239,12 +242,14 @@ async fn start_calls(
     key: &str,
     window: u32,
 ) -> (Vec<JoinHandle<()>>, FuturesUnordered<JoinHandle<hyper::Result<Response<Incoming>>>>) {
-    let (mut connections, results) = (Vec::new(), FuturesUnordered::new());
+    let mut connections = Vec::new();
+    let results = FuturesUnordered::new();
     for _ in 0..CONNECTIONS {
         let (sender, ended) = connect_with_windows(node.data, window, 65_535).await;
         connections.push(ended);
         for _ in 0..CALLS {
-            let (mut sender, request) = (sender.clone(), over_grpc(key));
+            let mut sender = sender.clone();
+            let request = over_grpc(key);
             results.push(tokio::spawn(async move { sender.send_request(request).await }));
         }
     }
@@ -339,7 +344,8 @@ async fn a_client_that_reads_slowly_keeps_its_connection() {
     let mut stream = TcpStream::connect(cluster.nodes[0].data).await.unwrap();
     let request = b"GET /v1/groups/users/keys/large HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
     stream.write_all(request).await.unwrap();
-    let (mut read, mut piece) = (0, vec![0; 64 << 10]);
+    let mut read = 0;
+    let mut piece = vec![0; 64 << 10];
     loop {
         tokio::time::pause();
         tokio::time::sleep(Duration::from_secs(5)).await;

@@ -85,7 +85,8 @@ async fn callers_that_compare_and_set_through_all_nodes_lose_no_write() {
 /// Sends a request for the key `k`, and returns the status and the body.
 async fn call(cluster: &Cluster, group: &str, request: &str, body: &str) -> (u16, String) {
     let (method, headers) = request.split_once(' ').unwrap_or((request, "x: y"));
-    let (headers, length) = (headers.replace("; ", "\r\n"), body.len());
+    let headers = headers.replace("; ", "\r\n");
+    let length = body.len();
     let request = format!(
         "{method} /v1/groups/{group}/keys/k HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\
          content-length: {length}\r\n{headers}\r\n\r\n{body}"
@@ -129,7 +130,8 @@ async fn a_post_applies_the_operation_that_its_header_names() {
 #[tokio::test]
 async fn grpc_shows_the_etag_of_http_and_rejects_what_would_have_no_effect() {
     let cluster = start_key_value(1).await;
-    let (mut grpc, nothing) = (client(&cluster.nodes[0]).await, NoArguments {});
+    let mut grpc = client(&cluster.nodes[0]).await;
+    let nothing = NoArguments {};
     let with = |action| UpdateRequest { group: GROUP.into(), key: "k".into(), action, ..Default::default() };
     grpc.update(with(Some(Action::Set("a".into())))).await.unwrap();
     let found = grpc.update(with(Some(Action::Read(nothing)))).await.unwrap().into_inner();

@@ -19,7 +19,8 @@ const SESSION: &str = "select 1 as key, current_user || ' ' || ssl from pg_stat_
 
 /// A certificate as the command in PostgreSQL's manual makes it: marked as a CA, and with only a common name.
 fn self_signed() -> (CertificateParams, KeyPair, String) {
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    let mut params = CertificateParams::default();
+    let key = KeyPair::generate().unwrap();
     params.distinguished_name.push(DnType::CommonName, NAME);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let pem = params.self_signed(&key).unwrap().pem();
@@ -38,7 +39,8 @@ async fn session(server: &Server, parameters: &str, ca: &str, mut database: Valu
     database["name"] = json!("shop");
     database["urlFrom"] = json!({"secretName": "app", "key": "uri"});
     let loader = SqlLoader::new(serde_json::from_value(database).unwrap(), SESSION);
-    let (password, address) = (PASSWORD.replace(' ', "%20"), server.client.address);
+    let password = PASSWORD.replace(' ', "%20");
+    let address = server.client.address;
     loader.set_secret("app_uri", &format!("postgresql://postgres:{password}@{address}/postgres{parameters}"));
     loader.set_secret("app_ca.crt", ca);
     loader.get("1").await
@@ -58,7 +60,8 @@ async fn a_url_and_a_ca_come_from_a_secret() {
     let key = KeyPair::generate().unwrap();
     let leaf = CertificateParams::new([NAME.to_owned()]).unwrap();
     let mut server = start(&leaf.signed_by(&key, &Issuer::new(params, authority_key)).unwrap().pem(), &key);
-    let (encrypted, plain) = (value("postgres true"), value("postgres false"));
+    let encrypted = value("postgres true");
+    let plain = value("postgres false");
     assert_eq!(session(&server, "", "", json!({})).await, encrypted);
     assert_eq!(session(&server, "?sslmode=require", "", json!({})).await, encrypted);
     assert_eq!(session(&server, "?sslmode=disable", "", json!({})).await, plain);

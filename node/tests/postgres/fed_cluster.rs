@@ -64,7 +64,8 @@ impl FedCluster {
 
     /// Starts nodes without waiting for the feed.
     pub(crate) async fn start_unfed(count: usize, settings: &Value) -> Self {
-        let (logins, configuration) = (logins(), configuration(settings));
+        let logins = logins();
+        let configuration = configuration(settings);
         let secret_dir = logins.path().to_owned();
         let change = |config| Config { secret_dir: secret_dir.clone(), ..config };
         FedCluster { cluster: Cluster::start_with(count, configuration, change).await, logins }

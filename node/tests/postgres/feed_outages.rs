@@ -15,7 +15,8 @@ const SLOT: &str = "select slot_name from pg_replication_slots where slot_name l
 
 /// Takes the slot away from its reader, and reads it no further than its beginning, like a process that is frozen.
 async fn freeze_reader(server: &Postgres) -> Reader {
-    let (slot, as_postgres) = (server.run(SLOT), Local::new(server, "postgres"));
+    let slot = server.run(SLOT);
+    let as_postgres = Local::new(server, "postgres");
     let feed = json!({"database": "shop", "publication": "cache", "tables": by_id()});
     let feed: ChangeFeed = serde_json::from_value(feed).unwrap();
     loop {

@@ -118,7 +118,8 @@ impl World {
         );
         settings["loaders"] =
             each(|name, source| json!({"name": name, "sql": {"database": "shop", "query": query(source)}}));
-        let (fed, random) = (FedCluster::start(3, &settings).await, StdRng::seed_from_u64(seed));
+        let fed = FedCluster::start(3, &settings).await;
+        let random = StdRng::seed_from_u64(seed);
         let mut world =
             World { fed, server, former: None, address, random, log: vec![format!("seed {seed}")] };
         world.rewrite_all();
@@ -127,7 +128,8 @@ impl World {
     }
 
     fn run(&mut self, table: &str, statements: &str) {
-        let (key, number) = (self.random.random_range(0..KEYS).to_string(), self.log.len().to_string());
+        let key = self.random.random_range(0..KEYS).to_string();
+        let number = self.log.len().to_string();
         let statements = statements.replace("{t}", table).replace("{k}", &key).replace("{n}", &number);
         let mut psql = self.server.process.client.command("psql");
         psql.args(["--no-psqlrc", "--set=ON_ERROR_STOP=1"]);

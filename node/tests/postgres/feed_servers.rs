@@ -16,8 +16,8 @@ const FLUSHES: &str = "groupcache_feed_flushes_total";
 /// Runs statements in a transaction that stays open until the result is dropped.
 async fn leave_open(server: &Postgres, statements: &str) -> JoinSet<()> {
     let connection = Connection::open(&Local::new(server, "postgres")).await.unwrap();
-    let (block, hour) =
-        (format!("do $$ begin {statements}; perform pg_sleep(3600); end $$"), Duration::from_secs(3600));
+    let block = format!("do $$ begin {statements}; perform pg_sleep(3600); end $$");
+    let hour = Duration::from_secs(3600);
     let mut task = JoinSet::new();
     task.spawn(
         async move { drop(connection.query(Limits { statement: hour, lock: hour }, &block, &[]).await) },
@@ -83,7 +83,8 @@ async fn a_restart_flushes_nothing() {
 /// Catches: a feed that stays with the former primary, which still runs, while no load reveals the new one.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_feed_follows_its_address_to_a_promoted_standby() {
-    let (old, source) = (Postgres::start(USERS), Source::start().await);
+    let old = Postgres::start(USERS);
+    let source = Source::start().await;
     let address = MovableAddress::to(old.process.client.address).await;
     let mut settings = settings(&old, &service(&source), &by_id());
     settings["databases"][0]["address"] = json!(address.address);

@@ -179,7 +179,8 @@ async fn the_groups_of_a_large_transaction_are_emptied_before_its_commit_has_arr
     settings["databases"][0]["address"] = json!(address.address);
     let fed = FedCluster::start(1, &settings).await;
     fed.wait_for("1", "name 1").await;
-    let (writer, sender) = (Arc::clone(&server), server.run(SENDER));
+    let writer = Arc::clone(&server);
+    let sender = server.run(SENDER);
     let writer = tokio::task::spawn_blocking(move || {
         writer.run(
             "begin; update users set name = 'new' where id = 1;

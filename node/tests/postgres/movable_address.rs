@@ -19,8 +19,10 @@ pub(crate) struct MovableAddress {
 impl MovableAddress {
     pub(crate) async fn to(target: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, (target, current)) = (listener.local_addr().unwrap(), watch::channel(target));
-        let (holds, mut task) = (watch::Sender::new(()), JoinSet::new());
+        let address = listener.local_addr().unwrap();
+        let (target, current) = watch::channel(target);
+        let holds = watch::Sender::new(());
+        let mut task = JoinSet::new();
         let holder = holds.clone();
         task.spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
@@ -41,12 +43,14 @@ impl MovableAddress {
 }
 
 async fn forward(mut near: TcpStream, target: SocketAddr, mut holds: watch::Receiver<()>) -> io::Result<()> {
-    let (mut far, mut startup) = (TcpStream::connect(target).await?, Vec::with_capacity(1024));
+    let mut far = TcpStream::connect(target).await?;
+    let mut startup = Vec::with_capacity(1024);
     near.set_nodelay(true).and(far.set_nodelay(true))?;
     near.read_buf(&mut startup).await?;
     far.write_all(&startup).await?;
     let is_replication = String::from_utf8_lossy(&startup).contains("replication\0");
-    let ((mut near_input, mut near_output), (mut far_input, mut far_output)) = (near.split(), far.split());
+    let (mut near_input, mut near_output) = near.split();
+    let (mut far_input, mut far_output) = far.split();
     let requests = async {
         copy(&mut near_input, &mut far_output).await?;
         far_output.shutdown().await

@@ -57,7 +57,8 @@ impl Postgres {
     /// Creates and starts a server, and runs these statements.
     pub(crate) fn start(statements: &str) -> Self {
         let certified = rcgen::generate_simple_self_signed([NAME.to_owned()]).unwrap();
-        let (certificate, key) = (certified.cert.pem(), certified.signing_key.serialize_pem());
+        let certificate = certified.cert.pem();
+        let key = certified.signing_key.serialize_pem();
         let files = [("server.crt", certificate.as_str()), ("server.key", key.as_str())];
         let options = Options { settings: SETTINGS, files: &files, ..Options::default() };
         let process = Server::start(Client::new(free_port(), PASSWORD), &options).unwrap();

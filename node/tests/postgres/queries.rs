@@ -191,9 +191,11 @@ async fn a_query_that_cannot_load_keys_is_rejected_with_the_reason() {
 
 /// Loads keys all the time, until the result is aborted. Counts the failures.
 fn keep_loading(loader: &Arc<SqlLoader>, callers: usize) -> (JoinSet<()>, Arc<AtomicUsize>) {
-    let (mut tasks, failures) = (JoinSet::new(), Arc::<AtomicUsize>::default());
+    let mut tasks = JoinSet::new();
+    let failures = Arc::<AtomicUsize>::default();
     for key in 1..=callers {
-        let (loader, failures) = (Arc::clone(loader), Arc::clone(&failures));
+        let loader = Arc::clone(loader);
+        let failures = Arc::clone(&failures);
         tasks.spawn(async move {
             loop {
                 if loader.get(key.to_string()).await.is_err() {

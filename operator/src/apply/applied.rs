@@ -111,7 +111,8 @@ mod tests {
             ..plan::Defaults::default()
         };
         let plan = plan::children(&cluster, &defaults, &plan::mounts::Mounts::default());
-        let (budget, policy) = (plan.budget.clone().expect("one"), plan.policy.clone().expect("one"));
+        let budget = plan.budget.clone().expect("one");
+        let policy = plan.policy.clone().expect("one");
         let mut statefulset = plan.statefulset.clone().expect("one");
         let fingerprints = plan.services.iter().map(fingerprint);
         let fingerprints = fingerprints

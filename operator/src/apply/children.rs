@@ -75,7 +75,8 @@ async fn apply_changes(
     errors: &mut FirstError,
     checked: Option<SecretCheck>,
 ) -> Result<ChildrenState, Error> {
-    let (client, key) = (&context.client, ObjectRef::from_obj(cluster));
+    let client = &context.client;
+    let key = ObjectRef::from_obj(cluster);
     let is_paused = cluster.spec.is_paused();
     let Some(SecretCheck { mounts, pending }) = checked else {
         let statefulset = apply::present_statefulset(client, cluster).await?.unwrap_or_default();

@@ -50,7 +50,8 @@ pub fn choose(cluster: &CacheCluster, context: &Context, present: Option<&Statef
         choice.annotations.extend(since.map(|since| (CANARY_SINCE.to_owned(), since.to_owned())));
         return choice;
     }
-    let (name, clusters) = (full_name(cluster), candidates(context));
+    let name = full_name(cluster);
+    let clusters = candidates(context);
     let is_listed = context.started.elapsed() >= LISTED_AFTER && clusters.iter().any(|one| one.name == name);
     let decision = if is_listed {
         canary::decide(&name, &id, &clusters, Timestamp::now())
@@ -193,7 +194,8 @@ mod tests {
     /// not start.
     #[test]
     fn a_cluster_that_waits_keeps_its_image_and_says_why() {
-        let (old, new) = (defaults("node:1"), defaults("node:2"));
+        let old = defaults("node:1");
+        let new = defaults("node:2");
         let cluster = cluster(json!({}));
         let before = present(&follow(&cluster, &old, &old.id()));
         let now = Timestamp::UNIX_EPOCH;

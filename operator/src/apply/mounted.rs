@@ -38,7 +38,8 @@ pub async fn check(client: &Client, cluster: &CacheCluster) -> kube::Result<Secr
         Some(name) => api.get_opt(name).await,
         None => Ok(None),
     };
-    let (certificate, tokens) = (read(&wanted.certificate).await?, read(&wanted.tokens).await?);
+    let certificate = read(&wanted.certificate).await?;
+    let tokens = read(&wanted.tokens).await?;
     let errors = SecretErrors::find(cluster, certificate.as_ref(), tokens.as_ref());
     let present = if errors.is_empty() { None } else { apply::present_statefulset(client, cluster).await? };
     Ok(choose_mounts(wanted, errors, present.as_ref()))

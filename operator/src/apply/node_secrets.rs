@@ -22,7 +22,8 @@ use crate::{names, ownership};
 /// # Errors
 /// If the API server does not respond, or on a write conflict.
 pub async fn update(client: &Client, cluster: &CacheCluster) -> kube::Result<Vec<String>> {
-    let (api, name) = (names::api::<Secret>(client, cluster), names::node_secrets(cluster));
+    let api = names::api::<Secret>(client, cluster);
+    let name = names::node_secrets(cluster);
     let present = api.get_opt(&name).await?;
     let foreign = present.as_ref().and_then(|present| ownership::foreign_reason(&present.metadata, cluster));
     if let Some(why) = foreign {

@@ -54,7 +54,8 @@ async fn an_object_that_changed_since_the_read_is_left_to_the_next_reconcile() {
 #[tokio::test]
 async fn a_status_is_written_only_over_the_object_that_was_read() {
     let server = ApiServer::default();
-    let (client, path) = (server.client(), "cacheclusters/c");
+    let client = server.client();
+    let path = "cacheclusters/c";
     let kind = ("groupcache.dev/v1alpha1", "CacheCluster");
     let metadata = json!({"name": "c", "namespace": "shop"});
     server.put(path, json!({"apiVersion": kind.0, "kind": kind.1, "metadata": metadata, "spec": {}}));

@@ -47,7 +47,8 @@ pub struct StoredSecrets {
 /// If the API server does not respond.
 pub async fn read(client: &Client, cluster: &CacheCluster) -> kube::Result<StoredSecrets> {
     let api = names::api::<Secret>(client, cluster);
-    let (ca, tls) = (names::authority(cluster), names::certificates(cluster));
+    let ca = names::authority(cluster);
+    let tls = names::certificates(cluster);
     let (authority, nodes) = tokio::try_join!(api.get_opt(&ca), api.get_opt(&tls))?;
     for secret in [&authority, &nodes].into_iter().flatten() {
         if let Some(why) = ownership::foreign_reason(&secret.metadata, cluster) {
@@ -76,7 +77,8 @@ pub async fn user_authority(
     let Some(secret) = names::api::<Secret>(client, cluster).get_opt(name).await? else {
         return Ok(Err(CertificateError::SecretMissing(name.to_owned())));
     };
-    let (chain, key) = (text(&secret, CHAIN_FILE), text(&secret, KEY_FILE));
+    let chain = text(&secret, CHAIN_FILE);
+    let key = text(&secret, KEY_FILE);
     let authority = Authority::from_pem(&chain.unwrap_or_default(), &key.unwrap_or_default());
     Ok(authority
         .map_err(|error| CertificateError::NotAnAuthority { name: name.to_owned(), why: error.to_string() }))
@@ -103,7 +105,8 @@ pub async fn write(
 /// On a write conflict.
 pub async fn put(api: &Api<Secret>, present: Option<&Secret>, wanted: Secret) -> kube::Result<()> {
     let params = PostParams { field_manager: Some(names::FIELD_MANAGER.to_owned()), ..PostParams::default() };
-    let (name, namespace) = (wanted.name_any(), wanted.namespace());
+    let name = wanted.name_any();
+    let namespace = wanted.namespace();
     match present {
         None => drop(api.create(&params, &wanted).await?),
         Some(present) => match merge(present, wanted) {
@@ -134,7 +137,8 @@ fn authority_secret(cluster: &CacheCluster, rotation: &Rotation) -> Secret {
         (ROTATED, rotation.rotated.as_str()),
     ];
     if let Some(next) = &rotation.next {
-        let (chain, key) = (next.authority.certificate_pem(), next.authority.key_pem());
+        let chain = next.authority.certificate_pem();
+        let key = next.authority.key_pem();
         data.extend([(NEXT_CHAIN, chain), (NEXT_KEY, key), (NEXT_ORIGIN, origin_text(next.origin))]);
     }
     data.extend(rotation.old.as_deref().map(|old| (OLD_CHAIN, old)));
@@ -142,7 +146,8 @@ fn authority_secret(cluster: &CacheCluster, rotation: &Rotation) -> Secret {
 }
 
 fn nodes_secret(cluster: &CacheCluster, rotation: &Rotation) -> Secret {
-    let (leaf, bundle) = (&rotation.leaf, rotation.bundle());
+    let leaf = &rotation.leaf;
+    let bundle = rotation.bundle();
     let data = vec![
         (CHAIN_FILE, leaf.chain_pem.as_str()),
         (KEY_FILE, leaf.key_pem.as_str()),
@@ -232,7 +237,8 @@ mod tests {
     }
 
     fn request(rotate: &str) -> Request<'_> {
-        let (lifetime, now) = (Duration::from_secs(90 * 24 * 3600), SystemTime::now());
+        let lifetime = Duration::from_secs(90 * 24 * 3600);
+        let now = SystemTime::now();
         Request { cluster_uid: "uid-1", user_authority: None, keep: false, rotate, lifetime, now }
     }
 
@@ -245,7 +251,8 @@ mod tests {
     #[test]
     fn a_written_rotation_can_be_read() {
         let running = running_rotation();
-        let (ca, tls) = (authority_secret(&cluster(), &running), nodes_secret(&cluster(), &running));
+        let ca = authority_secret(&cluster(), &running);
+        let tls = nodes_secret(&cluster(), &running);
         let read = rotation(&ca, Some(&tls)).expect("a rotation");
         assert!(running.next.is_some(), "a new authority is being introduced");
         assert_eq!(read.signer.fingerprint(), running.signer.fingerprint());
@@ -309,7 +316,8 @@ mod tests {
         present.data.as_mut().expect("data").remove(KEY_FILE);
         present.metadata.labels.as_mut().expect("labels").insert(names::CLUSTER_LABEL.into(), "lost".into());
         let written = merge(&present, wanted.clone()).expect("something to write");
-        let (labels, owners) = (written.metadata.labels.as_ref(), written.metadata.owner_references.as_ref());
+        let labels = written.metadata.labels.as_ref();
+        let owners = written.metadata.owner_references.as_ref();
         assert_eq!(written.data, wanted.data);
         assert_eq!(labels.expect("labels")["policy"], "strict");
         assert_eq!(labels.expect("labels")[names::CLUSTER_LABEL], "c");
@@ -333,7 +341,8 @@ mod tests {
     #[test]
     fn a_lost_or_invalid_certificate_is_issued_again_by_the_same_authority() {
         let running = running_rotation();
-        let (ca, tls) = (authority_secret(&cluster(), &running), nodes_secret(&cluster(), &running));
+        let ca = authority_secret(&cluster(), &running);
+        let tls = nodes_secret(&cluster(), &running);
         let with = |file: &str, text: &str| {
             let mut tls = tls.clone();
             tls.data.as_mut().expect("data").insert(file.to_owned(), ByteString(text.into()));

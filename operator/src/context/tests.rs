@@ -58,7 +58,8 @@ fn cluster(uid: &str) -> CacheCluster {
 
 #[tokio::test]
 async fn a_new_cluster_with_an_old_name_starts_without_state() {
-    let (context, key) = (context(), Key::new("c"));
+    let context = context();
+    let key = Key::new("c");
     let state =
         ReconcileState { written: Some(Version::new(1, 1)), ..context.load_state(&key, &cluster("old")) };
     context.save_state(&key, state);
@@ -75,7 +76,8 @@ async fn a_new_cluster_with_an_old_name_starts_without_state() {
 
 #[tokio::test]
 async fn the_state_of_a_deleted_cluster_is_removed() {
-    let (context, key) = (context(), Key::new("c"));
+    let context = context();
+    let key = Key::new("c");
     context.save_state(&key, context.load_state(&key, &cluster("u")));
     assert_eq!((context.count_failure(key.clone()), context.count_failure(key.clone())), (1, 2));
     context.forget(&key);
@@ -84,7 +86,8 @@ async fn the_state_of_a_deleted_cluster_is_removed() {
 
 #[tokio::test]
 async fn the_status_has_only_lasting_errors_each_once() {
-    let (context, key) = (context(), Key::new("c"));
+    let context = context();
+    let key = Key::new("c");
     let late = Error::TooLong(Duration::from_secs(60));
     for _ in 1..REPORTED_AFTER {
         assert_eq!(context.lasting_problem(&key, &late), None);

@@ -125,7 +125,9 @@ mod tests {
 
     #[test]
     fn one_cluster_is_the_canary_and_the_others_follow_when_it_serves() {
-        let (a, b, c) = (cluster("a"), cluster("b"), cluster("c"));
+        let a = cluster("a");
+        let b = cluster("b");
+        let c = cluster("c");
         assert_eq!(
             decisions(&[b.clone(), a.clone(), c.clone()]),
             ["b: a serves with them", "a: Canary", "c: a serves with them"]

@@ -107,7 +107,8 @@ fn without_secrets(
     reports: &HashMap<String, Report>,
 ) -> (Vec<String>, HashSet<String>) {
     let needed: Vec<String> = settings.secrets().iter().flat_map(SecretUse::files).collect();
-    let (mut nodes, mut files) = (Vec::new(), HashSet::new());
+    let mut nodes = Vec::new();
+    let mut files = HashSet::new();
     for pod in pods.iter().filter(|pod| !pod.terminating) {
         let report = reports.get(&pod.uid).filter(|report| report.applied.is_some());
         // A pod that does not run yet mounts the current values when it starts.

@@ -118,7 +118,8 @@ impl World {
     }
 
     fn run_kubernetes(&mut self) -> Vec<Problem> {
-        let (now, present) = (self.now, usize::try_from(self.present).expect("a count"));
+        let now = self.now;
+        let present = usize::try_from(self.present).expect("a count");
         self.pods.retain(|_, pod| pod.ends.is_none_or(|end| end > now));
         for (_, pod) in self.pods.range_mut(present..) {
             pod.ends.get_or_insert(now + TERMINATION);
@@ -126,7 +127,9 @@ impl World {
         let mut problems = Vec::new();
         for ordinal in 0..present {
             let used: u64 = self.pods.values().filter(|pod| !pod.is_pending).map(|pod| pod.memory).sum();
-            let (uid, revision, memory) = (format!("{ordinal}-{now}"), self.revision, self.memory);
+            let uid = format!("{ordinal}-{now}");
+            let revision = self.revision;
+            let memory = self.memory;
             if !self.hosts_are_full && !self.pods.contains_key(&ordinal) && used + memory > self.room {
                 problems
                     .push(Problem { reason: OBJECT_REFUSED, text: "forbidden: exceeded quota: q".into() });
@@ -180,7 +183,8 @@ impl World {
     }
 
     fn update_ring(&mut self) {
-        let (now, pods) = (self.began + Duration::from_secs(self.now), self.facts());
+        let now = self.began + Duration::from_secs(self.now);
+        let pods = self.facts();
         let endpoint = |pod: &PodFacts| Endpoint {
             name: pod.name.clone(),
             pod_uid: pod.uid.clone(),
@@ -191,7 +195,8 @@ impl World {
         };
         let endpoints: Vec<Endpoint> =
             pods.iter().filter(|pod| pod.problem.is_none()).map(endpoint).collect();
-        let (reported, written) = (report::highest(&self.reports), self.state.written);
+        let reported = report::highest(&self.reports);
+        let written = self.state.written;
         let input = StepInput {
             now,
             cluster_uid: "uid".into(),
@@ -222,7 +227,8 @@ impl World {
             "status": {"replicas": 0, "updateRevision": self.revision.to_string()},
         }))
         .expect("a StatefulSet");
-        let (pods, ledger) = (self.facts(), self.ledger.as_ref().expect("a ledger"));
+        let pods = self.facts();
+        let ledger = self.ledger.as_ref().expect("a ledger");
         let rollout = Rollout::of(&self.cluster, &pods, &statefulset, (ledger, &self.reports), None);
         self.state.room.update(&rollout, &statefulset, problems);
         let rollout = Rollout { without_room: self.state.room.pods_without(), ..rollout };
@@ -240,7 +246,8 @@ impl World {
     }
 
     fn inject_fault(&mut self, random: &mut StdRng, with_rollouts: bool) {
-        let (now, pod) = (self.now, self.pods.get_mut(&random.random_range(0..5)));
+        let now = self.now;
+        let pod = self.pods.get_mut(&random.random_range(0..5));
         match (random.random_range(0..7), pod) {
             (0..=2, Some(pod)) => pod.starts = now + random.random_range(1..70),
             (3, Some(pod)) => pod.ends = pod.ends.or(Some(now + TERMINATION)),
@@ -256,7 +263,8 @@ impl World {
 #[tokio::test]
 async fn a_cluster_heals_after_any_series_of_faults() {
     for seed in 0..40 {
-        let (mut random, with_rollouts) = (StdRng::seed_from_u64(seed), seed % 2 == 1);
+        let mut random = StdRng::seed_from_u64(seed);
+        let with_rollouts = seed % 2 == 1;
         let mut world = World::new(2);
         for _ in 0..30 {
             world.inject_fault(&mut random, with_rollouts);

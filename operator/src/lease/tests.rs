@@ -18,7 +18,8 @@ fn spec(server: &ApiServer) -> Value {
 #[tokio::test(start_paused = true)]
 async fn the_second_candidate_waits_until_the_lease_expires() {
     let server = ApiServer::default();
-    let (mut first, mut second) = (candidate(&server, "first"), candidate(&server, "second"));
+    let mut first = candidate(&server, "first");
+    let mut second = candidate(&server, "second");
     first.acquire().await;
     assert_eq!(spec(&server)["holderIdentity"], "first");
 
@@ -33,7 +34,8 @@ async fn the_second_candidate_waits_until_the_lease_expires() {
 #[tokio::test(start_paused = true)]
 async fn a_holder_that_renews_keeps_the_lease() {
     let server = ApiServer::default();
-    let (mut first, mut second) = (candidate(&server, "first"), candidate(&server, "second"));
+    let mut first = candidate(&server, "first");
+    let mut second = candidate(&server, "second");
     first.acquire().await;
     tokio::select! {
         () = first.hold() => panic!("the first one lost the Lease"),
@@ -59,7 +61,8 @@ async fn a_holder_that_cannot_renew_stops_before_another_may_start() {
 #[tokio::test(start_paused = true)]
 async fn a_released_lease_is_free_immediately() {
     let server = ApiServer::default();
-    let (mut first, mut second) = (candidate(&server, "first"), candidate(&server, "second"));
+    let mut first = candidate(&server, "first");
+    let mut second = candidate(&server, "second");
     first.acquire().await;
     first.release().await;
     let started = Instant::now();
@@ -99,7 +102,8 @@ async fn times_of_another_host_are_not_used() {
 #[tokio::test(start_paused = true)]
 async fn one_of_two_concurrent_candidates_gets_the_lease() {
     let server = ApiServer::default();
-    let (mut first, mut second) = (candidate(&server, "first"), candidate(&server, "second"));
+    let mut first = candidate(&server, "first");
+    let mut second = candidate(&server, "second");
     let (one, two) = tokio::join!(first.attempt(), second.attempt());
     let holders = [&one, &two].into_iter().filter(|result| matches!(result, Ok(Attempt::Acquired))).count();
     assert_eq!(holders, 1, "{one:?} {two:?}");

@@ -160,7 +160,8 @@ fn parse(map: &ConfigMap) -> Result<(Ledger, SignedSnapshot), String> {
         let bound = text.parse().map(Duration::from_millis);
         bound.map_err(|_| format!("{LONGEST_BOUND_KEY} is {text:?}, not a number"))
     });
-    let (membership, configuration) = (since(MEMBERSHIP_SINCE_KEY)?, since(CONFIGURATION_SINCE_KEY)?);
+    let membership = since(MEMBERSHIP_SINCE_KEY)?;
+    let configuration = since(CONFIGURATION_SINCE_KEY)?;
     let ledger = Ledger::from_stored(&bytes.0, membership, configuration, longest.transpose()?)?;
     Ok((ledger, SignedSnapshot::decode(&bytes.0[..]).map_err(|error| error.to_string())?))
 }
@@ -208,11 +209,13 @@ mod tests {
     fn a_ledger_without_a_valid_signature_counts_as_lost() {
         let authority =
             |name: &str| Authority::generate(name, SystemTime::now(), Duration::from_secs(3600)).unwrap();
-        let (ours, other) = (authority("ours"), authority("other"));
+        let ours = authority("ours");
+        let other = authority("other");
         let issued = ours
             .issue(&Identity::new("uid", Role::Operator), SystemTime::now(), Duration::from_secs(60))
             .unwrap();
-        let (chain, key) = (issued.chain_pem.as_bytes(), issued.key_pem.as_bytes());
+        let chain = issued.chain_pem.as_bytes();
+        let key = issued.key_pem.as_bytes();
         let trusting = Credentials::from_pem(chain, key, ours.certificate_pem().as_bytes()).unwrap();
         let read = |ledger: &Ledger| {
             let (ledger, signed) = parse(&to_map(&cluster(), ledger)).unwrap();
@@ -270,8 +273,10 @@ mod tests {
 
     #[tokio::test]
     async fn additions_of_others_to_the_ledger_are_kept() {
-        let (server, path) = (ApiServer::default(), "configmaps/c-ledger");
-        let (client, cluster) = (server.client(), cluster());
+        let server = ApiServer::default();
+        let path = "configmaps/c-ledger";
+        let client = server.client();
+        let cluster = cluster();
         write(&client, &cluster, &StoredLedger::default(), &ledger()).await.unwrap();
         let mut map = server.get(path).unwrap();
         map["metadata"]["labels"]["policy"] = json!("strict");

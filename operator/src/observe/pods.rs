@@ -116,7 +116,8 @@ fn cache_memory(pod: &Pod) -> Option<u64> {
     pod.spec.as_ref()?.containers.iter().find_map(|container| {
         let args = container.args.as_ref()?;
         let value = |flag: &str| args.iter().find_map(|arg| arg.strip_prefix(flag)?.parse::<u64>().ok());
-        let (limit, percent) = (value("--memory-limit=")?, value("--memory-share=")?);
+        let limit = value("--memory-limit=")?;
+        let percent = value("--memory-share=")?;
         let limit = limit.min(memory_limit(container).unwrap_or(u64::MAX));
         u64::try_from(u128::from(limit) * u128::from(percent) / 100).ok()
     })
@@ -149,7 +150,8 @@ fn memory_limit(container: &Container) -> Option<u64> {
 fn condition<'a>(pod: &'a Pod, type_: &str) -> Option<(&'a str, &'a str, &'a str)> {
     let conditions = pod.status.as_ref()?.conditions.as_ref()?;
     let condition = conditions.iter().find(|condition| condition.type_ == type_)?;
-    let (reason, message) = (condition.reason.as_deref(), condition.message.as_deref());
+    let reason = condition.reason.as_deref();
+    let message = condition.message.as_deref();
     Some((&condition.status, reason.unwrap_or(""), message.unwrap_or("")))
 }
 

@@ -60,7 +60,8 @@ mod tests {
             cluster.metadata.resource_version = Some(version.into());
             cluster
         };
-        let (versions, key) = (KnownVersions::default(), Key::new("c"));
+        let versions = KnownVersions::default();
+        let key = Key::new("c");
         assert!(!versions.is_old(&shown("1")));
         versions.mark_changed(&key);
         assert!(versions.is_old(&shown("1")) && versions.is_old(&shown("1")));

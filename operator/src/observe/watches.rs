@@ -152,7 +152,9 @@ mod tests {
     #[tokio::test]
     async fn a_store_has_the_objects_of_all_namespaces_after_repeated_lists() {
         let (reader, writer) = store::<ConfigMap>();
-        let ((shop, shops), (team, teams), (_silent, silents)) = (unbounded(), unbounded(), unbounded());
+        let (shop, shops) = unbounded();
+        let (team, teams) = unbounded();
+        let (_silent, silents) = unbounded();
         let watches = [("shop", shops.boxed()), ("team", teams.boxed()), ("silent", silents.boxed())];
         let watches = watches.map(|(namespace, events)| (Some(namespace.to_owned()), events)).into();
         let mut events = Box::pin(reflector(writer, merge(watches, reader.clone())));

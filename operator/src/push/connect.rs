@@ -30,7 +30,8 @@ pub(super) fn connect(target: &Target) -> Option<ClusterServiceClient<Channel>> 
     };
     let address = target.address.clone();
     let dial = move |_: http::Uri| {
-        let (reloader, address) = (reloader.clone(), address.clone());
+        let reloader = reloader.clone();
+        let address = address.clone();
         async move {
             let tcp = TcpStream::connect(address).await?;
             tcp.set_nodelay(true)?;

@@ -259,7 +259,8 @@ mod tests {
     #[test]
     fn a_failing_loader_keeps_its_first_error() {
         let answer = |reach: LoaderReach, failure: &str| {
-            let (group, loader) = ("users".to_owned(), "people".to_owned());
+            let group = "users".to_owned();
+            let loader = "people".to_owned();
             let state = LoaderState {
                 group,
                 loader,

@@ -211,7 +211,8 @@ async fn nodes_are_asked_in_parallel_and_a_frozen_one_delays_no_other() {
     let signed = snapshot(version).signed;
     let healthy = Node::with("c-0", signed.clone());
     let frozen = |name: &str| Node { name: name.into(), ..Node::default() };
-    let (mut servers, mut targets) = (Vec::new(), vec![target("c-3", any_port())]);
+    let mut servers = Vec::new();
+    let mut targets = vec![target("c-3", any_port())];
     for node in [frozen("c-1"), healthy, frozen("c-2")] {
         let name = node.name.clone();
         let (address, server) = serve(Arc::new(node), any_port());

@@ -183,8 +183,8 @@ async fn a_restored_backup_of_the_cluster_makes_no_node_forget_a_membership_that
     world.until("created", is_done).await;
     let settled = |world: &World| world.has_condition("RingConverged=True/Converged");
     world.until("converged", settled).await;
-    let (ledger, status) =
-        (world.server.get("configmaps/c-ledger").expect("a ledger"), world.cluster().status);
+    let ledger = world.server.get("configmaps/c-ledger").expect("a ledger");
+    let status = world.cluster().status;
     let mut more = spec("256Mi", 70, "64Mi");
     more["replicas"] = json!(5);
     world.change(&more);

@@ -138,7 +138,8 @@ impl Metrics {
 
     /// Sets the membership in effect of a cluster.
     pub fn set_membership(&self, key: &Key, snapshot: &Snapshot, unconverged: usize, guarded: usize) {
-        let (labels, version) = (labels(key), snapshot.version());
+        let labels = labels(key);
+        let version = snapshot.version();
         let number = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
         self.epoch.with(labels).set(number(version.epoch));
         self.sequence.with(labels).set(number(version.sequence));

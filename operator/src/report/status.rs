@@ -293,7 +293,8 @@ impl Facts<'_> {
 
     /// Why a node does not have the version in effect; `None` if it has.
     fn behind_reason(&self, endpoint: &Endpoint) -> Option<String> {
-        let (name, version) = (&endpoint.name, self.ledger.version());
+        let name = &endpoint.name;
+        let version = self.ledger.version();
         let Some(report) = self.reports.get(&endpoint.pod_uid) else {
             return Some(format!("{name} has not been reached yet"));
         };

@@ -81,9 +81,11 @@ pub async fn run(entries: usize) -> anyhow::Result<CopyResult> {
     ready(&second).await?;
     let seconds = started.elapsed().as_secs_f64();
     let copy = second.groups().get(GROUP).context("the group is missing")?;
-    let (copied, both) = (copy.sizes().main_entries, resident_bytes()?);
+    let copied = copy.sizes().main_entries;
+    let both = resident_bytes()?;
     stop.store(true, Ordering::Relaxed);
-    let (mut changes, mut expected) = (0, HashMap::new());
+    let mut changes = 0;
+    let mut expected = HashMap::new();
     for writer in writers {
         let (count, last_rounds) = writer.await??;
         changes += count;
@@ -106,7 +108,8 @@ async fn keep_writing(
     (caller, entries): (usize, usize),
     stop: Arc<AtomicBool>,
 ) -> anyhow::Result<(usize, HashMap<usize, Option<usize>>)> {
-    let (mut changes, mut last) = (0, HashMap::new());
+    let mut changes = 0;
+    let mut last = HashMap::new();
     for round in 1.. {
         for at in (caller * WRITE_STRIDE..entries).step_by(WRITE_STRIDE * WRITERS) {
             if stop.load(Ordering::Relaxed) {

@@ -150,7 +150,8 @@ pub(crate) fn timed(
     work: impl FnOnce(&Arc<AtomicBool>) -> anyhow::Result<u64>,
 ) -> anyhow::Result<Round> {
     let stop = Arc::new(AtomicBool::new(false));
-    let (started, cpu_before) = (Instant::now(), cpu_time());
+    let started = Instant::now();
+    let cpu_before = cpu_time();
     let operations = std::thread::scope(|scope| {
         let clock = scope.spawn(|| {
             std::thread::park_timeout(length);

@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn a_fifth_of_the_keys_gets_most_of_the_gets() {
-        let (keys, order) = (1_000, order(1_000));
+        let keys = 1_000;
+        let order = order(1_000);
         let mut counts = vec![0_usize; keys];
         order.iter().for_each(|index| counts[*index as usize] += 1);
         counts.sort_unstable();

@@ -122,7 +122,8 @@ async fn remove_tag(group: &Group, tag: String) -> Result<()> {
 /// When a call fails, or a removal drops other entries.
 pub async fn run(entries: usize) -> Result<TagsResult> {
     ensure!(entries >= 100_000, "the benchmark needs at least 100000 entries");
-    let (large, small) = (LARGE.min(entries / 3), 2 * CALLS * SMALL);
+    let large = LARGE.min(entries / 3);
+    let small = 2 * CALLS * SMALL;
     let others = entries - 2 * large - small;
     let group = Group::alone(Settings::new("bench", entries as u64 * 1024), Arc::new(Source));
     for (kind, count) in [('t', large), ('p', large), ('s', small), ('o', others)] {
@@ -163,7 +164,8 @@ pub async fn run(entries: usize) -> Result<TagsResult> {
 
 /// The median durations of a Remove of a key and of a small tag, in microseconds.
 async fn time_calls(group: &Arc<Group>) -> Result<(f64, f64)> {
-    let (mut keys, mut tags) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut tags = Vec::new();
     for number in 0..CALLS {
         let start = Instant::now();
         group.remove(vec![Key::new(key('s', number), 64)?], None, deadline()).await?;
@@ -183,9 +185,11 @@ async fn during(
     name: String,
     work: impl Future<Output = Result<()>>,
 ) -> Result<Phase> {
-    let (start, done) = (Instant::now(), Arc::new(AtomicBool::new(false)));
+    let start = Instant::now();
+    let done = Arc::new(AtomicBool::new(false));
     let reader = tokio::task::spawn_blocking({
-        let (group, done) = (Arc::clone(group), Arc::clone(&done));
+        let group = Arc::clone(group);
+        let done = Arc::clone(&done);
         move || time_hits(&group, keys, &done)
     });
     let result = work.await;
@@ -199,10 +203,12 @@ async fn during(
 fn time_hits(group: &Group, keys: usize, done: &AtomicBool) -> Result<[u64; 3]> {
     const STEP_NANOS: usize = 10;
     let mut counts = vec![0_u64; 1_000_000 / STEP_NANOS + 1];
-    let (mut number, last) = (0, counts.len() - 1);
+    let mut number = 0;
+    let last = counts.len() - 1;
     while !done.load(Ordering::Relaxed) {
         number = (number + 7919) % keys;
-        let (key, start) = (key('o', number), std::time::Instant::now());
+        let key = key('o', number);
+        let start = std::time::Instant::now();
         let hit = black_box(group.cached(key.as_bytes(), Origin::Client));
         counts[(start.elapsed().as_nanos() as usize / STEP_NANOS).min(last)] += 1;
         hit.ok_or_else(|| anyhow!("{key} is gone, although no removal matched it"))?;

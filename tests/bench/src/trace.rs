@@ -135,7 +135,8 @@ fn quick(size: usize, hot: Option<f64>) -> anyhow::Result<Access> {
         options.hot_allocation(hot);
     }
     let options = options.build().context("quick_cache refuses this size")?;
-    let (hasher, lifecycle) = (RandomState::new(), DefaultLifecycle::default());
+    let hasher = RandomState::new();
+    let lifecycle = DefaultLifecycle::default();
     let cache = quick_cache::sync::Cache::with_options(options, UnitWeighter, hasher, lifecycle);
     Ok(Box::new(move |key| {
         let hit = cache.get(&key).is_some();

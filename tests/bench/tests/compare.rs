@@ -24,7 +24,8 @@ fn every_system_under_test_has_results() {
 #[test]
 fn the_goodput_benchmark_counts_every_get_and_writes_its_plot() {
     let folder = tempfile::tempdir().unwrap();
-    let (mut bench, plot) = (Command::new(env!("CARGO_BIN_EXE_bench")), folder.path().join("plot.svg"));
+    let mut bench = Command::new(env!("CARGO_BIN_EXE_bench"));
+    let plot = folder.path().join("plot.svg");
     bench.args(["goodput", "--rates", "5", "--seconds", "1", "--output", "json", "--plot"]).arg(&plot);
     let output = bench.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

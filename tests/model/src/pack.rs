@@ -16,7 +16,8 @@ struct Bits {
 impl Bits {
     #[inline]
     fn put(&mut self, value: u64, width: usize) {
-        let (word, shift) = (self.at / 64, self.at % 64);
+        let word = self.at / 64;
+        let shift = self.at % 64;
         self.words[word] |= value << shift;
         if shift + width > 64 {
             self.words[word + 1] |= value >> (64 - shift);
@@ -26,7 +27,8 @@ impl Bits {
 
     #[inline]
     fn take(&mut self, width: usize) -> u64 {
-        let (word, shift) = (self.at / 64, self.at % 64);
+        let word = self.at / 64;
+        let shift = self.at % 64;
         let mut value = self.words[word] >> shift;
         if shift + width > 64 {
             value |= self.words[word + 1] << (64 - shift);

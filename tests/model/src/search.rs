@@ -62,7 +62,8 @@ impl Model {
         seen.add(pack(&first), 0);
         let mut outcome =
             Outcome { verdict: Verdict::Exhausted, states: 1, depth: 0, successes: 0, after_fences: 0 };
-        let (mut expanded, mut layer_end) = (0, 1);
+        let mut expanded = 0;
+        let mut layer_end = 1;
         let mut violated = None;
         let mut next = Vec::new();
         while expanded < seen.len() && violated.is_none() {
@@ -117,7 +118,8 @@ impl Model {
         numbers.reverse();
         let mut trace = Vec::new();
         for pair in numbers.windows(2) {
-            let (from, to) = (unpack(seen.state(pair[0])), unpack(seen.state(pair[1])));
+            let from = unpack(seen.state(pair[0]));
+            let to = unpack(seen.state(pair[1]));
             let mut found = None;
             self.each_step(&from, &mut |step, next| {
                 if next == to && found.is_none() {

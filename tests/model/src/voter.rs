@@ -7,7 +7,8 @@ use crate::world::{NODES, Phase, World, bit, each};
 impl Model {
     /// G3 and G4: whether the voter would renew the requester's lease now, given both their views.
     pub(crate) fn would_grant(&self, world: &World, voter: usize, requester: usize) -> bool {
-        let (giver, taker) = (&world.nodes[voter], &world.nodes[requester]);
+        let giver = &world.nodes[voter];
+        let taker = &world.nodes[requester];
         // A process that has stopped sends no heartbeats.
         if self.scenario.stopping == Some(requester) && world.releases & bit(requester) != 0 {
             return false;

@@ -113,7 +113,8 @@ impl Server {
             Ok(())
         };
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        let (process, began) = (self.process.insert(command.spawn()?), Instant::now());
+        let process = self.process.insert(command.spawn()?);
+        let began = Instant::now();
         while let Err(error) = is_ready() {
             ensure!(
                 process.try_wait()?.is_none() && began.elapsed() < LIMIT,
@@ -158,7 +159,8 @@ impl Server {
     }
 
     fn stop(&mut self) -> Result<()> {
-        let (process, began) = (self.process.as_mut().context("PostgreSQL does not run")?, Instant::now());
+        let process = self.process.as_mut().context("PostgreSQL does not run")?;
+        let began = Instant::now();
         kill_process(Pid::from_child(process), Signal::INT)?;
         while process.try_wait()?.is_none() {
             ensure!(began.elapsed() < LIMIT, "PostgreSQL does not stop");
@@ -194,7 +196,8 @@ impl Server {
             // Its id may belong to another process by now.
             return;
         }
-        let (first, id) = (Pid::from_child(process), process.id());
+        let first = Pid::from_child(process);
+        let id = process.id();
         let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
         let children = children.split_whitespace().filter_map(|child| Pid::from_raw(child.parse().ok()?));
         for process in [first].into_iter().chain(children) {

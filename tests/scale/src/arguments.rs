@@ -53,7 +53,10 @@ impl Arguments {
     /// Arguments of an empty round, for tests.
     pub(crate) fn empty() -> Self {
         let path = PathBuf::new;
-        let (operator, kubeconfig, audit, logs) = (path(), path(), path(), path());
+        let operator = path();
+        let kubeconfig = path();
+        let audit = path();
+        let logs = path();
         Self {
             operator,
             kubeconfig,

@@ -36,8 +36,8 @@ pub(crate) fn is_ours(node: &str) -> bool {
 /// # Errors
 /// When the API server rejects one.
 pub(crate) async fn create(client: &Client, count: usize) -> Result<()> {
-    let (nodes, leases): (Api<Node>, Api<Lease>) =
-        (Api::all(client.clone()), Api::namespaced(client.clone(), LEASES));
+    let nodes: Api<Node> = Api::all(client.clone());
+    let leases: Api<Lease> = Api::namespaced(client.clone(), LEASES);
     for number in 0..count {
         let name = name(number);
         let lease = json!({

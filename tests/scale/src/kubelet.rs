@@ -73,7 +73,8 @@ impl Kubelet {
             }
             (Some((shutdown, _)), true) if !shutdown.is_draining() => {
                 shutdown.drain();
-                let (shutdown, grace) = (shutdown.clone(), pod.metadata.deletion_grace_period_seconds);
+                let shutdown = shutdown.clone();
+                let grace = pod.metadata.deletion_grace_period_seconds;
                 tokio::spawn(async move { abort_after(&shutdown, grace).await });
             }
             (Some(_), _) => {}
@@ -81,7 +82,8 @@ impl Kubelet {
     }
 
     fn start(&mut self, uid: String, pod: Pod) {
-        let (shutdown, ready) = (Shutdown::new(), watch::Sender::new(false));
+        let shutdown = Shutdown::new();
+        let ready = watch::Sender::new(false);
         let name = pod.name_any();
         let tracking = track(uid.clone(), name.clone(), ready.subscribe(), self.running.clone());
         let task = PodTask {

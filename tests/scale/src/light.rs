@@ -93,7 +93,8 @@ impl LightNode {
             Outgoing::new(ANSWERS),
             metrics.connections.clone(),
         );
-        let (port, readiness) = (tokio::spawn(server), Readiness::new());
+        let port = tokio::spawn(server);
+        let readiness = Readiness::new();
         Ok(Self { readiness, membership, control, shutdown, drain_delay: config.drain_delay, end, port })
     }
 

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 
 /// The status of a pod with a running process, ready or not.
 pub(crate) fn running(address: &str, ready: bool) -> Value {
-    let (now, ready_text) = (Timestamp::now(), if ready { "True" } else { "False" });
+    let now = Timestamp::now();
+    let ready_text = if ready { "True" } else { "False" };
     let condition = |kind: &str, status: &str| json!({"type": kind, "status": status, "lastProbeTime": null, "lastTransitionTime": now});
     json!({"status": {
         "phase": "Running",

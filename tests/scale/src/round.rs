@@ -49,7 +49,9 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Report> {
     let mut background = JoinSet::new();
     background.spawn(hosts::send_heartbeats(client.clone(), count));
     let (pods_tx, pods) = watch::channel(RunningPods::new());
-    let (kubelet_client, files, light) = (client.clone(), folder.path().join("pods"), arguments.light);
+    let kubelet_client = client.clone();
+    let files = folder.path().join("pods");
+    let light = arguments.light;
     background.spawn(async move { kubelet::run(kubelet_client, files, light, pods_tx).await });
     let (clusters_tx, clusters) = watch::channel(Clusters::new());
     background.spawn(cluster_watch::watch_clusters(client.clone(), clusters_tx));

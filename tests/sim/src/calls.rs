@@ -103,14 +103,16 @@ impl Call {
     /// `serves_copies` describe the target node.
     #[must_use]
     pub fn begin(shared: &Arc<Shared>, spec: CallSpec, member: bool, serves_copies: bool) -> Self {
-        let (mut gets, mut write) = (Vec::new(), None);
+        let mut gets = Vec::new();
+        let mut write = None;
         if matches!(spec.operation, Operation::Get | Operation::Fill) {
             gets.extend(spec.keys.iter().map(|key| PendingGet::begin(shared, *key)));
         } else {
             let enough_time = spec.timeout >= ENOUGH_TIME && member;
             write = Some(PendingWrite::begin(shared, &spec, enough_time, serves_copies));
         }
-        let (shared, called_at) = (Arc::clone(shared), shared.now());
+        let called_at = shared.now();
+        let shared = Arc::clone(shared);
         Call { spec, shared, called_at, at_member: member, gets, write, cancellation: Arc::default() }
     }
 
@@ -158,10 +160,12 @@ impl Call {
     /// A Get that fills the key if it is missing.
     async fn fill(self, client: &impl Client, deadline: Instant) {
         let get = &self.gets[0];
-        let (key, shared) = (get.key, self.shared.clone());
+        let key = get.key;
+        let shared = self.shared.clone();
         let node = self.spec.node;
         let value = move || {
-            let (now, counter) = (shared.now(), shared.database.lock().bump(key));
+            let now = shared.now();
+            let counter = shared.database.lock().bump(key);
             let mut checker = shared.checker.lock();
             // The Fill counts as complete now, although its value is sent later: any successful write that starts from
             // now on must win over it.
@@ -193,7 +197,9 @@ impl Call {
             Outcome::Value(bytes) => Some(bytes.as_ref().try_into().map_or(u64::MAX, u64::from_le_bytes)),
             Outcome::NotFound => None,
         };
-        let (now, node, key) = (self.shared.now(), self.spec.node, get.key);
+        let now = self.shared.now();
+        let node = self.spec.node;
+        let key = get.key;
         self.shared.note("got", node, key as u64, value.unwrap_or(0));
         let mut checker = self.shared.checker.lock();
         checker.stats.answered += 1;
@@ -217,7 +223,8 @@ impl Call {
         if self.shared.plan.is_key_value {
             return self.check_register(get, answer);
         }
-        let (now, node) = (self.shared.now(), self.spec.node);
+        let now = self.shared.now();
+        let node = self.spec.node;
         let value = self.counter_of(get.key, &answer.outcome);
         self.shared.note("got", node, get.key as u64, value);
         let mut checker = self.shared.checker.lock();
@@ -243,7 +250,9 @@ impl Call {
     }
 
     fn check_failure(&self, get: &PendingGet, failure: &Failure, before_deadline: bool) {
-        let (now, node, key) = (self.shared.now(), self.spec.node, get.key);
+        let now = self.shared.now();
+        let node = self.spec.node;
+        let key = get.key;
         self.shared.note("got nothing", node, key as u64, failure.timed_out.into());
         let mut checker = self.shared.checker.lock();
         let message = &failure.message;
@@ -348,7 +357,8 @@ impl PendingWrite {
         let keys: Vec<(usize, u64)> = spec.keys.iter().map(|key| (*key, database.bump(*key))).collect();
         drop(database);
         shared.note("removes", spec.node, keys[0].0 as u64, keys[0].1);
-        let (now, removes) = (shared.now(), spec.operation != Operation::Set);
+        let now = shared.now();
+        let removes = spec.operation != Operation::Set;
         let ends_by = now + spec.timeout + shared.plan.window * 2;
         for (key, counter) in &keys {
             shared.checker.lock().registers.begin_write(*key, *counter, removes, (now, ends_by));

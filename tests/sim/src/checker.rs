@@ -196,7 +196,8 @@ impl Checker {
             self.stats.unordered += 1;
             return;
         }
-        let (Floor { value: oldest, .. }, set) = (floor, if set.is_some() { " (from a Set)" } else { "" });
+        let Floor { value: oldest, .. } = floor;
+        let set = if set.is_some() { " (from a Set)" } else { "" };
         let what = format!(
             "n{node} answered {value}{set} for key-{key} from {source:?}; the last Remove requires at least {oldest}"
         );

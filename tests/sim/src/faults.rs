@@ -131,7 +131,8 @@ impl Faults {
     /// Starts without any fault.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
-        let (between, max_faults) = (plan.between_faults, plan.max_faults);
+        let between = plan.between_faults;
+        let max_faults = plan.max_faults;
         Faults {
             rng: SeededRng::new(plan.seed, 5),
             next: 0,

@@ -133,7 +133,8 @@ impl Run {
     }
 
     fn run_episode(&mut self) -> Result<(), String> {
-        let (began, mut victims) = (self.now(), Vec::new());
+        let began = self.now();
+        let mut victims = Vec::new();
         let first = self.disrupt(&Disruption::SINGLE, &mut victims);
         let mut loses_from = (self.shared.plan.copies == Some(1) && !first.is_scaling()).then_some(began);
         if self.overlaps && self.rng.permille(400) {
@@ -171,7 +172,8 @@ impl Run {
     fn kill_during_replication(&mut self, victims: &mut Vec<usize>) {
         let nodes = self.cluster.running_nodes();
         let at = self.rng.index(nodes.len());
-        let (primary, backup) = (nodes[at], nodes[(at + 1) % nodes.len()]);
+        let primary = nodes[at];
+        let backup = nodes[(at + 1) % nodes.len()];
         self.cluster.add_fault(Fault::OneWayCut(primary, backup), BOUND);
         self.callers.set_cold_keys(&self.cluster);
         self.run_for(BOUND / 20);
@@ -199,7 +201,8 @@ impl Run {
 
     /// Runs until all faults have ended and the cluster has healed.
     fn heal(&mut self) -> Result<(), String> {
-        let (limit, mut unhealthy_at) = (self.shared.now() + HEALING_LIMIT, self.shared.now());
+        let limit = self.shared.now() + HEALING_LIMIT;
+        let mut unhealthy_at = self.shared.now();
         while self.shared.now() < unhealthy_at + HEALTHY_FOR {
             self.run_for(HEALTH_INTERVAL);
             match self.cluster.unhealthy_reason() {
@@ -291,7 +294,8 @@ impl Run {
         violations.sort_by_key(|violation| violation.at);
         let journal = self.shared.journal();
         (stats.simulated, stats.events) = (self.shared.now(), journal.count());
-        let (seed, digest) = (self.shared.plan.seed, journal.digest());
+        let seed = self.shared.plan.seed;
+        let digest = journal.digest();
         Outcome { seed, stats, violations, digest, journal: journal.tail(0), cpu_time: Duration::ZERO }
     }
 }

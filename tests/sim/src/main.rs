@@ -98,8 +98,12 @@ fn run_all(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     let default = if arguments.wire { WIRE_SEEDS } else { SEEDS };
     let seeds = arguments.seeds.unwrap_or(if arguments.hours.is_some() { u64::MAX } else { default });
     let options = Options { rules_off: Vec::new(), keep_journal: arguments.journal };
-    let (began, mut last_progress) = (Instant::now(), Instant::now());
-    let (mut sum, mut cpu_time, mut failed, mut digest) = (RunStats::default(), Duration::ZERO, 0, 0);
+    let began = Instant::now();
+    let mut last_progress = Instant::now();
+    let mut sum = RunStats::default();
+    let mut cpu_time = Duration::ZERO;
+    let mut failed = 0;
+    let mut digest = 0;
     let run_next = |index| {
         let more = index < seeds && simulated.load(Ordering::Relaxed) < enough;
         let outcome = more.then(|| run(arguments.seed + index, &options))?;
@@ -142,7 +146,9 @@ fn run_on_threads<T: Send>(jobs: usize, work: impl Fn(u64) -> Option<T> + Sync, 
     let (sender, results) = mpsc::channel();
     std::thread::scope(|scope| {
         for _ in 0..jobs {
-            let (sender, next, work) = (sender.clone(), &next, &work);
+            let sender = sender.clone();
+            let next = &next;
+            let work = &work;
             scope.spawn(move || {
                 while let Some(result) = work(next.fetch_add(1, Ordering::Relaxed)) {
                     let _ = sender.send(result);

@@ -111,7 +111,8 @@ impl ProcessState {
     /// The state of a process with these groups. Call it inside the process's runtime.
     #[must_use]
     pub fn of(groups: &Groups) -> Self {
-        let (view, group) = (groups.view(), groups.get(GROUP));
+        let view = groups.view();
+        let group = groups.get(GROUP);
         let state = view.as_ref().and_then(|view| view.my_state());
         ProcessState {
             version: view.map(|view| view.version()).unwrap_or_default(),

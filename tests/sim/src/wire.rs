@@ -91,7 +91,9 @@ impl Network for WireNetwork {
         let (acks_sender, acks) = mpsc::unbounded_channel();
         net.client(OPERATOR_HOST, apply::run(Arc::clone(shared), pushes_receiver, acks_sender));
         net.client("applications", client::run(calls_receiver));
-        let (shared, links, hosts) = (Arc::clone(shared), Links::default(), BTreeMap::new());
+        let shared = Arc::clone(shared);
+        let links = Links::default();
+        let hosts = BTreeMap::new();
         WireNetwork { shared, net, links, hosts, calls, pushes, acks }
     }
 

@@ -79,8 +79,11 @@ impl Workload {
     /// Creates the workload of a plan.
     #[must_use]
     pub fn new(plan: &Plan) -> Self {
-        let (keys, gets, removes) = (plan.keys, plan.gets, plan.removes);
-        let (rng, retry_rng) = (SeededRng::new(plan.seed, 6), SeededRng::new(plan.seed, 8));
+        let keys = plan.keys;
+        let gets = plan.gets;
+        let removes = plan.removes;
+        let rng = SeededRng::new(plan.seed, 6);
+        let retry_rng = SeededRng::new(plan.seed, 8);
         let fills = if plan.is_key_value { FILLS } else { 0 };
         Workload {
             rng,
@@ -135,7 +138,9 @@ impl Workload {
     /// Adds one or more Gets of a key, at one or more nodes, and occasionally a GetMany.
     fn add_gets(&mut self, running: &[usize], calls: &mut Vec<CallSpec>) {
         let burst = if self.rng.permille(40) { self.rng.number(2, 8) } else { 1 };
-        let (key, same, first) = (self.key(), self.rng.permille(500), self.rng.one_of(running));
+        let key = self.key();
+        let same = self.rng.permille(500);
+        let first = self.rng.one_of(running);
         for _ in 0..burst {
             let node = if same { first } else { self.rng.one_of(running) };
             calls.push(self.get(node, vec![key]));

@@ -118,7 +118,8 @@ impl<N: Network> World<N> {
     fn new(plan: Plan, keep_journal: bool) -> Self {
         let pods: Vec<Pod> = (0..plan.slots).map(|slot| Pod::new(slot, 0)).collect();
         let operator = Operator::new(&plan, &pods[..plan.nodes]);
-        let (faults, workload) = (Faults::new(&plan), Workload::new(&plan));
+        let faults = Faults::new(&plan);
+        let workload = Workload::new(&plan);
         let shared = Shared::new(plan, keep_journal);
         let network = N::new(&shared);
         let pods = pods.into_iter().map(|pod| (pod, 0)).collect();
@@ -141,7 +142,8 @@ impl<N: Network> World<N> {
     }
 
     fn run_phases(&mut self) {
-        let (steady_time, fault_time) = (self.shared.plan.steady_time, self.shared.plan.fault_time);
+        let steady_time = self.shared.plan.steady_time;
+        let fault_time = self.shared.plan.fault_time;
         if !self.wait_until_steady("starting") {
             return;
         }
@@ -264,7 +266,8 @@ impl<N: Network> World<N> {
                 return true;
             }
         }
-        let (newest, processes) = (self.operator.newest(), self.processes());
+        let newest = self.operator.newest();
+        let processes = self.processes();
         let what = format!("{phase} took longer than {STEADY_LIMIT} ms; newest {newest:?}; {processes:?}");
         self.shared.checker.lock().report_violation(self.shared.now(), "liveness", what);
         false
@@ -284,7 +287,8 @@ impl<N: Network> World<N> {
         }
         if let Some((node, _)) = self.processes().into_iter().find(|(_, process)| process.member) {
             let keys = (0..self.shared.plan.keys).collect();
-            let (operation, timeout) = (Operation::Remove, IDLE_LIMIT / 2);
+            let operation = Operation::Remove;
+            let timeout = IDLE_LIMIT / 2;
             self.call(CallSpec { operation, keys, node, timeout, cancels_after: None, retries: false });
             self.wait_until_idle("after all keys were removed", |process| process.sizes == Sizes::default());
         }
@@ -296,7 +300,8 @@ impl<N: Network> World<N> {
         let member = self.processes().into_iter().find(|(_, process)| process.member && process.serves);
         let Some((node, _)) = member else { return false };
         for key in 0..self.shared.plan.keys {
-            let (operation, timeout) = (Operation::Set, IDLE_LIMIT / 2);
+            let operation = Operation::Set;
+            let timeout = IDLE_LIMIT / 2;
             self.call(CallSpec {
                 operation,
                 keys: vec![key],

@@ -65,8 +65,10 @@ impl ApiServer {
     /// # Errors
     /// When a program cannot be installed, or the server does not become ready; the message quotes its log.
     pub fn start(release: Release, progress: &Progress) -> Result<Self> {
-        let (etcd, programs) = (tools::ensure_etcd(progress)?, release.ensure(progress)?);
-        let (clients, folder) = (tools::ensure_clients(progress)?, tempfile::tempdir()?);
+        let etcd = tools::ensure_etcd(progress)?;
+        let programs = release.ensure(progress)?;
+        let clients = tools::ensure_clients(progress)?;
+        let folder = tempfile::tempdir()?;
         let mut server = ApiServer { release, clients, processes: Vec::new(), folder };
         let [port, store, peers] = free_ports()?;
         server.write_credentials(port)?;

@@ -255,7 +255,8 @@ impl Cluster {
 
 /// Renames the logs of the previous cluster with this name, so that one generation of old logs is kept.
 fn rotate_logs(paths: &plan::Paths) -> Result<()> {
-    let (logs, previous): (&Path, &Path) = (&paths.logs, &paths.previous_logs);
+    let logs: &Path = &paths.logs;
+    let previous: &Path = &paths.previous_logs;
     if logs.exists() {
         if previous.exists() {
             fs::remove_dir_all(previous)?;

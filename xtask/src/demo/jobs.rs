@@ -59,7 +59,8 @@ impl<'a> Job<'a> {
             if self.started.elapsed() >= TIMEOUT {
                 let selector = format!("job-name={}", self.name);
                 let pods = self.target.kubectl(&["describe", "pods", "--selector", &selector]);
-                let (timeout, pods) = (TIMEOUT.as_secs(), pods.unwrap_or_default());
+                let timeout = TIMEOUT.as_secs();
+                let pods = pods.unwrap_or_default();
                 bail!("{job} did not finish within {timeout} s: {status}\n{pods}");
             }
             thread::sleep(POLL_INTERVAL);

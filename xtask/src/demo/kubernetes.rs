@@ -61,7 +61,8 @@ fn wait_available(target: &Target) -> Result<()> {
             let state =
                 target.kubectl(&["get", &format!("cachecluster/{NAME}"), "--output", "jsonpath={.status}"]);
             let pods = target.kubectl(&["get", "pods", "--output", "wide"]);
-            let (state, pods) = (state.unwrap_or_default(), pods.unwrap_or_default());
+            let state = state.unwrap_or_default();
+            let pods = pods.unwrap_or_default();
             return Err(error).with_context(|| format!("CacheCluster status: {state}; pods:\n{pods}"));
         }
     }

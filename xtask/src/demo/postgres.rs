@@ -74,7 +74,8 @@ pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Res
     let commit = |number: usize| {
         let name = format!("Ada King {number}");
         server.client.run_in(DATABASE, &format!("update users set name = '{name}' where id = 1"))?;
-        let (committed, name) = (Instant::now(), json!(name).to_string());
+        let committed = Instant::now();
+        let name = json!(name).to_string();
         (0..NODES).try_for_each(|at| wait_for("return the new row", || Ok(get(at)?.contains(&name))))?;
         Ok(committed.elapsed())
     };
@@ -127,8 +128,8 @@ impl PostgresResults {
 
     /// The results as text.
     pub(crate) fn text(&self) -> String {
-        let (PostgresResults { rows: [before, after], queries, .. }, [median, longest]) =
-            (self, self.milliseconds());
+        let PostgresResults { rows: [before, after], queries, .. } = self;
+        let [median, longest] = self.milliseconds();
         format!(
             "initial row              {before}\n\
              queries for 1,000 Gets   {queries}\n\

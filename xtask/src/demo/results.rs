@@ -165,7 +165,8 @@ mod tests {
 
     #[test]
     fn the_json_has_the_results_and_whether_the_guarantees_held() {
-        let (kept, broken) = (results(0, 1).json(), results(0, 2).json());
+        let kept = results(0, 1).json();
+        let broken = results(0, 2).json();
 
         assert_eq!(
             (&kept["cold_key"]["report"]["gets"], &kept["cold_key"]["loads"]),

@@ -14,7 +14,8 @@ pub(crate) const NODES: usize = 3;
 /// # Errors
 /// When a step fails. A violated guarantee is not an error here; [`Results::check_guarantees`] reports it.
 pub(crate) fn run(cache: &dyn DemoCache, progress: &Progress) -> Result<Results> {
-    let (before, cold_before) = (cache.loads(None)?, cache.loads(Some(COLD_KEY))?);
+    let before = cache.loads(None)?;
+    let cold_before = cache.loads(Some(COLD_KEY))?;
     if cold_before > 0 {
         // An earlier demo has loaded the key: removing it makes it cold again.
         cache.remove(0, COLD_KEY)?;

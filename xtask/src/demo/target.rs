@@ -72,7 +72,8 @@ impl Choice {
         if matches!(self, Self::Local { .. }) {
             // The demo may have created the other kind of local cluster: kind may have been installed since, or Docker
             // may have stopped.
-            let (kind, is_ours) = (kind::availability(), Cluster::exists(DEFAULT_NAME));
+            let kind = kind::availability();
+            let is_ours = Cluster::exists(DEFAULT_NAME);
             if is_ours || kind == Availability::NotInstalled {
                 Cluster::down(DEFAULT_NAME, false, progress)?;
             }

@@ -117,7 +117,9 @@ fn check(binary: &[u8], architecture: Architecture) -> Result<()> {
     };
     ensure!(binary.starts_with(b"\x7fELF\x02\x01"), "it is not a 64-bit Linux binary");
     ensure!(number(18, 2)? == architecture.machine(), "it is not built for {}", architecture.name());
-    let (table, entry_bytes, entries) = (number(32, 8)?, number(54, 2)?, number(56, 2)?);
+    let table = number(32, 8)?;
+    let entry_bytes = number(54, 2)?;
+    let entries = number(56, 2)?;
     for entry in 0..entries {
         let kind = number(table.saturating_add(entry * entry_bytes), 4)?;
         ensure!(kind != PT_INTERP, "it is linked dynamically; build it with `-C target-feature=+crt-static`");

@@ -26,7 +26,8 @@ spec:
 
 fn platform(location: &Location, architecture: Architecture, checksum: &str) -> String {
     let uri = location.download_url(&output::binaries_file(architecture.target()));
-    let (name, program) = (architecture.name(), PLUGIN.program);
+    let name = architecture.name();
+    let program = PLUGIN.program;
     format!(
         "    - selector:
         matchLabels: {{ os: linux, arch: {name} }}

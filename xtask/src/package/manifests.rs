@@ -93,8 +93,8 @@ mod tests {
 
         let files = files(&location);
 
-        let (chart, values) =
-            (&files["groupcache-operator/Chart.yaml"], &files["groupcache-operator/values.yaml"]);
+        let chart = &files["groupcache-operator/Chart.yaml"];
+        let values = &files["groupcache-operator/values.yaml"];
         assert!(chart.contains(&format!("\nversion: {VERSION}\nappVersion: \"{VERSION}\"\n")), "{chart}");
         assert!(chart.contains("\nhome: https://github.com/team/cache\n"));
         assert_eq!(values.matches("repository: ghcr.io/team/cache/groupcache-").count(), 2);

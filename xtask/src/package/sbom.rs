@@ -63,7 +63,8 @@ fn from_tree(tree: &str) -> Result<Value> {
 /// The depth, name, version and license in a line such as `1|bytes v1.12.0|MIT|`.
 fn parse(line: &str) -> Option<(usize, &str, &str, &str)> {
     let mut fields = line.split('|');
-    let (depth, mut package) = (fields.next()?.parse().ok()?, fields.next()?.split(' '));
+    let depth = fields.next()?.parse().ok()?;
+    let mut package = fields.next()?.split(' ');
     Some((depth, package.next()?, package.next()?.strip_prefix('v')?, fields.next()?))
 }
 

@@ -119,7 +119,8 @@ pub(crate) mod tests {
     fn another_test() {}
 
     fn run(variables: &[(String, OsString)]) -> Result<Vec<String>> {
-        let (program, folder) = (this_program(), tempfile::tempdir()?);
+        let program = this_program();
+        let folder = tempfile::tempdir()?;
         let names = ["a_test_that_fails_on_request", "another_test"];
         let tests = names.map(|name| format!("{}::{name}", module_path!().split_once("::").unwrap().1));
         let name = "output".to_owned();

@@ -66,7 +66,8 @@ fn check_generated(world: &mut World<'_>, generator: &str) -> Result<()> {
 /// Checks that the other crates enable no further feature in the dependencies of the default members. If they did, CI
 /// would compile most of the workspace twice.
 fn check_features() -> Result<()> {
-    let (default, main) = (dependencies("")?, dependencies(MAIN_PACKAGES)?);
+    let default = dependencies("")?;
+    let main = dependencies(MAIN_PACKAGES)?;
     let differing: Vec<&str> = default.difference(&main).map(String::as_str).collect();
     ensure!(
         differing.is_empty(),

@@ -132,7 +132,9 @@ fn lint_go(folder: &Path, packages: &[&str]) -> Result<()> {
 fn start_node(program: &Path, config: &str) -> Result<(Server, SocketAddr)> {
     let file = tempfile::NamedTempFile::new()?;
     fs::write(&file, config)?;
-    let (data, admin, peer) = (server::free_address()?, server::free_address()?, server::free_address()?);
+    let data = server::free_address()?;
+    let admin = server::free_address()?;
+    let peer = server::free_address()?;
     let mut node = Command::new(program);
     node.args(["--name=a", &format!("--members=a={peer}"), "--config"]).arg(file.path());
     node.args(

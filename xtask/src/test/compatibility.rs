@@ -103,7 +103,8 @@ fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<Pa
     );
     world.run(&mut command)?;
     // Written elsewhere, because cargo does not regenerate its own files while the sources are unchanged.
-    let (generated, merged) = (target.join("doc"), target.join("api"));
+    let generated = target.join("doc");
+    let merged = target.join("api");
     std::fs::create_dir_all(&merged)?;
     let read = |name: &str| {
         Ok::<_, anyhow::Error>(serde_json::from_slice(&std::fs::read(generated.join(json_file(name)))?)?)

@@ -55,7 +55,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     let mut command = cargo::command();
     command.args(["build", "--release", "--package", "groupcache-group", "--example", "hits"]);
-    let (optimised, tested) = (Compiled::run(&mut command, &world.interrupt)?, world.compiled(Build::Main)?);
+    let optimised = Compiled::run(&mut command, &world.interrupt)?;
+    let tested = world.compiled(Build::Main)?;
     let mut ways = vec![(optimised.program("hits")?, IN_THE_PROCESS)];
     for way in OVER_PROTOCOLS {
         ways.push((tested.program("hits-by-port")?, way));

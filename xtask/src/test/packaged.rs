@@ -40,7 +40,8 @@ pub(crate) fn run(world: &World<'_>) -> Result<()> {
     }
     tools::ensure_test_tools(progress)?;
     tools::ensure_registry(progress)?;
-    let (storage, folder) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let storage = tempfile::tempdir()?;
+    let folder = tempfile::tempdir()?;
     let registry = Registry::start(storage.path())?;
     let location = Location::new("", Some(&format!("{}/team", registry.address)))?;
     let build = BuildOptions {

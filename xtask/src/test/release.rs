@@ -206,7 +206,8 @@ fn check_unchanged(before: &Value, after: &Value) -> Result<()> {
 fn observed(cluster: &Cluster, object: Object) -> Result<Result<(), String>> {
     let object = get(cluster, object)?;
     let generation = |at: &str| object.pointer(at).and_then(Value::as_i64);
-    let (current, observed) = (generation("/metadata/generation"), generation("/status/observedGeneration"));
+    let current = generation("/metadata/generation");
+    let observed = generation("/status/observedGeneration");
     let difference = format!("its generation is {current:?}, its observedGeneration {observed:?}");
     Ok(if current == observed { Ok(()) } else { Err(difference) })
 }
@@ -231,7 +232,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         write_earlier_chart(&install::chart(), folder.path()).unwrap();
         let read = |path: &Path| fs::read_to_string(path.join(DEFINITION)).unwrap();
-        let (now, earlier) = (read(&install::chart()), read(folder.path()));
+        let now = read(&install::chart());
+        let earlier = read(folder.path());
         let removed: Vec<&str> = now.lines().filter(|line| !earlier.contains(line)).map(str::trim).collect();
         assert_eq!(removed[0], "managementState:");
         assert!(earlier.lines().count() + 12 > now.lines().count(), "{removed:?}");

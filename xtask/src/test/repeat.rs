@@ -46,7 +46,8 @@ impl Repeat {
     /// When a test failed, or the user interrupted the tests.
     pub(crate) fn run(&self, batches: &[Batch<'_>], logs: &Path, interrupt: &Interrupt) -> Result<()> {
         let _load = self.busy.then(Load::start);
-        let (started, mut tally) = (Instant::now(), Tally::default());
+        let started = Instant::now();
+        let mut tally = Tally::default();
         for round in 1.. {
             let logs = logs.join(format!("round-{round}"));
             let before = tally.failures.len();

@@ -45,7 +45,9 @@ pub(crate) fn services(world: &mut World<'_>) -> Result<()> {
     tools::ensure_test_tools(world.progress)?;
     let [unit, main, postgres] =
         [Build::Unit, Build::Main, Build::Postgres].map(|build| world.compiled(build));
-    let (unit, main, postgres) = (unit?, main?, postgres?);
+    let unit = unit?;
+    let main = main?;
+    let postgres = postgres?;
     let has_another_tier = |program: &TestProgram| {
         unit.tests.iter().any(|other| other.folder == program.folder && other.name == program.name)
             || SCENARIOS.contains(&program.name.as_str())
@@ -129,7 +131,8 @@ fn run_once(batches: &[Batch<'_>], logs: &Path, interrupt: &Interrupt) -> Result
     let mut queue: Vec<&Batch<'_>> = batches.iter().collect();
     // The batches that mostly wait take longest, so they start first.
     queue.sort_by_key(|batch| WAITING.iter().rev().position(|name| *name == batch.program.name));
-    let (queue, (results, finished)) = (Mutex::new(queue), mpsc::channel());
+    let queue = Mutex::new(queue);
+    let (results, finished) = mpsc::channel();
     let next = || queue.lock().ok()?.pop().filter(|_| interrupt.check().is_ok());
     let mut failed = Vec::new();
     thread::scope(|scope| -> Result<()> {

@@ -143,7 +143,8 @@ impl<'a> World<'a> {
     /// When an image does not build or a node rejects it.
     pub(crate) fn cluster_with_images(&mut self) -> Result<(&Cluster, &Images)> {
         if self.images.is_none() {
-            let (progress, programs) = (self.progress, self.programs()?);
+            let progress = self.progress;
+            let programs = self.programs()?;
             let archives = build::pack(&IMAGES, &programs, progress)?;
             self.images = Some(build::import(self.cluster()?, &archives, progress)?);
         }

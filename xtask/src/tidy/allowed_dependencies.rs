@@ -28,7 +28,8 @@ pub(crate) fn read(tree: &Tree) -> (AllowedDependencies, Vec<Violation>) {
         );
     }
     let folders: BTreeSet<&str> = rows.iter().filter_map(|(_, row)| folder(row)).collect();
-    let (mut dependencies, mut violations) = (AllowedDependencies::new(), Vec::new());
+    let mut dependencies = AllowedDependencies::new();
+    let mut violations = Vec::new();
     for (line, row) in &rows {
         match parse_row(row, &folders) {
             Ok((folder, allowed)) => {

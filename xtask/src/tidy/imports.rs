@@ -34,7 +34,8 @@ pub(crate) fn of(tree: &Tree) -> Vec<Import> {
     for (file, syntax) in tree.rust() {
         let Some(from) = file.location() else { continue };
         let children = vec![declared(&syntax.items)];
-        let (current, in_test) = (from.module.clone(), from.is_test());
+        let current = from.module.clone();
+        let in_test = from.is_test();
         let mut paths = Paths { file, current, children, in_test, from, found: &mut imports };
         paths.visit_file(syntax);
     }

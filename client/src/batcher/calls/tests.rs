@@ -75,11 +75,9 @@ fn withdrawn_calls_are_removed_from_the_queue() {
 fn a_large_answer_is_assembled_from_its_parts() {
     let mut calls = open_calls();
     let keys = |count| Wanted::Keys(wire::Keys { keys: vec![Bytes::from("k"); count], packed: true });
-    let (get, many, fails) = (
-        calls.enqueue("a", key(1), 1).unwrap(),
-        calls.enqueue("a", keys(3), 1).unwrap(),
-        calls.enqueue("a", keys(2), 1),
-    );
+    let get = calls.enqueue("a", key(1), 1).unwrap();
+    let many = calls.enqueue("a", keys(3), 1).unwrap();
+    let fails = calls.enqueue("a", keys(2), 1);
     calls.next_message();
     let part = |id, part: &'static str| wire::BatchAnswer { id, answer: Some(Answer::Part(part.into())) };
     let results = |id, values: &[&str]| {

@@ -94,7 +94,8 @@ fn of_ring(nodes: &[StatusResponse]) -> [Check; 5] {
             ["every node has memory to spare", "a node is close to its memory limit"],
             Warning,
             each(|node| {
-                let (used, limit) = (node.memory_bytes, node.memory_limit_bytes);
+                let used = node.memory_bytes;
+                let limit = node.memory_limit_bytes;
                 (used > limit / 100 * MEMORY_PERCENT)
                     .then(|| format!("it uses {} of {}", size(used), size(limit)))
             }),
@@ -114,7 +115,9 @@ fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
         .collect();
     let slow = totals(nodes).into_iter().filter_map(|group| {
         let p99 = group.load_time(99).filter(|p99| *p99 >= group.load_timeout / 2)?;
-        let (loader, name, limit) = (group.loader?, group.name, time(group.load_timeout));
+        let loader = group.loader?;
+        let name = group.name;
+        let limit = time(group.load_timeout);
         Some(format!("loader {loader} of group {name}: p99 is {}, timeout is {limit}", time(p99)))
     });
     [

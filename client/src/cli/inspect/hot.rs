@@ -49,7 +49,8 @@ pub(super) async fn hot(
     let (replies, statuses) = tokio::join!(replies, NodeResponses::statuses(fanout));
     let nodes = NodeResponses::new(replies, |answer| &answer.node).require_any()?;
     let mut keys = summed(&nodes.answers);
-    let (mut screen, mut report) = (Screen::new(), json!({ "unanswered": nodes.failures_json() }));
+    let mut screen = Screen::new();
+    let mut report = json!({ "unanswered": nodes.failures_json() });
     nodes.show_failures(&mut screen);
     statuses.show_unasked(&mut screen);
     let rates = Rate::value_variants().iter().filter(|rate| by.is_none_or(|by| by == **rate));

@@ -28,7 +28,8 @@ pub(super) struct NodeResponses<T> {
 
 impl<T> NodeResponses<T> {
     pub(super) fn new(replies: Vec<Reply<T>>, node: impl Fn(&T) -> &String) -> Self {
-        let (mut answers, mut failures) = (BTreeMap::new(), Vec::new());
+        let mut answers = BTreeMap::new();
+        let mut failures = Vec::new();
         for Reply { address, answer } in replies {
             match answer {
                 Ok(answer) => drop(answers.insert(node(&answer).clone(), answer)),

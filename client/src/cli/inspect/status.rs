@@ -52,7 +52,8 @@ pub(super) fn print(
 fn show_groups(screen: &mut Screen, mut groups: Vec<Stats>) {
     groups.sort_by(|one, other| other.gets.total_cmp(&one.gets));
     let row = |group: &Stats| {
-        let ([hits, ..], name) = (group.cells(), group.name.clone());
+        let [hits, ..] = group.cells();
+        let name = group.name.clone();
         let [gets, loads, failures, entries] =
             [group.gets, group.loads, group.failures, group.entries as f64].map(amount);
         [name, gets, hits, loads, failures, entries, size(group.bytes), size(group.max_bytes)]

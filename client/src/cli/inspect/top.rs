@@ -31,7 +31,8 @@ pub(super) async fn top(fanout: &Fanout<'_>, mut args: TopArgs, output: Output) 
         NodeResponses::statuses(fanout).await
     };
     if output == Output::Json || !stdout().is_terminal() || !stdin().is_terminal() {
-        let (before, now) = (now.answers, next().await.require_any()?);
+        let before = now.answers;
+        let now = next().await.require_any()?;
         if output == Output::Json {
             let rows: Value =
                 rows(&before, &now.answers, args).iter().map(|row| row.as_json("_per_second")).collect();
@@ -42,9 +43,10 @@ pub(super) async fn top(fanout: &Fanout<'_>, mut args: TopArgs, output: Output) 
         }
         return Ok(now.outcome());
     }
-    let (mut terminate, mut resize) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::window_change())?);
-    let (mut terminal, mut before) = (Terminal::open()?, Vec::new());
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut resize = signal(SignalKind::window_change())?;
+    let mut terminal = Terminal::open()?;
+    let mut before = Vec::new();
     let mut readings = pin!(stream::repeat(()).then(|()| next()));
     loop {
         let mut screen = Screen::new();

@@ -103,7 +103,8 @@ impl Summary {
         let sources: Vec<_> = record.sources.iter().map(|(name, count)| format!("{name} {count}")).collect();
         line("sources", sources.join(", "));
         let ms = |us: u64| us as f64 / 1_000.0;
-        let (p50, p99) = (record.latencies.value_at_quantile(0.5), record.latencies.value_at_quantile(0.99));
+        let p50 = record.latencies.value_at_quantile(0.5);
+        let p99 = record.latencies.value_at_quantile(0.99);
         let max = record.latencies.max();
         line("latency", format!("p50 {:.2} ms, p99 {:.2} ms, max {:.2} ms", ms(p50), ms(p99), ms(max)));
         let Attempts { sent, failed, retries } = self.attempts;

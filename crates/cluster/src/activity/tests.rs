@@ -32,9 +32,12 @@ fn the_ten_hottest_of_a_million_keys_at_three_nodes_are_counted_within_five_perc
         Some(*sum)
     };
     let zipf: Vec<f64> = (1..=KEYS).scan(0.0, sum_up).collect();
-    let (now, mut true_gets, mut counted) = (Instant::now(), vec![0.0; KEYS], HashMap::<_, f64>::new());
+    let now = Instant::now();
+    let mut true_gets = vec![0.0; KEYS];
+    let mut counted = HashMap::<_, f64>::new();
     for seed in 1..=3 {
-        let (node, mut random) = (activity(seed), StdRng::seed_from_u64(seed));
+        let node = activity(seed);
+        let mut random = StdRng::seed_from_u64(seed);
         let mut entries: Vec<Option<u32>> = vec![None; KEYS];
         for _ in 0..GETS_AT_EACH_NODE {
             let drawn = random.random::<f64>() * zipf[KEYS - 1];
@@ -62,7 +65,8 @@ fn the_ten_hottest_of_a_million_keys_at_three_nodes_are_counted_within_five_perc
 
 #[test]
 fn few_hits_are_counted_exactly_and_forgotten_after_two_periods() {
-    let (activity, start) = (activity(1), Instant::now());
+    let activity = activity(1);
+    let start = Instant::now();
     (0..90).for_each(|_| hit(&activity, b"k", 0, start));
     assert_eq!(gets_of(&activity, b"k", start + Duration::from_secs(10)), Some(9.0));
     assert_eq!(gets_of(&activity, b"k", start + Duration::from_secs(45)), Some(2.0));
@@ -72,7 +76,8 @@ fn few_hits_are_counted_exactly_and_forgotten_after_two_periods() {
 #[test]
 fn alternating_keys_that_share_a_counter_are_both_counted() {
     for (hits, step) in [(EXACT_GETS * 10, SOME_HITS), (EXACT_GETS * 100, MANY_HITS)] {
-        let (activity, now) = (activity(1), Instant::now());
+        let activity = activity(1);
+        let now = Instant::now();
         for _ in 0..hits {
             hit(&activity, b"a", 0, now);
             hit(&activity, b"b", 0, now);
@@ -86,11 +91,13 @@ fn alternating_keys_that_share_a_counter_are_both_counted() {
 
 #[test]
 fn an_unused_group_has_no_sketches_and_the_longest_keys_take_less_than_a_megabyte() {
-    let (activity, start) = (activity(1), Instant::now());
+    let activity = activity(1);
+    let start = Instant::now();
     let bytes = || activity.with_notes(|notes| notes.recent.sketch_bytes());
     assert_eq!((activity.hot_keys(start), bytes()), (vec![], 0));
     for number in 0..10_000_u32 {
-        let (key, now) = (number.to_be_bytes().repeat(2048), start + PERIOD * (number / 5_000));
+        let key = number.to_be_bytes().repeat(2048);
+        let now = start + PERIOD * (number / 5_000);
         [Event::Get, Event::SomeHits, Event::ManyHits, Event::Wait]
             .into_iter()
             .for_each(|event| activity.note(event, &key, now));

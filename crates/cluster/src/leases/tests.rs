@@ -140,7 +140,8 @@ impl World {
             LeaseEvent::SendHeartbeat(to) if to < self.voters.len() && self.messages.len() < MAX_MESSAGES => {
                 let (clock, lease_holder) = &self.lease_holder;
                 let Some(plan) = lease_holder.heartbeat_plan() else { return };
-                let (sent, bound) = (clock.at(self.time), lease_holder.bound());
+                let sent = clock.at(self.time);
+                let bound = lease_holder.bound();
                 self.messages.push(Message::Heartbeat { to, term: plan.term, sent, bound });
             }
             LeaseEvent::DeliverMessage(back) if back < self.messages.len() => {
@@ -312,7 +313,8 @@ fn a_remove_waits_for_a_longer_lease_of_a_previous_process() {
 /// with it an earlier, longer bound.
 #[test]
 fn a_restarted_voter_waits_for_the_longest_bound_it_ever_had() {
-    let (started_at, second) = (Instant::now(), Duration::from_secs(1));
+    let started_at = Instant::now();
+    let second = Duration::from_secs(1);
     let mut voter = Voter::new(started_at, second);
     voter.set_bounds(second, 60 * second);
     voter.set_bounds(second, second);
@@ -324,8 +326,11 @@ fn a_restarted_voter_waits_for_the_longest_bound_it_ever_had() {
 /// Fails if a fence lasts for a few of the current bounds, although an earlier renewal is valid for longer.
 #[test]
 fn a_fence_lasts_until_the_last_lease_has_expired() {
-    let (names, fenced) = (vec!["g0".to_owned()], vec![LEASE_HOLDER.to_owned()]);
-    let (view, started_at, second) = (view("g0", &names), Instant::now(), Duration::from_secs(1));
+    let names = vec!["g0".to_owned()];
+    let fenced = vec![LEASE_HOLDER.to_owned()];
+    let view = view("g0", &names);
+    let started_at = Instant::now();
+    let second = Duration::from_secs(1);
     let mut voter = Voter::new(started_at, 60 * second);
     let now = started_at + 62 * second;
     assert!(matches!(
@@ -343,7 +348,8 @@ fn a_fence_lasts_until_the_last_lease_has_expired() {
 /// Fails if a process uses the default bound for as long as it lives.
 #[tokio::test(start_paused = true)]
 async fn a_short_bound_replaces_the_default_for_startup_delay_and_fences() {
-    let (second, fenced) = (Duration::from_secs(1), [LEASE_HOLDER.to_owned()]);
+    let second = Duration::from_secs(1);
+    let fenced = [LEASE_HOLDER.to_owned()];
     let fence = |leases: &Leases| leases.fence(RemoveId(1), &fenced, false);
     let leases = Leases::new(Clock::runtime());
     assert!(fence(&leases) > DEFAULT_BOUND, "the bound of its predecessor is unknown");
@@ -359,7 +365,9 @@ async fn a_short_bound_replaces_the_default_for_startup_delay_and_fences() {
 #[test]
 fn a_lease_with_a_longer_bound_ends_with_the_next_view() {
     let names: Vec<_> = (0..3).map(|n| format!("g{n}")).collect();
-    let (view, now, second) = (view(LEASE_HOLDER, &names), Instant::now(), Duration::from_secs(1));
+    let view = view(LEASE_HOLDER, &names);
+    let now = Instant::now();
+    let second = Duration::from_secs(1);
     // Until when two renewals, one from each view, allow the node to serve. `next`: the bound of the second view.
     let covered = |next: Duration| {
         let mut lease_holder = LeaseHolder::new(60 * second);
@@ -394,7 +402,8 @@ fn a_lease_lasts_no_longer_than_its_voter_assumes() {
 fn a_release_ends_the_wait_only_for_the_process_that_sent_it() {
     let view = view("a", &["a".to_owned()]);
     let started = Instant::now();
-    let (mut voter, now) = (Voter::new(started, FIRST_BOUND), started + 2 * FIRST_BOUND);
+    let mut voter = Voter::new(started, FIRST_BOUND);
+    let now = started + 2 * FIRST_BOUND;
     let [old, new] = [1, 2].map(|boot| Process { node: LEASE_HOLDER, boot });
     let is_granted = |voter: &mut Voter, process| {
         matches!(voter.answer_heartbeat(process, view.version(), &view, now), HeartbeatOutcome::Granted(_))

@@ -49,7 +49,8 @@ impl Voter {
     /// granted by `bound`.
     #[must_use]
     pub fn new(started_at: Instant, bound: Duration) -> Self {
-        let (longest, longest_ever) = (Duration::ZERO, Duration::ZERO);
+        let longest = Duration::ZERO;
+        let longest_ever = Duration::ZERO;
         Voter {
             bound,
             longest,

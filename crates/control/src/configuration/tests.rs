@@ -71,7 +71,8 @@ fn a_configuration_of_the_first_release_is_equal_to_a_current_one() {
 #[test]
 fn nodes_of_the_first_release_get_groups_and_loaders_in_its_form() {
     let wire = configuration(&parse(VALID)).unwrap();
-    let (group, loader) = (&wire.groups[0], &wire.loaders[0]);
+    let group = &wire.groups[0];
+    let loader = &wire.loaders[0];
     assert_eq!((group.loader.as_str(), group.ttl_ms, group.max_bytes), ("people", 60_000, 64 << 20));
     assert_eq!((group.max_key_bytes, group.max_value_bytes, group.hot_percent), (1024, 1 << 20, 11));
     assert_eq!((loader.timeout_ms, loader.max_in_flight, loader.max_attempts), (1000, 64, 1));
@@ -152,7 +153,8 @@ fn a_certificate_must_have_the_name_of_the_called_host_unless_another_is_set() {
         let loader = serde_yaml::from_str(&format!("{{ name: people, {address}, tls: {tls} }}")).unwrap();
         certificate(&loader).map(|expected| expected.unwrap().name().to_str().into_owned())
     };
-    let (grpc, https) = ("grpc: { target: 'dns:///people:1' }", "http: { url: 'https://people/{key}' }");
+    let grpc = "grpc: { target: 'dns:///people:1' }";
+    let https = "http: { url: 'https://people/{key}' }";
     let proxied = "grpc: { target: 'proxy:1', authority: 'users.example:443' }";
     for (address, name) in [(grpc, "people"), (https, "people"), (proxied, "users.example")] {
         assert_eq!(with(address, "{}").as_deref(), Ok(name));
@@ -261,7 +263,8 @@ fn change_feeds_reach_nodes_beside_what_earlier_releases_read() {
         "{ database: shop, publication: cache, tables: [{ name: users, groups: [users], key: '{id}' }] }";
     let database = "{ name: shop, address: 'postgres:5432', secretName: login }";
     let spec = parse(&format!("{VALID}databases: [{database}]\nchangeFeeds: [{feed}]"));
-    let (with, without) = (configuration(&spec).unwrap(), configuration(&parse(VALID)).unwrap());
+    let with = configuration(&spec).unwrap();
+    let without = configuration(&parse(VALID)).unwrap();
     assert_eq!(settings(&with).unwrap().change_feeds, spec.change_feeds);
     assert_eq!((with.groups, with.loaders), (without.groups, without.loaders));
     assert!(!without.settings.contains("changeFeeds"), "releases that do not know it write the same text");

@@ -58,7 +58,8 @@ pub fn known_joining(ledger: &Ledger, settled: Version) -> HashSet<String> {
         let joining = membership.members.iter().filter(|member| member.state == State::Joining);
         joining.map(|member| member.pod_uid.clone()).collect()
     };
-    let (first, later) = (&chain[position], &chain[position + 1..]);
+    let first = &chain[position];
+    let later = &chain[position + 1..];
     later.iter().fold(joining(first), |uids, membership| &uids & &joining(membership))
 }
 

@@ -291,7 +291,8 @@ fn with_the_most_previous_memberships_the_members_do_not_change() {
         writer.write_members(&[if n % 2 == 0 { "b" } else { "c" }]);
     }
     assert!(writer.0.has_max_previous());
-    let (version, members) = (writer.0.version(), writer.0.snapshot.members().to_vec());
+    let version = writer.0.version();
+    let members = writer.0.snapshot.members().to_vec();
     assert!(!writer.write_members(&["d"]), "the members do not change");
     assert!(
         writer.write(WantedLedger { configuration: Some(configuration(2)), ..wanted(&["d"]) }),

@@ -199,7 +199,8 @@ async fn an_instance_whose_ring_has_lost_its_majority_names_the_missing_one() {
         let join = addresses.iter().map(ToString::to_string);
         Cache::new(&format!("app-{at}")).listen(addresses[at]).join(join, KEY).start().await.unwrap()
     };
-    let (voter, other) = (start(0).await, start(1).await);
+    let voter = start(0).await;
+    let other = start(1).await;
     other.ready().await.unwrap();
     drop(voter);
     // No more messages will arrive, so the clock can be advanced.
@@ -230,7 +231,8 @@ async fn a_dropped_instance_closes_its_port_and_connections() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cache_shares_the_port_of_its_application() {
     let loads = Arc::<AtomicU32>::default();
-    let (addresses, (acceptor, connector)) = ([free_port(), free_port()], tls_of_application());
+    let addresses = [free_port(), free_port()];
+    let (acceptor, connector) = tls_of_application();
     let mut instances = Vec::new();
     for (at, address) in addresses.iter().enumerate() {
         let mut cache = Cache::new(&format!("app-{at}")).join([addresses[0].to_string()], KEY);
@@ -276,7 +278,8 @@ async fn expect_echo(mut server: impl AsyncRead + AsyncWrite + Unpin) {
 /// Both sides of TLS for the name `shop.test`.
 fn tls_of_application() -> (TlsAcceptor, TlsConnector) {
     let issued = rcgen::generate_simple_self_signed(["shop.test".to_owned()]).unwrap();
-    let (certificate, key) = (issued.cert.der().clone(), issued.signing_key.serialize_der());
+    let certificate = issued.cert.der().clone();
+    let key = issued.signing_key.serialize_der();
     let mut roots = RootCertStore::empty();
     roots.add(certificate.clone()).unwrap();
     let server = ServerConfig::builder().with_no_client_auth();

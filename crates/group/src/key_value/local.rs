@@ -25,7 +25,8 @@ pub(crate) fn held_items(group: &KeyValue, keys: &[Key]) -> Option<Vec<Option<It
 /// Up to `limit` keys in the main cache that `owner` owns; `None` if this node may not serve them.
 pub(crate) async fn keys_owned_by(group: &KeyValue, owner: &str, limit: usize) -> Option<Vec<Key>> {
     let view = group.view().filter(|_| group.leases.serves_now())?;
-    let (caches, owner) = (group.caches(), owner.to_owned());
+    let caches = group.caches();
+    let owner = owner.to_owned();
     let list = move || most_recently_used(&caches.main, &view, &owner, limit);
     if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
 }
@@ -66,7 +67,8 @@ pub(crate) fn store_item(
 /// Drops a key, and stores the value if this node owns the key. Returns whether it did.
 pub(crate) fn set_here(group: &KeyValue, key: &Key, value: Bytes, ttl: Option<Duration>) -> bool {
     purge(group, &PurgeTarget::Keys(Arc::from([key.clone()])));
-    let (settings, now) = (group.settings(), group.leases.clock().now());
+    let settings = group.settings();
+    let now = group.leases.clock().now();
     let owns = group.view().is_some_and(|view| !matches!(view.owner(key.as_bytes()), Some(Place::Peer(_))));
     let stores = owns && value.len() <= settings.max_value_bytes;
     if stores {

@@ -42,7 +42,8 @@ where
     for<'k> &'k K: IntoKey,
 {
     group.counters.add_many(Count::GetManys, u64::from(origin == Origin::Client));
-    let (mut results, mut bytes) = (Vec::with_capacity(keys.len()), 0);
+    let mut results = Vec::with_capacity(keys.len());
+    let mut bytes = 0;
     let mut add = |result: Result<Served, ServeError>| {
         bytes += result.as_ref().map_or(0, Served::bytes);
         let fits = budget.holds(bytes) || results.is_empty();

@@ -26,7 +26,8 @@ async fn single_gets_and_batches_join_each_others_loads() {
     let keys = numbered(5);
     let group = cluster.group(0);
     let single = |key: &Key| {
-        let (group, key) = (group.clone(), key.clone());
+        let group = group.clone();
+        let key = key.clone();
         tokio::spawn(async move { group.get(key, Origin::Client, default_deadline()).await })
     };
     let before = single(&keys[0]);
@@ -56,7 +57,8 @@ async fn k1_a_purge_during_a_batch_affects_only_its_own_key() {
     let after = cluster.spawn_get_many(0, &keys[2..4], default_deadline());
     cluster.source.wait_for_loads(6).await;
     cluster.source.hold_answers(false);
-    let (before, after) = (before.await.unwrap(), after.await.unwrap());
+    let before = before.await.unwrap();
+    let after = after.await.unwrap();
     let kept: Vec<bool> = before.iter().map(|result| result.as_ref().unwrap().keep).collect();
     assert_eq!(kept, [true, true, false, true, true]);
     assert_eq!(counter(after[0].as_ref().unwrap()), 1, "a Get after the purge loads the key again");
@@ -99,7 +101,8 @@ async fn a_batch_without_waiting_callers_is_not_sent() {
     cluster.source.hold_admission(true);
     let soon = || Instant::now() + Duration::from_millis(10);
     let keys = cluster.keys_owned_by(&[0], 9);
-    let (group, joiner) = (cluster.group(0), keys[4].clone());
+    let group = cluster.group(0);
+    let joiner = keys[4].clone();
     let stays = tokio::spawn(async move { group.get(joiner, Origin::Client, default_deadline()).await });
     run_tasks().await;
     let leaves = cluster.spawn_get_many(0, &keys, soon());

@@ -14,7 +14,8 @@ type GetResult = Result<Answer, GetError>;
 
 impl Cluster {
     pub(crate) fn spawn_get(&self, at: usize, key: &Key) -> JoinHandle<GetResult> {
-        let (group, key) = (self.group(at), key.clone());
+        let group = self.group(at);
+        let key = key.clone();
         tokio::spawn(async move { group.get(key, Origin::Client, default_deadline()).await })
     }
 
@@ -24,7 +25,8 @@ impl Cluster {
         keys: &[Key],
         deadline: Instant,
     ) -> JoinHandle<Vec<GetResult>> {
-        let (group, keys) = (self.group(at), keys.to_vec());
+        let group = self.group(at);
+        let keys = keys.to_vec();
         tokio::spawn(async move { group.get_many(&keys, Origin::Client, deadline, usize::MAX).await })
     }
 

@@ -61,7 +61,8 @@ async fn a_restarted_node_is_replaced_without_waiting_for_its_lease() {
 async fn o5_a_lock_that_waits_for_a_lost_backup_has_one_holder_and_its_whole_ttl() {
     for settings in [owned(2), replicated()] {
         let cluster = Cluster::key_value_cluster(3, settings).await;
-        let (key, ttl) = (cluster.key_owned_by(&[1, 2]), WINDOW * 2);
+        let key = cluster.key_owned_by(&[1, 2]);
+        let ttl = WINDOW * 2;
         cluster.network.isolate("n2");
         let lock = async |n: u32| {
             sleep(WINDOW * n).await;
@@ -109,7 +110,8 @@ async fn o6_replicas_agree_on_a_write_that_has_reached_only_one_of_them() {
 #[tokio::test(start_paused = true)]
 async fn l3_a_removed_value_does_not_return_after_the_nodes_that_removed_it_have_restarted() {
     for settings in [owned(2), replicated()] {
-        let (mut cluster, keys) = (Cluster::key_value_cluster(3, settings.clone()).await, keys(20));
+        let mut cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+        let keys = keys(20);
         cluster.put_all(&keys, "old").await;
         cluster.network.isolate("n2");
         cluster.group(0).remove(keys.clone(), None, default_deadline()).await.unwrap();
@@ -123,7 +125,8 @@ async fn l3_a_removed_value_does_not_return_after_the_nodes_that_removed_it_have
 
 #[tokio::test(start_paused = true)]
 async fn l3_the_last_node_keeps_its_entries_if_the_others_restart_before_its_lease_ends() {
-    let (mut cluster, keys) = (Cluster::key_value_cluster(3, replicated()).await, keys(20));
+    let mut cluster = Cluster::key_value_cluster(3, replicated()).await;
+    let keys = keys(20);
     cluster.put_all(&keys, "value").await;
     (0..2).for_each(|at| cluster.replace_process(at, 1, &replicated()));
     sleep(DEFAULT_BOUND * 2).await;
@@ -134,7 +137,8 @@ async fn l3_the_last_node_keeps_its_entries_if_the_others_restart_before_its_lea
 #[tokio::test(start_paused = true)]
 async fn l3_the_last_node_keeps_its_entries_if_it_has_seen_the_others_crash() {
     for has_seen in [true, false] {
-        let (mut cluster, keys) = (Cluster::key_value_cluster(3, replicated()).await, keys(20));
+        let mut cluster = Cluster::key_value_cluster(3, replicated()).await;
+        let keys = keys(20);
         cluster.put_all(&keys, "value").await;
         for name in ["n0", "n1"] {
             cluster.network.isolate(name);
@@ -153,7 +157,8 @@ async fn l3_the_last_node_keeps_its_entries_if_it_has_seen_the_others_crash() {
 #[tokio::test(start_paused = true)]
 async fn one_of_two_nodes_may_be_away_for_long_without_a_loss() {
     for lost in 0..2 {
-        let (mut cluster, keys) = (Cluster::key_value_cluster(2, owned(2)).await, keys(20));
+        let mut cluster = Cluster::key_value_cluster(2, owned(2)).await;
+        let keys = keys(20);
         for key in &keys {
             assert!(cluster.put(0, key, "value").await);
         }
@@ -187,7 +192,8 @@ async fn a_node_that_is_away_for_less_than_its_lease_keeps_its_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn l6_a_broken_link_excludes_one_end_once_and_costs_no_entry() {
-    let (cluster, keys) = (Cluster::key_value_cluster(3, owned(2)).await, keys(30));
+    let cluster = Cluster::key_value_cluster(3, owned(2)).await;
+    let keys = keys(30);
     cluster.put_all(&keys, "new").await;
     cluster.break_link("n0", "n1");
     cluster.wait_until(|| cluster.group(1).waiting_for().is_some()).await;
@@ -197,7 +203,8 @@ async fn l6_a_broken_link_excludes_one_end_once_and_costs_no_entry() {
         assert_eq!(cluster.timed_put(0, key).await, Duration::ZERO);
         assert!(cluster.nodes.iter().all(|node| node.leases().serves_now()));
     }
-    let (key, began) = (cluster.key_owned_by(&[0]), Instant::now());
+    let key = cluster.key_owned_by(&[0]);
+    let began = Instant::now();
     let refused = cluster.group(1).set(key.clone(), "v".into(), None, None, default_deadline()).await;
     assert_eq!(refused, Err(SetError::Remove(RemoveError::NotReady)));
     assert_eq!(cluster.get(1, &key).await, Err(GetError::NotReady));

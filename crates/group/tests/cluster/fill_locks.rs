@@ -25,7 +25,8 @@ impl Cluster {
         lock: &FillLock,
         value: &'static str,
     ) -> Result<(), FillError> {
-        let (token, outcome) = (lock.token.clone(), Some(Outcome::Value(value.into())));
+        let token = lock.token.clone();
+        let outcome = Some(Outcome::Value(value.into()));
         self.group(at).fill(Filling { key: key.clone(), token, outcome, ttl: None }, default_deadline()).await
     }
 
@@ -68,7 +69,8 @@ async fn a_missing_key_is_filled_once_for_callers_at_all_nodes() {
 #[tokio::test(start_paused = true)]
 async fn a_set_or_remove_during_a_fill_lock_prevails_over_its_fill() {
     let cluster = replicated_cluster(3).await;
-    let (set, removed) = (key("set"), key("removed"));
+    let set = key("set");
+    let removed = key("removed");
     let locks = [cluster.acquire_fill_lock(0, &set).await, cluster.acquire_fill_lock(1, &removed).await];
     assert!(cluster.put(2, &set, "later").await);
     cluster.remove(2, &removed).await.unwrap();
@@ -83,8 +85,10 @@ async fn a_set_or_remove_during_a_fill_lock_prevails_over_its_fill() {
 #[tokio::test(start_paused = true)]
 async fn an_expired_fill_lock_passes_to_the_next_caller() {
     let cluster = replicated_cluster(3).await;
-    let (key, other) = (key("k"), key("other"));
-    let (started, first) = (Instant::now(), cluster.acquire_fill_lock(0, &key).await);
+    let other = key("other");
+    let key = key("k");
+    let started = Instant::now();
+    let first = cluster.acquire_fill_lock(0, &key).await;
     let second = cluster.acquire_fill_lock(1, &key).await;
     assert!(started.elapsed() >= first.lapses);
     assert_eq!(cluster.fill(2, &other, &second, "of another key").await, Err(FillError::Foreign));
@@ -98,7 +102,8 @@ async fn an_expired_fill_lock_passes_to_the_next_caller() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_fill_is_returned_to_its_caller_and_the_next_one_tries_immediately() {
     let cluster = replicated_cluster(3).await;
-    let (one, other) = (cluster.group(0), cluster.group(1));
+    let one = cluster.group(0);
+    let other = cluster.group(1);
     let down = LoadError::Failed { code: 14, message: "the source is down".into() };
     let fails = one.get_or_fill(key("k"), || async { Err(down.clone()) }, default_deadline());
     assert_eq!(fails.await, Err(GetError::Load(down.clone())));
@@ -190,7 +195,8 @@ async fn the_fill_lock_of_a_cancelled_caller_passes_to_the_next_one() {
     let cluster = replicated_cluster(3).await;
     let key = cluster.key_owned_by(&[0]);
     for at in 0..2 {
-        let (group, key) = (cluster.group(at), key.clone());
+        let group = cluster.group(at);
+        let key = key.clone();
         let (started, has_started) = tokio::sync::oneshot::channel();
         let fill = tokio::spawn(async move {
             let load = || async {

@@ -39,7 +39,9 @@ async fn many_nodes_that_start_together_all_sync_every_part() {
 
 /// Sends a request to a node on behalf of another one.
 pub(crate) async fn ask<R: Ask>(node: &Groups, requester: &str, request: R) -> R::Answer {
-    let (group, version, deadline) = (GROUP.into(), Version::new(1, 1), default_deadline());
+    let group = GROUP.into();
+    let version = Version::new(1, 1);
+    let deadline = default_deadline();
     let call = Call { group, version, deadline, request: request.into_request() };
     R::answer(node.answer(requester, call, usize::MAX).await.unwrap().answer).unwrap()
 }

@@ -28,7 +28,8 @@ async fn nodes_without_a_lease_load_a_key_once_at_a_time() {
     cluster.source.hold_answers(true);
     let gets: Vec<_> = (0..1000)
         .map(|n| {
-            let (group, key) = (cluster.group(n % 3), key.clone());
+            let group = cluster.group(n % 3);
+            let key = key.clone();
             tokio::spawn(async move { group.get(key, Origin::Client, default_deadline()).await })
         })
         .collect();
@@ -56,7 +57,8 @@ async fn a_load_is_finished_and_kept_after_its_caller_has_cancelled() {
     cluster.source.hold_answers(true);
     let group = cluster.group(0);
     let leader = tokio::spawn({
-        let (group, key) = (group.clone(), key.clone());
+        let group = group.clone();
+        let key = key.clone();
         async move { group.get(key, Origin::Client, default_deadline()).await }
     });
     cluster.source.wait_for_loads(1).await;
@@ -76,7 +78,8 @@ async fn every_get_ends_at_its_own_deadline() {
     let key = cluster.key_owned_by(&[1]);
     let started = Instant::now();
     let waits = [30u64, 10, 20].map(|ms| {
-        let (group, key) = (cluster.group(0), key.clone());
+        let group = cluster.group(0);
+        let key = key.clone();
         async move {
             let deadline = started + Duration::from_millis(ms);
             assert_eq!(group.get(key, Origin::Client, deadline).await, Err(GetError::DeadlineExceeded));
@@ -133,7 +136,8 @@ async fn two_nodes_that_each_see_only_the_other_as_a_member_do_not_hang() {
 #[tokio::test(start_paused = true)]
 async fn two_members_that_each_consider_the_other_the_owner_do_not_hang() {
     let cluster = Cluster::start(2).await;
-    let (a, b) = (&cluster.members[0], &cluster.members[1]);
+    let a = &cluster.members[0];
+    let b = &cluster.members[1];
     let draining = |m: &groupcache_ring::Member| groupcache_ring::Member {
         state: groupcache_ring::State::Draining,
         ..m.clone()

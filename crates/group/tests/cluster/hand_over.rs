@@ -39,7 +39,8 @@ impl Cluster {
 #[tokio::test(start_paused = true)]
 async fn a_rolling_restart_with_a_static_list_loses_nothing_and_delays_no_write() {
     for settings in [owned(1), owned(2), replicated()] {
-        let (mut cluster, keys) = (Cluster::key_value_cluster(3, settings.clone()).await, keys(300));
+        let mut cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+        let keys = keys(300);
         cluster.put_all(&keys, "value").await;
         cluster.network.delay_up_to(Message::KeyValue, 3);
         let mut counts = [0; 8];
@@ -74,7 +75,8 @@ async fn a_rolling_restart_with_a_static_list_loses_nothing_and_delays_no_write(
 #[tokio::test(start_paused = true)]
 async fn entries_survive_the_documented_steps_to_extend_a_static_list() {
     for (settings, count) in [(owned(1), 4), (owned(2), 4), (replicated(), 4), (owned(2), 5)] {
-        let (mut cluster, keys) = (Cluster::key_value_cluster(3, settings.clone()).await, keys(100));
+        let mut cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+        let keys = keys(100);
         cluster.put_all(&keys, "value").await;
         cluster.members = (0..count).map(|at| member(at, State::Active)).collect();
         for at in 3..count {
@@ -106,7 +108,8 @@ async fn nodes_that_all_stop_together_do_not_wait_for_each_other() {
 
 #[tokio::test(start_paused = true)]
 async fn with_two_copies_no_entry_is_lost_with_a_machine() {
-    let (cluster, keys) = (Cluster::key_value_cluster(5, owned(2)).await, keys(300));
+    let cluster = Cluster::key_value_cluster(5, owned(2)).await;
+    let keys = keys(300);
     cluster.put_all(&keys, "value").await;
     for (at, node) in cluster.nodes.iter().enumerate() {
         node.roles().set_machine(if at < 3 { "one" } else { "other" });

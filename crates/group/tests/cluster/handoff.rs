@@ -115,7 +115,8 @@ async fn k2_a_key_inside_its_window_is_not_handed_off() {
     cluster.network.wait_for_messages(Message::PeekMany, "n0", 1).await;
     cluster.network.hold(Message::Purge, "n0");
     cluster.source.bump(&keys[0]);
-    let (group, removed) = (cluster.group(3), keys[0].clone());
+    let group = cluster.group(3);
+    let removed = keys[0].clone();
     let remove = tokio::spawn(async move { group.remove(vec![removed], None, default_deadline()).await });
     cluster.network.wait_for_messages(Message::Purge, "n0", 1).await;
     // The previous owner still has the old value when it is asked.

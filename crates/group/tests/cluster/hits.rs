@@ -34,7 +34,8 @@ async fn the_second_get_of_another_owners_key_makes_a_hot_copy() {
 #[tokio::test(start_paused = true)]
 async fn a_string_is_a_valid_key_unless_it_is_empty_or_too_long() {
     let cluster = Cluster::start(1).await;
-    let (group, soon) = (cluster.group(0), Instant::now() + MINUTE);
+    let group = cluster.group(0);
+    let soon = Instant::now() + MINUTE;
     let loaded = group.get("k", Origin::Client, soon).await.unwrap();
     let hit = group.get(&key("k"), Origin::Client, soon).await.unwrap();
     assert_eq!((loaded.source, hit.source), (Source::Loader, Source::Main));

@@ -21,7 +21,8 @@ fn counts(cluster: &Cluster, key: &Key) -> Vec<[f64; 3]> {
 #[tokio::test(start_paused = true)]
 async fn a_get_counts_where_it_is_called_and_a_load_at_the_owner() {
     let cluster = Cluster::start(2).await;
-    let (cached, uncached) = (cluster.key_owned_by(&[1]), cluster.key_owned_by(&[0]));
+    let cached = cluster.key_owned_by(&[1]);
+    let uncached = cluster.key_owned_by(&[0]);
     cluster.source.key_responses.lock().insert(uncached.clone(), Response::NotFound);
     for _ in 0..5 {
         cluster.get(0, &cached).await.unwrap();
@@ -35,7 +36,8 @@ async fn a_get_counts_where_it_is_called_and_a_load_at_the_owner() {
 
 #[tokio::test(start_paused = true)]
 async fn many_hits_are_counted_by_a_sample() {
-    let (cluster, key) = (Cluster::start(1).await, key("k"));
+    let cluster = Cluster::start(1).await;
+    let key = key("k");
     for _ in 0..20_000 {
         cluster.get(0, &key).await.unwrap();
     }
@@ -96,7 +98,8 @@ async fn inspection_explains_why_an_entry_is_gone() {
     let ttl = Duration::from_secs(5);
     let cluster =
         Cluster::with_settings(1, Settings { ttl: Some(ttl), max_keys: Some(1), ..settings() }).await;
-    let (group, k) = (cluster.group(0), key("k"));
+    let group = cluster.group(0);
+    let k = key("k");
     for reason in [NotCached::Removed, NotCached::Emptied, NotCached::Expired, NotCached::Evicted] {
         advance_in_steps(Duration::from_secs(2)).await;
         cluster.get(0, &k).await.unwrap();

@@ -45,14 +45,16 @@ impl NetworkPeers {
             let answer = Answer::KeyValue(KeyValueAnswer::Unsupported);
             return is_old.then(|| Ok(Reply { version: theirs.version(), answer }));
         }
-        let (mine, theirs) = (self.network.node(&self.me).view()?, theirs.view()?);
+        let mine = self.network.node(&self.me).view()?;
+        let theirs = theirs.view()?;
         let differs = mine.version() == theirs.version() && mine.holders_hash() != theirs.holders_hash();
         differs.then(|| Err(PeerError::Refused("the member lists differ".into())))
     }
 
     /// Lets the node with the older membership adopt the newer one, as nodes do that call each other.
     fn exchange_memberships(&self, peer: &str) {
-        let (mine, theirs) = (self.network.node(&self.me), self.network.node(peer));
+        let mine = self.network.node(&self.me);
+        let theirs = self.network.node(peer);
         let (older, newer, name) = if mine.version() < theirs.version() {
             (&mine, &theirs, &*self.me)
         } else {

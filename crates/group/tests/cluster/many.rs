@@ -25,14 +25,16 @@ async fn concurrent_gets_of_many_keys_load_each_key_once_in_batches() {
     let keys = numbered(100);
     // Each call has its own task, as in a node. The calls for many keys start first.
     let many = (0..50).map(|n| {
-        let (group, keys) = (cluster.group(n % 3), keys.clone());
+        let group = cluster.group(n % 3);
+        let keys = keys.clone();
         tokio::spawn(
             async move { group.get_many(&keys, Origin::Client, default_deadline(), usize::MAX).await },
         )
     });
     let many: Vec<_> = many.collect();
     let single = (0..100).map(|n| {
-        let (group, key) = (cluster.group(n % 3), keys[n].clone());
+        let group = cluster.group(n % 3);
+        let key = keys[n].clone();
         tokio::spawn(async move { group.get(key, Origin::Client, default_deadline()).await })
     });
     let single: Vec<_> = single.collect();
@@ -96,7 +98,8 @@ async fn a_missing_or_failing_key_does_not_affect_the_others() {
     }
     assert_eq!(results[1].as_ref().unwrap().entry.outcome, Outcome::NotFound);
     assert_eq!(results[3], Err(GetError::Load(unavailable())));
-    let (requester, owner) = (cluster.group(0).stats(), cluster.group(1).stats());
+    let requester = cluster.group(0).stats();
+    let owner = cluster.group(1).stats();
     assert_eq!((owner.load_manys, owner.loads, owner.load_failures), (1, 4, 1));
     assert_eq!((requester.fetches, requester.failed, requester.not_found), (4, 1, 1));
     assert_eq!(cluster.source.loads(), 5, "the failed key is not loaded again");
@@ -202,7 +205,8 @@ async fn the_rest_of_an_incomplete_answer_is_fetched_with_further_calls() {
 #[tokio::test(start_paused = true)]
 async fn a_key_that_occurs_twice_gets_two_results_from_one_load() {
     let cluster = Cluster::start(2).await;
-    let (mine, theirs) = (cluster.key_owned_by(&[0]), cluster.key_owned_by(&[1]));
+    let mine = cluster.key_owned_by(&[0]);
+    let theirs = cluster.key_owned_by(&[1]);
     let keys = [&mine, &theirs, &mine, &theirs, &theirs].map(Key::clone);
     let results = cluster.get_many(0, &keys).await;
     assert_eq!(results.len(), 5);

@@ -69,7 +69,8 @@ async fn k3_a_load_that_started_while_joining_is_not_kept_once_active() {
 async fn g2_a_node_drops_its_entries_when_it_is_no_longer_a_member() {
     let mut cluster = Cluster::start(2).await;
     let all = cluster.members.clone();
-    let (own, other) = (cluster.key_owned_by(&[0]), cluster.key_owned_by(&[1]));
+    let own = cluster.key_owned_by(&[0]);
+    let other = cluster.key_owned_by(&[1]);
     for _ in 0..3 {
         cluster.get(0, &own).await.unwrap();
         cluster.get(0, &other).await.unwrap();

@@ -103,7 +103,8 @@ async fn a_set_replaces_the_metadata_in_every_kind_of_group() {
     for cluster in clusters {
         let key = cluster.key_owned_by(&[1]);
         for (at, metadata) in [(0, typed("text/a")), (1, typed("text/b")), (2, Metadata::NONE)] {
-            let (group, deadline) = (cluster.group(at), default_deadline());
+            let group = cluster.group(at);
+            let deadline = default_deadline();
             group
                 .set_with_metadata(key.clone(), "v".into(), metadata.clone(), None, None, deadline)
                 .await
@@ -116,7 +117,8 @@ async fn a_set_replaces_the_metadata_in_every_kind_of_group() {
 #[tokio::test(start_paused = true)]
 async fn an_update_keeps_the_metadata_of_an_unchanged_value_and_a_restarted_node_copies_it() {
     let mut cluster = Cluster::key_value_cluster(3, replicated()).await;
-    let (key, group) = (cluster.key_owned_by(&[1]), cluster.group(0));
+    let key = cluster.key_owned_by(&[1]);
+    let group = cluster.group(0);
     let store =
         |value: &'static str| move |_: Option<&Entry>| (Update::Store(value.into(), Expiry::Keep), ());
     group.update_with_metadata(key.clone(), typed("text/a"), store("a"), default_deadline()).await.unwrap();
@@ -130,7 +132,9 @@ async fn an_update_keeps_the_metadata_of_an_unchanged_value_and_a_restarted_node
 
 #[tokio::test(start_paused = true)]
 async fn the_source_can_shorten_stale_use_but_not_extend_it() {
-    let (none, short, long) = (Some(Duration::ZERO), Some(MINUTE / 4), Some(MINUTE * 9));
+    let none = Some(Duration::ZERO);
+    let short = Some(MINUTE / 4);
+    let long = Some(MINUTE * 9);
     // The limit, the time since the load, and whether the value is still served.
     let cases = [
         (none, MINUTE, false),

@@ -54,7 +54,8 @@ async fn a_write_with_two_copies_takes_two_calls_however_large_the_cluster_is() 
 #[tokio::test(start_paused = true)]
 async fn increments_of_one_key_share_their_messages_to_the_backup() {
     let cluster = Cluster::key_value_cluster(3, owned(2)).await;
-    let (key, before) = (cluster.key_owned_by(&[1, 2]), cluster.network.count(Message::KeyValue, "n2"));
+    let key = cluster.key_owned_by(&[1, 2]);
+    let before = cluster.network.count(Message::KeyValue, "n2");
     let mut sums: Vec<i64> =
         join_all((0..100).map(async |n| cluster.increment(n % 2, &key).await.unwrap())).await;
     sums.sort_unstable();
@@ -111,7 +112,8 @@ async fn o3_a_full_directory_recalls_copies_instead_of_forgetting_them() {
 #[tokio::test(start_paused = true)]
 async fn o5_a_ttl_starts_when_the_write_commits_and_later_increments_keep_it() {
     let cluster = Cluster::key_value_cluster(3, owned(2)).await;
-    let (key, ttl) = (cluster.key_owned_by(&[0, 2]), WINDOW / 2);
+    let key = cluster.key_owned_by(&[0, 2]);
+    let ttl = WINDOW / 2;
     cluster.network.hold(Message::KeyValue, "n2");
     let add = async |delay| {
         sleep(delay).await;
@@ -131,7 +133,8 @@ async fn a_listener_learns_of_each_write_once_and_other_nodes_of_none() {
     for settings in [owned(1), owned(2), replicated()] {
         let cluster = Cluster::key_value_cluster(4, settings).await;
         let _listening = cluster.nodes[0].roles().listen().await;
-        let (mut heard, mut unheard) = (cluster.nodes[0].purges(), cluster.nodes[3].purges());
+        let mut heard = cluster.nodes[0].purges();
+        let mut unheard = cluster.nodes[3].purges();
         for (at, key) in keys(12).iter().enumerate() {
             assert!(cluster.put(at % 4, key, "value").await);
             assert!(at % 4 != 0 || !heard.is_empty(), "its own write is announced before it ends");

@@ -45,7 +45,8 @@ async fn a_remove_succeeds_once_an_unreachable_node_has_lost_its_lease() {
 #[tokio::test(start_paused = true)]
 async fn only_the_first_remove_waits_for_an_unresponsive_node() {
     for is_frozen in [false, true] {
-        let (cluster, key) = (Cluster::start(3).await, key("k"));
+        let cluster = Cluster::start(3).await;
+        let key = key("k");
         cluster.network.isolate("n2");
         if is_frozen {
             cluster.network.hold(Message::Purge, "n2");
@@ -194,7 +195,8 @@ async fn a_fenced_node_stops_serving_copies_but_does_not_drop_them_immediately()
     let key = cluster.key_owned_by(&[2]);
     cluster.get(2, &key).await.unwrap();
     cluster.network.hold(Message::Purge, "n2");
-    let (group, removed) = (cluster.group(0), key.clone());
+    let group = cluster.group(0);
+    let removed = key.clone();
     let remove = tokio::spawn(async move { group.remove(vec![removed], None, long_deadline()).await });
     advance_in_steps(WINDOW + DEFAULT_BOUND / 5).await;
     assert!(!cluster.nodes[2].leases().serves(Instant::now()), "before its lease has expired");

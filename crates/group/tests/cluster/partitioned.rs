@@ -107,7 +107,8 @@ impl Cluster {
 #[tokio::test(start_paused = true)]
 async fn each_entry_is_at_as_many_nodes_as_the_group_has_copies() {
     for copies in [1, 2] {
-        let (cluster, keys) = (Cluster::key_value_cluster(3, owned(copies)).await, keys(60));
+        let cluster = Cluster::key_value_cluster(3, owned(copies)).await;
+        let keys = keys(60);
         cluster.assert_values(&[0, 1, 2], &keys, None).await;
         cluster.put_all(&keys, "one").await;
         assert_eq!(cluster.entries().iter().sum::<u64>(), 60 * copies as u64);
@@ -184,7 +185,8 @@ async fn a_copy_that_arrives_after_a_write_is_not_kept() {
 #[tokio::test(start_paused = true)]
 async fn entries_move_with_the_ring_and_are_found_all_the_time() {
     for copies in [1, 2] {
-        let (mut cluster, keys) = (Cluster::key_value_cluster(4, owned(copies)).await, keys(200));
+        let mut cluster = Cluster::key_value_cluster(4, owned(copies)).await;
+        let keys = keys(200);
         cluster.put_all(&keys, "one").await;
         cluster.network.delay_up_to(Message::KeyValue, 300);
         for (round, at) in (1..).zip([3, 2]) {
@@ -206,10 +208,12 @@ async fn entries_move_with_the_ring_and_are_found_all_the_time() {
 
 #[tokio::test(start_paused = true)]
 async fn with_two_copies_no_value_is_lost_when_nodes_are_lost_one_by_one() {
-    let (mut cluster, keys) = (Cluster::key_value_cluster(3, owned(2)).await, keys(60));
+    let mut cluster = Cluster::key_value_cluster(3, owned(2)).await;
+    let keys = keys(60);
     cluster.put_all(&keys, "one").await;
     for lost in 0..3 {
-        let (name, others) = (format!("n{lost}"), [(lost + 1) % 3, (lost + 2) % 3]);
+        let name = format!("n{lost}");
+        let others = [(lost + 1) % 3, (lost + 2) % 3];
         cluster.network.isolate(&name);
         cluster.assert_values(&others, &keys[3..], Some("one")).await;
         assert!(cluster.put(others[0], &keys[lost], "two").await);
@@ -242,7 +246,8 @@ async fn a_node_that_cannot_tell_how_long_it_was_paused_drops_all_its_entries() 
 #[tokio::test(start_paused = true)]
 async fn an_update_keeps_the_expiry_time() {
     let cluster = Cluster::key_value_cluster(3, owned(1)).await;
-    let (key, group) = (cluster.key_owned_by(&[2]), cluster.group(0));
+    let key = cluster.key_owned_by(&[2]);
+    let group = cluster.group(0);
     group.set(key.clone(), "0".into(), Some(WINDOW * 10), None, default_deadline()).await.unwrap();
     sleep(WINDOW * 6).await;
     let keep = |_: Option<&Entry>| (Update::Store("1".into(), Expiry::Keep), ());
@@ -272,9 +277,11 @@ async fn one_caller_in_the_cluster_fills_a_missing_key() {
 
 #[tokio::test(start_paused = true)]
 async fn a_list_has_each_key_of_the_cluster_once_at_whichever_node_it_continues() {
-    let (cluster, keys) = (Cluster::key_value_cluster(3, owned(2)).await, keys(2500));
+    let cluster = Cluster::key_value_cluster(3, owned(2)).await;
+    let keys = keys(2500);
     cluster.put_all(&keys, "v").await;
-    let (mut listed, mut from) = (Vec::new(), 0);
+    let mut listed = Vec::new();
+    let mut from = 0;
     for at in (0..3).cycle() {
         let is_wanted = |key: &[u8]| !key.ends_with(b"7");
         let page = cluster.group(at).keys(from, 1100, vec!["key-".into()], is_wanted).await.unwrap();

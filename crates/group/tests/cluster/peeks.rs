@@ -37,8 +37,10 @@ pub(crate) fn prevent_handoff(cluster: &Cluster) {
 
 /// Keys that the first node owns in a ring of three nodes, and the fourth one in a ring of four.
 pub(crate) fn keys_that_move(count: usize) -> Vec<Key> {
-    let (all, three) = (four_active_members(), four_active_members()[..3].to_vec());
-    let (four, three) = (Ring::new(&all), Ring::new(&three));
+    let all = four_active_members();
+    let three = four_active_members()[..3].to_vec();
+    let four = Ring::new(&all);
+    let three = Ring::new(&three);
     let is_moved =
         |key: &Key| three.owner(key.as_bytes()) == Some(0) && four.owner(key.as_bytes()) == Some(3);
     (0..).map(|n| key(&format!("key-{n}"))).filter(is_moved).take(count).collect()
@@ -156,7 +158,8 @@ async fn k2_no_node_peeks_for_a_key_inside_its_window() {
     let key = &keys[0];
     cluster.network.hold(Message::Purge, "n0");
     cluster.source.bump(key);
-    let (group, removed) = (cluster.group(3), key.clone());
+    let group = cluster.group(3);
+    let removed = key.clone();
     let remove = tokio::spawn(async move { group.remove(vec![removed], None, default_deadline()).await });
     cluster.network.wait_for_messages(Message::Purge, "n0", 1).await;
     // The previous owner still has the old value.
@@ -251,7 +254,8 @@ async fn peeks_bring_no_older_value(first_get: impl AsyncFn(&Cluster, &Key)) {
     cluster.network.release(Message::PeekMany, "n0");
     tokio::time::sleep(Duration::from_secs(10)).await;
     let other = keys_that_move(2).remove(1);
-    let (one, many) = (cluster.get(3, key).await, cluster.get_many(3, &[key.clone(), other]).await);
+    let one = cluster.get(3, key).await;
+    let many = cluster.get_many(3, &[key.clone(), other]).await;
     for answer in [&one, &many[0]] {
         let value = matches!(answer.as_ref().unwrap().entry.outcome, Outcome::Value(_));
         assert!(!value || counter(answer.as_ref().unwrap()) == 1, "an older value came back: {answer:?}");

@@ -73,7 +73,8 @@ async fn k2_a_peek_for_many_keys_leaves_out_a_key_inside_its_window() {
     let (cluster, keys) = with_moved_keys(3, 3).await;
     cluster.network.hold(Message::Purge, "n0");
     cluster.source.bump(&keys[0]);
-    let (group, removed) = (cluster.group(3), keys[0].clone());
+    let group = cluster.group(3);
+    let removed = keys[0].clone();
     let remove = tokio::spawn(async move { group.remove(vec![removed], None, default_deadline()).await });
     cluster.network.wait_for_messages(Message::Purge, "n0", 1).await;
     // The previous owner still has the old value.
@@ -111,7 +112,9 @@ async fn a_peek_at_many_keys_waits_briefly_for_the_lease_under_a_new_view() {
 
     let peek = || {
         let request = PeekManyRequest { keys: vec![key("k")] }.into_request();
-        let (group, version, deadline) = (GROUP.into(), Version::new(1, 1), default_deadline());
+        let group = GROUP.into();
+        let version = Version::new(1, 1);
+        let deadline = default_deadline();
         groups.answer("b", Call { group, version, deadline, request }, usize::MAX)
     };
     adopt(&groups, 2, &["a", "b"]);

@@ -27,7 +27,8 @@ impl Cluster {
             store_follows: false,
             change: Some(change),
         };
-        let (group, version) = (self.group(at).named(), self.nodes[at].version());
+        let group = self.group(at).named();
+        let version = self.nodes[at].version();
         let call = Call { group, version, deadline: default_deadline(), request: request.into_request() };
         let reply = self.nodes[at].answer("n0", call, usize::MAX).await.unwrap();
         PurgeRequest::answer(reply.answer).unwrap().highest
@@ -168,7 +169,8 @@ async fn a_write_fences_a_lost_node_once() {
 #[tokio::test(start_paused = true)]
 async fn a_late_message_brings_no_removed_key_back_to_a_node_that_has_synced() {
     for is_restarted in [false, true] {
-        let (mut cluster, key) = (Cluster::of_previous_release(3, replicated()).await, key("k"));
+        let mut cluster = Cluster::of_previous_release(3, replicated()).await;
+        let key = key("k");
         let change = |number, as_of, step| Change { as_of, ..Change::new(number, step) };
         assert!(cluster.put(0, &key, "first").await);
         cluster.network.isolate("n2");

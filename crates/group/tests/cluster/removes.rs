@@ -13,7 +13,8 @@ use crate::source::{Response, counter};
 
 /// Starts a Remove in its own task.
 fn spawn_remove(cluster: &Cluster, at: usize, key: &Key) -> JoinHandle<Result<(), RemoveError>> {
-    let (group, key) = (cluster.group(at), key.clone());
+    let group = cluster.group(at);
+    let key = key.clone();
     tokio::spawn(async move { group.remove(vec![key], None, default_deadline()).await })
 }
 
@@ -283,7 +284,8 @@ async fn a_node_that_is_not_a_member_rejects_removes() {
 #[tokio::test(start_paused = true)]
 async fn removes_that_arrive_while_one_runs_share_the_next_purge() {
     let cluster = Cluster::start(3).await;
-    let (keys, before) = (cluster.keys_owned_by(&[1], 50), cluster.network.count(Message::Purge, "n1"));
+    let keys = cluster.keys_owned_by(&[1], 50);
+    let before = cluster.network.count(Message::Purge, "n1");
     cluster.network.hold(Message::Purge, "n2");
     let later = async {
         cluster.network.wait_for_messages(Message::Purge, "n1", before + 1).await;

@@ -67,7 +67,8 @@ impl Cluster {
 #[tokio::test(start_paused = true)]
 async fn sets_removes_and_flushes_at_any_node_reach_every_node() {
     let cluster = replicated_cluster(3).await;
-    let (a, b) = (key("a"), key("b"));
+    let a = key("a");
+    let b = key("b");
     assert!(cluster.put(0, &a, "one").await && cluster.put(1, &b, "two").await);
     cluster.assert_value_everywhere(&a, Some("one")).await;
     cluster.remove(2, &a).await.unwrap();
@@ -105,7 +106,9 @@ async fn after_concurrent_writes_to_a_key_all_nodes_have_the_same_value() {
 #[tokio::test(start_paused = true)]
 async fn an_isolated_node_cannot_write_and_catches_up_before_it_answers_again() {
     let cluster = replicated_cluster(3).await;
-    let (removed, changed, stays) = (key("removed"), key("changed"), key("stays"));
+    let removed = key("removed");
+    let changed = key("changed");
+    let stays = key("stays");
     for key in [&removed, &changed, &stays] {
         assert!(cluster.put(0, key, "old").await);
     }

@@ -39,7 +39,8 @@ fn stop(cluster: &Cluster) {
 
 /// Starts a Remove, which returns how long it took.
 fn timed_remove(cluster: &Cluster, at: usize) -> JoinHandle<Duration> {
-    let (group, started) = (cluster.group(at), Instant::now());
+    let group = cluster.group(at);
+    let started = Instant::now();
     tokio::spawn(async move {
         group.remove(vec![key("k")], None, long_deadline()).await.unwrap();
         started.elapsed()

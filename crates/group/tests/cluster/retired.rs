@@ -28,7 +28,8 @@ async fn a_retired_groups_cache_is_freed_although_a_load_hangs() {
         cluster.source.hold_answers(true);
         let group = cluster.group(0);
         assert!(cached_bytes(&group) > 1_000_000);
-        let (retired, loads) = (Arc::downgrade(&group), cluster.source.loads());
+        let retired = Arc::downgrade(&group);
+        let loads = cluster.source.loads();
         let get =
             tokio::spawn(async move { group.get(key("cold"), Origin::Client, default_deadline()).await });
         cluster.source.wait_for_loads(loads + 1).await;
@@ -53,7 +54,8 @@ async fn a_retired_groups_hot_copies_are_freed_although_a_fetch_hangs() {
     let group = cluster.group(0);
     assert_eq!(group.sizes().hot_entries, 1);
     cluster.network.hold(Message::Fetch, "n1");
-    let (retired, cold) = (group.clone(), keys[1].clone());
+    let retired = group.clone();
+    let cold = keys[1].clone();
     let get = tokio::spawn(async move { group.get(cold, Origin::Client, default_deadline()).await });
     cluster.network.wait_for_messages(Message::Fetch, "n1", 2).await;
     cluster.nodes[0].configure(vec![]);

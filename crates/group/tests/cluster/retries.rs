@@ -11,7 +11,8 @@ use crate::replicated::LONG;
 pub(crate) async fn set_and_cancel(cluster: &Cluster, key: &Key) {
     let counts = ["n1", "n2"].map(|name| (name, cluster.network.count(Message::Purge, name)));
     counts.iter().for_each(|(name, _)| cluster.network.hold(Message::Purge, name));
-    let (group, key) = (cluster.group(0), key.clone());
+    let group = cluster.group(0);
+    let key = key.clone();
     let set = tokio::spawn(async move {
         group.set(key, "of a cancelled caller".into(), None, None, default_deadline()).await
     });

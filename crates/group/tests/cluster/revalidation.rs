@@ -94,7 +94,8 @@ enum Write {
 
 impl Write {
     async fn apply(self, cluster: &Cluster, key: &Key) {
-        let (group, value) = (cluster.group(0), 1u64.to_le_bytes().to_vec().into());
+        let group = cluster.group(0);
+        let value = 1u64.to_le_bytes().to_vec().into();
         match self {
             Write::Remove => cluster.remove(0, key).await.unwrap(),
             Write::Flush => group.flush(default_deadline()).await.unwrap(),

@@ -122,7 +122,8 @@ async fn run_with(seed_number: u64) {
 fn check_results(run: &Run, seed_number: u64) {
     let cluster = run.cluster.borrow();
     let sum = |of: fn(&Stats) -> u64| (0..NODES).map(|at| of(&cluster.group(at).stats())).sum::<u64>();
-    let (removes, failed) = (run.removes.get(), run.failed_removes.get());
+    let removes = run.removes.get();
+    let failed = run.failed_removes.get();
     println!(
         "seed {seed_number}: {} reads, {} stale; {removes} Removes, {failed} failed; {} loads; {} peeks found, {} handed off, {} fenced",
         run.reads.get(),

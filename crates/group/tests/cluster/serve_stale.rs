@@ -71,7 +71,8 @@ async fn a_peers_get_joins_no_load_of_an_isolated_nodes_clients() {
     let key = cluster.keys_owned_by(&[2], 2).remove(1);
     let before = cluster.source.loads();
     let get = |origin| {
-        let (group, key) = (cluster.group(2), key.clone());
+        let group = cluster.group(2);
+        let key = key.clone();
         tokio::spawn(async move { group.get(key, origin, default_deadline()).await.unwrap() })
     };
     cluster.source.hold_answers(true);
@@ -92,7 +93,8 @@ async fn a_load_that_started_while_isolated_is_not_kept_after_the_return() {
     let before = cluster.source.loads();
     cluster.source.hold_answers(true);
     let get = {
-        let (group, key) = (cluster.group(2), key.clone());
+        let group = cluster.group(2);
+        let key = key.clone();
         tokio::spawn(async move { group.get(key, Origin::Client, default_deadline()).await.unwrap() })
     };
     cluster.source.wait_for_loads(before + 1).await;

@@ -132,7 +132,8 @@ async fn a_raised_value_limit_applies_to_the_existing_cache() {
 #[tokio::test(start_paused = true)]
 async fn a_delayed_set_on_a_single_node_is_stored_unless_another_write_came_first() {
     let cluster = Cluster::start(1).await;
-    let (group, keys) = (cluster.group(0), [key("kept"), key("removed")]);
+    let group = cluster.group(0);
+    let keys = [key("kept"), key("removed")];
     let set = |key: &Key| Box::pin(group.set(key.clone(), value(7), None, None, long_deadline()));
     let mut sets = pin!(join_all(keys.iter().map(set)));
     assert!(poll!(&mut sets).is_pending());
@@ -148,7 +149,8 @@ async fn a_delayed_set_on_a_single_node_is_stored_unless_another_write_came_firs
 async fn sets_that_wait_behind_others_for_longer_than_a_window_succeed_but_only_invalidate() {
     let cluster = Cluster::start(2).await;
     cluster.network.delay_up_to(Message::Purge, 500);
-    let (group, started) = (cluster.group(0), Instant::now());
+    let group = cluster.group(0);
+    let started = Instant::now();
     let keys = cluster.keys_owned_by(&[1], 6_400);
     let sets = keys.iter().map(|key| group.set(key.clone(), value(7), None, None, long_deadline()));
     assert_eq!(join_all(sets).await.into_iter().find(Result::is_err), None);

@@ -101,8 +101,10 @@ async fn no_get_returns_a_removed_value_while_stale_ones_are_refreshed() {
         ..short_windows()
     };
     let run = run_with(settings, Response::Flaky).await;
-    let (stale, covered) = (run.sum(|s| s.stale_hits), run.sum(|s| s.stale_on_error));
-    let (refreshes, failures) = (run.sum(|s| s.refreshes), run.sum(|s| s.refresh_failures));
+    let stale = run.sum(|s| s.stale_hits);
+    let covered = run.sum(|s| s.stale_on_error);
+    let refreshes = run.sum(|s| s.refreshes);
+    let failures = run.sum(|s| s.refresh_failures);
     println!(
         "{stale} stale hits, {covered} failures covered, {refreshes} refreshes, {failures} of them failed"
     );
@@ -149,7 +151,8 @@ async fn run_with(settings: Settings, response: Response) -> Arc<Run> {
 fn check_results(run: &Run) {
     let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
     let sum = |of| run.sum(of);
-    let (removes, failed) = (read(&run.removes), read(&run.failed_removes));
+    let removes = read(&run.removes);
+    let failed = read(&run.failed_removes);
     println!(
         "{} reads, {} stale; {removes} Removes, {failed} failed; {} loads; hits: {} main, {} hot; {} joined, {} fenced",
         read(&run.reads),

@@ -126,7 +126,8 @@ async fn t1_stale_and_negative_entries_are_removed_and_not_revalidated() {
         Cluster::with_settings(1, Settings { negative_ttl: Some(MINUTE * 9), ..stale(MINUTE, MINUTE) }).await;
     cluster.tag_loads(&["a"]);
     cluster.source.metadata.lock().set_etag("same").unwrap();
-    let (value, absent) = (key("value"), key("absent"));
+    let value = key("value");
+    let absent = key("absent");
     cluster.source.key_responses.lock().insert(absent.clone(), Response::NotFound);
     cluster.get(0, &value).await.unwrap();
     assert_eq!(cluster.get(0, &absent).await.unwrap().entry.outcome, Outcome::NotFound);

@@ -227,7 +227,9 @@ async fn t4_a_new_owner_takes_nothing_from_a_previous_one_that_is_not_purged_yet
 }
 
 fn spawn_set(cluster: &Cluster, at: usize, key: &Key) -> JoinHandle<Result<(), SetError>> {
-    let (group, key, value) = (cluster.group(at), key.clone(), Bytes::from(7u64.to_le_bytes().to_vec()));
+    let group = cluster.group(at);
+    let key = key.clone();
+    let value = Bytes::from(7u64.to_le_bytes().to_vec());
     tokio::spawn(async move {
         group.set_with_metadata(key, value, tagged("a"), None, None, default_deadline()).await
     })

@@ -103,11 +103,13 @@ async fn update_and_set(settings: Settings) {
 async fn the_value_of_a_set_is_taken_at_most_once() {
     for (seed, settings) in (0..9).zip([replicated(), owned(1), owned(2)].into_iter().cycle()) {
         seed_random(seed);
-        let (cluster, key) = (&Cluster::key_value_cluster(3, settings).await, &key("taken"));
+        let cluster = &Cluster::key_value_cluster(3, settings).await;
+        let key = &key("taken");
         cluster.network.delay_up_to(Message::KeyValue, 20);
         let sets = async |at: usize| {
             for number in 0..300 {
-                let (value, began) = (Bytes::from(format!("{at}-{number}")), Instant::now());
+                let value = Bytes::from(format!("{at}-{number}"));
+                let began = Instant::now();
                 cluster.group(at).set(key.clone(), value, None, None, default_deadline()).await.unwrap();
                 assert!(began.elapsed() < WINDOW, "a Set took {:?}", began.elapsed());
                 sleep(Duration::from_millis(random_below(150))).await;
@@ -137,7 +139,8 @@ async fn the_value_of_a_set_is_taken_at_most_once() {
 #[tokio::test(start_paused = true)]
 async fn a_key_that_is_taken_while_its_only_replica_is_away_stays_removed() {
     let cluster = Cluster::key_value_cluster(3, owned(1)).await;
-    let (key, take) = (cluster.key_owned_by(&[2]), Operation::from(Action::Remove));
+    let key = cluster.key_owned_by(&[2]);
+    let take = Operation::from(Action::Remove);
     assert!(cluster.put(0, &key, "old").await);
     cluster.network.isolate("n2");
     let deadline = Instant::now() + WINDOW * 30;
@@ -161,11 +164,14 @@ async fn update_while_nodes_are_lost(settings: Settings) {
     let cluster = Cluster::key_value_cluster(3, settings).await;
     cluster.network.random_delays.store(true, Ordering::Relaxed);
     let key = key("counter");
-    let (mut made, mut unknown) = (Vec::new(), Vec::new());
+    let mut made = Vec::new();
+    let mut unknown = Vec::new();
     for round in 0..9 {
         let lost = format!("n{}", round % 3);
         let updates = (0..6).map(|n| {
-            let (cluster, key, word) = (&cluster, &key, format!("{round}-{n}"));
+            let cluster = &cluster;
+            let key = &key;
+            let word = format!("{round}-{n}");
             async move {
                 sleep(Duration::from_millis(random_below(200))).await;
                 (cluster.append(n % 3, key, &word).await.is_ok(), word)

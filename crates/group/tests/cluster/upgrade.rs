@@ -24,7 +24,8 @@ impl Cluster {
 #[tokio::test(start_paused = true)]
 async fn the_switch_keeps_every_entry_and_fails_no_call() {
     for settings in [owned(1), owned(2), replicated()] {
-        let (cluster, keys) = (Cluster::of_previous_release(4, settings).await, keys(100));
+        let cluster = Cluster::of_previous_release(4, settings).await;
+        let keys = keys(100);
         cluster.put_all(&keys, "value").await;
         cluster.remove(0, &keys[0]).await.unwrap();
         cluster.network.random_delays.store(true, Ordering::Relaxed);
@@ -38,7 +39,8 @@ async fn the_switch_keeps_every_entry_and_fails_no_call() {
             is_done.store(true, Ordering::Relaxed);
         };
         let count = async |at: usize| {
-            let (key, mut count) = (key(&format!("counter-{at}")), 0);
+            let key = key(&format!("counter-{at}"));
+            let mut count = 0;
             while !is_done.load(Ordering::Relaxed) {
                 count += 1;
                 assert_eq!(cluster.increment(at, &key).await, Ok(count));
@@ -56,7 +58,8 @@ async fn the_switch_keeps_every_entry_and_fails_no_call() {
 #[tokio::test(start_paused = true)]
 async fn a_rollback_empties_the_group_and_keeps_it_working() {
     for settings in [owned(2), replicated()] {
-        let (mut cluster, keys) = (Cluster::key_value_cluster(3, settings.clone()).await, keys(30));
+        let mut cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+        let keys = keys(30);
         cluster.put_all(&keys, "old").await;
         cluster.network.previous_release.lock().insert("n2".to_owned());
         cluster.replace_process(2, 1, &settings);

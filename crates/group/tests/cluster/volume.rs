@@ -42,7 +42,8 @@ async fn purges_of_other_keys_do_not_affect_a_set() {
     let cluster = Cluster::with_settings(3, settings_with_long_windows()).await;
     let key = cluster.key_owned_by(&[1]);
     cluster.network.hold(Message::Store, "n1");
-    let (group, set) = (cluster.group(0), key.clone());
+    let group = cluster.group(0);
+    let set = key.clone();
     let value = 7u64.to_le_bytes().to_vec();
     let set = tokio::spawn(async move { group.set(set, value.into(), None, None, long_deadline()).await });
     cluster.network.wait_for_messages(Message::Store, "n1", 1).await;

@@ -30,12 +30,17 @@ impl Drop for CountedValue {
 /// Fails if the call holds all values that have arrived until the slow one has.
 #[tokio::test(start_paused = true)]
 async fn a_get_many_holds_at_most_one_answer_in_memory_while_a_key_is_slow() {
-    let (alive, loads, release) =
-        (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)), Arc::new(Semaphore::new(0)));
+    let alive = Arc::new(AtomicUsize::new(0));
+    let loads = Arc::new(AtomicUsize::new(0));
+    let release = Arc::new(Semaphore::new(0));
     let loader = FnLoader::new("source", {
-        let (alive, loads, release) = (alive.clone(), loads.clone(), release.clone());
+        let alive = alive.clone();
+        let loads = loads.clone();
+        let release = release.clone();
         move |request: LoadRequest| {
-            let (alive, loads, release) = (alive.clone(), loads.clone(), release.clone());
+            let alive = alive.clone();
+            let loads = loads.clone();
+            let release = release.clone();
             async move {
                 loads.fetch_add(1, Ordering::SeqCst);
                 if request.key.as_bytes() == b"slow" {

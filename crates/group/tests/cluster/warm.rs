@@ -31,7 +31,8 @@ async fn get_all(cluster: &Cluster, keys: &[Key], nodes: &[usize]) -> usize {
 #[tokio::test(start_paused = true)]
 async fn scaling_up_and_down_adds_at_most_a_few_percent_to_the_loads() {
     let mut cluster = three_active_and_one_joining(settings()).await;
-    let (early, late) = (keys("early", KEYS), keys("late", KEYS));
+    let early = keys("early", KEYS);
+    let late = keys("late", KEYS);
     assert_eq!(get_all(&cluster, &early, &[0, 1, 2]).await, KEYS);
     cluster.adopt(4, four_active_members());
     cluster.wait_until_serving().await;

@@ -8,8 +8,10 @@ use super::*;
 use crate::codec::{decode, encode};
 
 fn requests() -> Vec<Request> {
-    let (key, epoch) = (Key::new("key", 3).unwrap(), Epoch { number: 7, coordinator: 9 });
-    let (id, mut metadata) = (CallId { origin: 3, number: 300 }, Metadata::NONE);
+    let key = Key::new("key", 3).unwrap();
+    let epoch = Epoch { number: 7, coordinator: 9 };
+    let id = CallId { origin: 3, number: 300 };
+    let mut metadata = Metadata::NONE;
     metadata.set_content_type("text/plain").unwrap();
     let value = Value::new("value".into(), metadata, Some(Duration::from_millis(1500)));
     let conditions = [Condition::Present, Condition::NoneOf(vec![ETag::of(b"a")])];

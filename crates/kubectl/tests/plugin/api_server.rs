@@ -23,7 +23,8 @@ pub(crate) fn failure(code: u16, message: &str) -> Value {
 
 /// Starts the server. It runs until the test ends.
 pub(crate) async fn start(answers: Answers, node: SocketAddr) -> SocketAddr {
-    let (listener, answers) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(answers));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let answers = Arc::new(answers);
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -65,7 +66,8 @@ async fn forward(mut socket: WebSocketStream<BufReader<TcpStream>>, node: Socket
     for channel in [0, 1] {
         socket.send(framed(channel, &8080_u16.to_le_bytes())).await?;
     }
-    let (mut node, mut buffer) = (TcpStream::connect(node).await?, vec![0; 4096]);
+    let mut node = TcpStream::connect(node).await?;
+    let mut buffer = vec![0; 4096];
     loop {
         tokio::select! {
             message = socket.next() => {

@@ -58,7 +58,8 @@ impl Installation {
             "tls": {"data": {"secretName": "certificate"}},
             "access": {"secretName": "tokens", "tokens": [{"name": "writer", "verbs": ["Set"]}, {"name": "reader", "verbs": ["Get"]}]},
         });
-        let (folder, (shown, key)) = (tempfile::tempdir().unwrap(), certificate());
+        let folder = tempfile::tempdir().unwrap();
+        let (shown, key) = certificate();
         let tokens = folder.path().join("tokens");
         fs::create_dir(&tokens).unwrap();
         for (name, text) in [

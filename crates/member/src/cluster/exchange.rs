@@ -154,7 +154,8 @@ impl Exchange {
 
     /// Handles a call. Decodes the message first, so that the future does not hold both forms.
     fn final_reply<M: StreamMessage>(&self, message: M) -> impl Future<Output = FinalReply> + use<M> {
-        let (server, unsent) = (Arc::clone(&self.server), self.connection.unsent.clone());
+        let server = Arc::clone(&self.server);
+        let unsent = self.connection.unsent.clone();
         let received = server.receive(message);
         async move {
             let (caller, call) = match &received {

@@ -38,7 +38,8 @@ async fn serve_framed(server: ClusterServer, io: BoxedIo, connection: Connection
     to.write_all(HELLO).await?;
     to.flush().await?;
     let requests = FramedRead::new(from, Frames::default());
-    let (unsent, permits) = (connection.unsent.clone(), AttachedPermits::default());
+    let unsent = connection.unsent.clone();
+    let permits = AttachedPermits::default();
     let mut answers = Exchange::new(server, connection, permits.clone(), requests).fuse();
     let mut bytes = BytesMut::new();
     while let Some(first) = answers.next().await {

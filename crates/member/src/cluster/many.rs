@@ -71,7 +71,8 @@ impl FetchingMany {
 
     /// The outcomes of the next message.
     fn next_outcomes(&mut self) -> Vec<FetchOutcome> {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for outcome in &self.outcomes {
             bytes += match outcome {
                 FetchOutcome::Found(answer) => answer.bytes(),

@@ -31,7 +31,8 @@ pub(super) async fn with_permit<A: Future<Output = Result<Reply, PeerError>>>(
     reply: Reply,
     again: impl Fn() -> A,
 ) -> Result<(Reply, Option<SendPermit>), PeerError> {
-    let (version, again) = (reply.version, || again().map_err(Failure::Call));
+    let version = reply.version;
+    let again = || again().map_err(Failure::Call);
     match unsent.reserve_for(&call.group, reply, call.deadline, again).await {
         Ok(permitted) => Ok(permitted),
         Err(Failure::Call(error)) => Err(error),

@@ -32,7 +32,8 @@ fn zeros_of_the_first_release_become_the_documented_defaults() {
     assert_eq!((group.max_key_bytes, group.max_value_bytes), (1024, 1 << 20));
     assert_eq!((group.ttl, group.negative_ttl), (None, None));
     assert_eq!((loader.max_in_flight, loader.max_queued, loader.max_attempts), (64, 4096, 1));
-    let (window, open) = (Duration::from_secs(10), Duration::from_secs(5));
+    let window = Duration::from_secs(10);
+    let open = Duration::from_secs(5);
     assert_eq!(loader.breaker, BreakerSettings { failure_percent: 50, window, open });
     assert_eq!(group.load_timeout, Duration::from_secs(1));
     assert!(matches!(&loader.kind, LoaderKind::Grpc { target, .. } if target == "users:9000"));
@@ -70,7 +71,8 @@ groups:
         (group.abandoned_loads, group.purge_timeout),
         (AbandonedLoads::Cancel, Duration::from_millis(700))
     );
-    let (window, open) = (Duration::from_secs(10), Duration::from_secs(600));
+    let window = Duration::from_secs(10);
+    let open = Duration::from_secs(600);
     let loader = loader.as_ref().expect("it has a loader");
     assert_eq!(
         (loader.max_attempts, loader.breaker),
@@ -122,7 +124,8 @@ fn the_longest_bound_is_at_least_the_current_one() {
 #[test]
 fn the_port_is_open_only_if_the_configuration_says_so() {
     let policy = |access| {
-        let (groups, loaders) = (vec![group("users")], vec![loader("users")]);
+        let groups = vec![group("users")];
+        let loaders = vec![loader("users")];
         check(&Configuration { groups, loaders, access, ..Default::default() }, 8 << 20)
             .map(|configuration| configuration.access)
     };
@@ -131,7 +134,8 @@ fn the_port_is_open_only_if_the_configuration_says_so() {
     assert_eq!(policy(Some(Access { open: true, tokens: Vec::new() })), Ok(AccessPolicy::Open));
     let tokens = vec![TokenRule { name: "app".into(), groups: vec!["users".into()], verbs: vec![1, 3] }];
     let rules = policy(Some(Access { open: false, tokens: tokens.clone() }));
-    let (groups, verbs) = (Some(vec!["users".to_owned()]), vec![Verb::Get, Verb::Remove]);
+    let groups = Some(vec!["users".to_owned()]);
+    let verbs = vec![Verb::Get, Verb::Remove];
     assert_eq!(rules, Ok(AccessPolicy::Rules(vec![Token { name: "app".into(), groups, verbs }])));
     let both = policy(Some(Access { open: true, tokens })).unwrap_err();
     assert!(both[0].starts_with("access: it must not be open and have tokens"), "{both:?}");

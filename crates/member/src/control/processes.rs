@@ -113,7 +113,8 @@ impl NodeControl {
 
     /// Verifies that the caller is the process behind its member name. `announced` is its address, if it sent one.
     pub(super) async fn check_process(&self, caller: &Caller, announced: &str) -> Result<(), String> {
-        let (node, boot) = (&caller.node, caller.boot);
+        let node = &caller.node;
+        let boot = caller.boot;
         let Some(in_force) = self.membership.in_force() else { return Ok(()) };
         let Some(member) = in_force.view.snapshot().member(node) else { return Ok(()) };
         // Read the hints once, because a concurrent call may change them. Only a call from another process allocates.

@@ -152,7 +152,8 @@ struct GossipTask<W> {
 impl<W: Datagrams> GossipTask<W> {
     async fn run(mut self, mut leave_requests: mpsc::Receiver<()>) {
         let mut buffer = vec![0; DATAGRAM_BYTES + OVERHEAD_BYTES];
-        let (mut next_join, mut next_warning) = (Instant::now(), Instant::now() + FIRST_WARNING);
+        let mut next_join = Instant::now();
+        let mut next_warning = Instant::now() + FIRST_WARNING;
         loop {
             self.run_requests().await;
             let timer = self.timers.keys().next().map_or(next_join, |(due, _)| *due).min(next_join);

@@ -61,7 +61,8 @@ impl SnapshotFile {
     pub async fn offer_until_adopted(self, membership: Arc<Membership>) {
         while membership.in_force().is_none() {
             tokio::time::sleep(READ_INTERVAL).await;
-            let (file, membership) = (self.clone(), Arc::clone(&membership));
+            let file = self.clone();
+            let membership = Arc::clone(&membership);
             // It fails only while the runtime shuts down.
             let _ = tokio::task::spawn_blocking(move || file.offer_to(&membership)).await;
         }

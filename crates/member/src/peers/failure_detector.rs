@@ -57,7 +57,8 @@ mod tests {
         message: oneshot::Receiver<u8>,
         deadline: Duration,
     ) -> impl Future<Output = Result<u8, PeerError>> {
-        let (idle_timeout, deadline) = (Instant::now() + FIRST, Instant::now() + deadline);
+        let idle_timeout = Instant::now() + FIRST;
+        let deadline = Instant::now() + deadline;
         with_idle_timeout(
             async { message.await.map_err(|_| Status::aborted("gone")) },
             idle_timeout,

@@ -53,7 +53,8 @@ async fn fetch_by_call(
     call: wire::FetchRequest,
     mut idle_timeout: Instant,
 ) -> Result<Fetched, PeerError> {
-    let (mut client, deadline) = (to.link.bulk.clone(), to.deadline);
+    let mut client = to.link.bulk.clone();
+    let deadline = to.deadline;
     let mut answers = with_idle_timeout(client.fetch(call), idle_timeout, deadline).await?.into_inner();
     loop {
         let Some(answer) = with_idle_timeout(answers.message(), idle_timeout, deadline).await? else {

@@ -65,7 +65,8 @@ async fn read(
 ) -> String {
     let mut ping_timer = interval(PING_INTERVAL);
     ping_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut has_received, mut has_pinged) = (true, false);
+    let mut has_received = true;
+    let mut has_pinged = false;
     loop {
         let written = poll_fn(|_| match writer.write() {
             Ok(()) if calls.is_over() => Poll::Ready("the stream is closed".to_owned()),

@@ -124,7 +124,8 @@ impl Link {
 
 /// A connection that is opened lazily, and reopened after a failure.
 fn connect(address: &str, dialer: &Dialer) -> ClusterServiceClient<Channel> {
-    let (dialer, to) = (dialer.clone(), address.to_owned());
+    let dialer = dialer.clone();
+    let to = address.to_owned();
     let dial = move |_: http::Uri| {
         let connection = dialer.dial(&to);
         async move { connection.await.map(TokioIo::new) }

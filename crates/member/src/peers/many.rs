@@ -15,7 +15,8 @@ use crate::wire::RequestMessage;
 /// Fetches several keys. The result may end early, but contains at least the first key. Fails immediately while the
 /// breaker is open.
 pub(super) async fn fetch_many(to: &Target<'_>, request: &FetchManyRequest) -> Result<Reply, PeerError> {
-    let (permit, count) = (to.link.breaker.ask()?, request.keys.len());
+    let permit = to.link.breaker.ask()?;
+    let count = request.keys.len();
     let many = fetch_many_over(to, request).await;
     // A call that ended early tells the breaker nothing new: each message was reported when it arrived.
     if many.as_ref().map_or(true, |many| many.answer.len() == count) {
@@ -29,7 +30,9 @@ async fn fetch_many_over(
     to: &Target<'_>,
     request: &FetchManyRequest,
 ) -> Result<Reply<Vec<FetchOutcome>>, PeerError> {
-    let (link, deadline, count) = (&to.link, to.deadline, request.keys.len());
+    let link = &to.link;
+    let deadline = to.deadline;
+    let count = request.keys.len();
     let _permit = acquire(&link.call_permits, deadline).await?;
     let call: wire::FetchManyRequest = to.message(MARGIN, request);
     // The connection may have to be opened first, so allow the longer timeout.

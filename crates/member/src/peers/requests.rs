@@ -23,7 +23,8 @@ const MAX_KEYS_BYTES: usize = 4 << 20;
 /// Sends any request except a single fetch. Separate gRPC calls are boxed: their futures are several times larger
 /// than those of stream calls, which would otherwise pay for allocating and moving them.
 pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, PeerError> {
-    let (purge_permits, call_permits) = (&to.link.purge_permits, &to.link.call_permits);
+    let purge_permits = &to.link.purge_permits;
+    let call_permits = &to.link.call_permits;
     match request {
         Request::FetchMany(request) => Box::pin(fetch_many(to, &request)).await,
         Request::Purge(request) => {
@@ -63,8 +64,10 @@ async fn list_keys(to: &Target<'_>, request: KeysRequest) -> Result<Reply, PeerE
     let _permit = acquire(&to.link.call_permits, to.deadline).await?;
     let message: wire::KeysOfRequest = to.message(MARGIN, &request);
     let parts = call_result(timeout_at(to.deadline, to.link.client.clone().keys_of(message)).await)?;
-    let (mut parts, mut read) = (parts.into_inner(), Vec::new());
-    let (mut count, mut bytes) = (0, 0);
+    let mut parts = parts.into_inner();
+    let mut read = Vec::new();
+    let mut count = 0;
+    let mut bytes = 0;
     while count < request.limit && bytes < MAX_KEYS_BYTES {
         let part = timeout_at(to.deadline, parts.message()).await;
         let part = part.map_err(|_| PeerError::DeadlineExceeded)?.map_err(|status| peer_error(&status))?;

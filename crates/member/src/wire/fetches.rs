@@ -81,7 +81,8 @@ fn response(version: Option<Version>, outcome: FetchOutcome, now: Instant) -> wi
     let hit = matches!(&outcome, FetchOutcome::Found(answer) if answer.is_hit);
     let outcome = match outcome {
         FetchOutcome::Found(answer) => {
-            let (keep, item) = (answer.keep, answer.into_item());
+            let keep = answer.keep;
+            let item = answer.into_item();
             match item.outcome {
                 Outcome::NotFound => Wire::NotFound(not_found_to_wire(&item, keep, now)),
                 Outcome::Value(_) if keep => Wire::Value(item_to_wire(&item, now)),

@@ -84,7 +84,8 @@ impl RequestMessage for wire::PurgeRequest {
             is_latest,
             knows_tags,
         } = answer;
-        let (version, is_latest) = (Some(convert::version_to_wire(version)), Some(is_latest));
+        let version = Some(convert::version_to_wire(version));
+        let is_latest = Some(is_latest);
         wire::PurgeResponse {
             version,
             boot,
@@ -172,7 +173,8 @@ impl RequestMessage for wire::StoreRequest {
     type Answer = wire::StoreResponse;
 
     fn new(Head { caller, group, .. }: Head, request: &StoreRequest, now: Instant) -> Self {
-        let (key, value) = (request.key.to_bytes(), Some(item_to_wire(&request.entry, now)));
+        let key = request.key.to_bytes();
+        let value = Some(item_to_wire(&request.entry, now));
         wire::StoreRequest { caller, group, key, value, generation: request.generation }
     }
 
@@ -246,7 +248,8 @@ impl RequestMessage for wire::BarRequest {
     type Answer = wire::BarResponse;
 
     fn new(Head { caller, .. }: Head, request: &BarRequest, _: Instant) -> Self {
-        let (nodes, unfence) = (request.nodes.to_vec(), request.lift);
+        let nodes = request.nodes.to_vec();
+        let unfence = request.lift;
         wire::BarRequest { caller, purge_id: request.id.0, nodes, lift: unfence }
     }
 

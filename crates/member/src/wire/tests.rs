@@ -33,12 +33,14 @@ proptest! {
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         runtime.block_on(async {
-            let (born, ttl) = (Instant::now(), Duration::from_nanos(ttl));
+            let born = Instant::now();
+            let ttl = Duration::from_nanos(ttl);
             let mut current = entry(born, Some(ttl));
             let mut in_transit = Duration::ZERO;
             for (count, (waiting, took)) in hops.iter().enumerate() {
                 tokio::time::advance(Duration::from_nanos(*waiting)).await;
-                let (left, took) = (current.remaining(Instant::now()).unwrap(), Duration::from_nanos(*took));
+                let left = current.remaining(Instant::now()).unwrap();
+                let took = Duration::from_nanos(*took);
                 current = passed_on(&current, took).await;
                 in_transit += took;
                 let now = Instant::now();
@@ -140,7 +142,8 @@ async fn errors_keep_what_the_source_said() {
 
 #[test]
 fn texts_and_statuses_that_are_invalid_in_http_are_left_out() {
-    let (injected, http_status) = ("a\r\nset-cookie: b".to_owned(), 70_000);
+    let injected = "a\r\nset-cookie: b".to_owned();
+    let http_status = 70_000;
     let metadata = wire::Metadata {
         content_type: injected.clone(),
         etag: "a".repeat(256),

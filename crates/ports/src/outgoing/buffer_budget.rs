@@ -74,7 +74,8 @@ mod tests {
     /// Catches: a flood in one group that makes every GetMany of the others fail.
     #[test]
     fn a_group_that_holds_the_whole_budget_leaves_memory_for_others() {
-        let (budget, flood) = (BufferBudget::new(8 * MIB), GroupId::of("flood"));
+        let budget = BufferBudget::new(8 * MIB);
+        let flood = GroupId::of("flood");
         let fill = |group, bytes| (0..1_000).take_while(|_| budget.grow(group, &mut 0, bytes)).count();
         assert_eq!(fill(flood, MIB), 8);
         assert_eq!(fill(flood, 32 << 10), 32);
@@ -87,7 +88,9 @@ mod tests {
 
     #[test]
     fn a_reservation_larger_than_the_budget_takes_all_of_it() {
-        let (budget, group, mut reserved) = (BufferBudget::new(MIB), GroupId::of("g"), 0);
+        let budget = BufferBudget::new(MIB);
+        let group = GroupId::of("g");
+        let mut reserved = 0;
         assert!(budget.grow(group, &mut reserved, MIB / 2) && budget.grow(group, &mut reserved, 8 * MIB));
         assert_eq!((reserved, budget.taken()), (MIB, MIB));
     }

@@ -165,7 +165,8 @@ mod tests {
     /// Catches: answers that wait for their permit without a limit on their memory.
     #[tokio::test]
     async fn an_answer_without_memory_to_wait_is_dropped_and_requested_again() {
-        let (outgoing, alive) = (Outgoing::new(ALL as u64), Arc::new(()));
+        let outgoing = Outgoing::new(ALL as u64);
+        let alive = Arc::new(());
         let deadline = Instant::now() + Duration::from_secs(30);
         let first =
             [(); 2].map(|()| UnsentResponses::new(&outgoing).try_reserve("g", ALL / 2).expect("it is free"));

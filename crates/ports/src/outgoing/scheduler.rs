@@ -273,7 +273,8 @@ impl State {
         deadline: Instant,
         if_late: IfLate,
     ) -> Result<(u64, oneshot::Receiver<()>), PermitError> {
-        let (now, at) = (Instant::now(), self.find_or_add(demand));
+        let now = Instant::now();
+        let at = self.find_or_add(demand);
         let queue = &mut self.queues[at];
         match &mut queue.backlog {
             Some(backlog) if !queue.waiting.is_empty() => {
@@ -285,7 +286,8 @@ impl State {
             // The first response always waits: that is how clients that do not read lose their memory.
             backlog => *backlog = Some(Backlog::begin(backlog.take(), self.limit, now)),
         }
-        let (ticket, (sender, receiver)) = (self.next_ticket, oneshot::channel());
+        let ticket = self.next_ticket;
+        let (sender, receiver) = oneshot::channel();
         queue.waiting.insert(ticket, Waiter { demand, deadline, granted: sender });
         queue.queued += demand.cost;
         self.next_ticket += 1;

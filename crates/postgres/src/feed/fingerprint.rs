@@ -81,8 +81,10 @@ impl Fingerprint {
         let all: BTreeSet<&str> = names.iter().flatten().map(String::as_str).collect();
         let all: Vec<&str> = all.into_iter().collect();
         for row in if all.is_empty() { Vec::new() } else { observer.query(OBJECTS, &all).await? } {
-            let (name, schema): (&str, &str) = (row.try_get(0)?, row.try_get(1)?);
-            let (is_visible, stamp): (bool, &str) = (row.try_get(2)?, row.try_get(3)?);
+            let name: &str = row.try_get(0)?;
+            let schema: &str = row.try_get(1)?;
+            let is_visible: bool = row.try_get(2)?;
+            let stamp: &str = row.try_get(3)?;
             for ((group, _), names) in queries.iter().zip(&names) {
                 if names.contains(name) && (is_visible || names.contains(schema)) {
                     stamp.hash(digests.entry(Arc::clone(group)).or_default());

@@ -226,7 +226,8 @@ impl Snapshot {
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split(':');
         let mut number = || parts.next()?.parse().ok();
-        let (first_running, next) = (number()?, number()?);
+        let first_running = number()?;
+        let next = number()?;
         let running = parts.next()?.split(',').filter(|number| !number.is_empty());
         Some(Snapshot {
             first_running,

@@ -94,7 +94,9 @@ pub(crate) fn read(mut message: Bytes, in_stream: bool) -> Result<Output, TryGet
         b'A' => Output::StreamAbort { transaction: body.try_get_u32()?, part: body.try_get_u32()? },
         b'R' => Output::Relation(relation(body)?),
         b'I' | b'U' | b'D' => {
-            let (relation, mut old, mut new) = (body.try_get_u32()?, None, None);
+            let relation = body.try_get_u32()?;
+            let mut old = None;
+            let mut new = None;
             while body.has_remaining() {
                 match body.try_get_u8()? {
                     b'N' => new = Some(row(body)?),
@@ -119,12 +121,15 @@ pub(crate) fn relation_of_row(mut message: Bytes, in_stream: bool) -> Result<u32
 }
 
 fn relation(body: &mut Bytes) -> Result<Relation, TryGetError> {
-    let (id, _schema, _name) = (body.try_get_u32()?, text(body)?, text(body)?);
+    let id = body.try_get_u32()?;
+    let _schema = text(body)?;
+    let _name = text(body)?;
     skip(body, 1)?;
     let count = body.try_get_u16()?;
     let mut column = || {
         let is_identity = body.try_get_u8()? & 1 == 1;
-        let (name, kind) = (text(body)?, body.try_get_u32()?);
+        let name = text(body)?;
+        let kind = body.try_get_u32()?;
         skip(body, 4)?;
         Ok(Column { name, kind, is_identity })
     };

@@ -144,7 +144,8 @@ impl Relations {
         let names: BTreeSet<String> = feed.tables.iter().map(Table::schema_and_name).map(qualified).collect();
         let texts: Vec<&str> = [&feed.publication].into_iter().chain(&names).map(String::as_str).collect();
         let catalogs = if version >= WITH_SCHEMAS { CATALOGS } else { OLD_CATALOGS };
-        let (mut relations, mut links) = (BTreeMap::new(), Vec::new());
+        let mut relations = BTreeMap::new();
+        let mut links = Vec::new();
         for row in observer.query(&format!("with recursive {catalogs}, {RELATIONS}"), &texts).await? {
             let relation = Relation::read(&row)?;
             links.extend(relation.parents.iter().map(|parent| (*parent, relation.oid)));
@@ -168,7 +169,8 @@ impl Relations {
 
     /// A table and its partitions or children, at all levels. A query of the table reads them all.
     pub(super) fn descendants<'a>(&'a self, table: &'a Relation) -> Vec<&'a Relation> {
-        let (mut found, mut left) = (BTreeMap::new(), vec![table]);
+        let mut found = BTreeMap::new();
+        let mut left = vec![table];
         while let Some(next) = left.pop() {
             if found.insert(next.oid, next).is_none() {
                 left.extend(next.children.iter().filter_map(|child| self.0.get(child)));

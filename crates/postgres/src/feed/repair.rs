@@ -146,7 +146,8 @@ impl<'a> Repair<'a> {
         const GENERATED: &str = "(publish_generated_columns = stored)";
         let list =
             |tables: &BTreeSet<String>| tables.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        let (name, mut statements) = (&self.publication.quoted, Vec::new());
+        let name = &self.publication.quoted;
+        let mut statements = Vec::new();
         if self.publication.exists && self.publishes_generated {
             statements.push(format!("alter publication {name} set {GENERATED}"));
         }

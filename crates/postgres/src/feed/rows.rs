@@ -185,7 +185,8 @@ mod tests {
             text => Value::Text(Bytes::from(text.to_owned())),
         };
         let row = |text: &str| (!text.is_empty()).then(|| text.split(' ').map(value).collect::<Row>());
-        let (mut changes, [old, new]) = (Changes::default(), rows.map(row));
+        let mut changes = Changes::default();
+        let [old, new] = rows.map(row);
         let source = Source { table: Arc::new(table), has_old_keys: None };
         Dependents::of(&relation, &[source]).add_row(&RowChange { is_new, old, new }, &mut changes);
         let mut keys: Vec<String> = match changes.into_groups().next() {

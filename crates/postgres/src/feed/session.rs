@@ -83,7 +83,8 @@ impl Session {
     }
 
     async fn log_in(&mut self, login: &Login) -> Result<(), Error> {
-        let (user, password) = (login.user.as_bytes(), login.password.as_slice());
+        let user = login.user.as_bytes();
+        let password = login.password.as_slice();
         let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
         loop {
             let Frame { tag, mut body, .. } = self.answer(&login.user).await?;
@@ -236,7 +237,8 @@ impl Session {
 
     fn split_frame(&mut self) -> Result<Option<Frame>, Error> {
         let Some(([tag, length @ ..], rest)) = self.input.split_first_chunk::<5>() else { return Ok(None) };
-        let (tag, length) = (*tag, u32::from_be_bytes(*length) as usize);
+        let tag = *tag;
+        let length = u32::from_be_bytes(*length) as usize;
         let length = length.checked_sub(4).ok_or_else(|| broken("invalid message length"))?;
         let is_cut = length > MAX_MESSAGE_BYTES;
         let kept = if is_cut { KEPT_BYTES } else { length };
@@ -261,7 +263,8 @@ fn server_error(fields: &[u8], user: &str) -> Error {
         let found = fields.split(|byte| *byte == 0).find(|field| field.first() == Some(&letter));
         found.map(|field| String::from_utf8_lossy(&field[1..]).into_owned()).unwrap_or_default()
     };
-    let (severity, code) = (field(b'V'), field(b'C'));
+    let severity = field(b'V');
+    let code = field(b'C');
     let error = Error::from(Failure::of(&code, &field(b'M'), severity != "ERROR"));
     if code == INSUFFICIENT_PRIVILEGE && !user.is_empty() {
         let user = user.replace('"', "\"\"");

@@ -86,8 +86,10 @@ impl Setup {
 }
 
 fn check_server(row: &Row) -> Result<Findings, Error> {
-    let (level, standbys): (&str, &str) = (row.try_get("level")?, row.try_get("standbys")?);
-    let (mut faults, mut advice) = (Vec::new(), Vec::new());
+    let level: &str = row.try_get("level")?;
+    let standbys: &str = row.try_get("standbys")?;
+    let mut faults = Vec::new();
+    let mut advice = Vec::new();
     if level != "logical" {
         faults.push(format!(
             "wal_level is {level}, and changing it takes a restart: run: alter system set wal_level = logical"
@@ -98,7 +100,8 @@ fn check_server(row: &Row) -> Result<Findings, Error> {
             "synchronous_standby_names is {standbys:?}, which makes the reader of the feed a standby: list only the names of the standbys"
         ));
     }
-    let (max, used): (i32, i32) = (row.try_get("max_slots")?, row.try_get("other_slots")?);
+    let max: i32 = row.try_get("max_slots")?;
+    let used: i32 = row.try_get("other_slots")?;
     if max - used < SLOTS_TO_START && !row.try_get::<_, bool>("has_slot")? {
         faults.push(format!(
             "a new feed needs {SLOTS_TO_START} free replication slots, but {used} of {max} are in use, and raising the limit takes a restart: run: alter system set max_replication_slots = {}",

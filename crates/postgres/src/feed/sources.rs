@@ -29,7 +29,8 @@ impl Sources {
         let mut sources = HashMap::<u32, Vec<Source>>::new();
         for table in &feed.tables {
             let Some(found) = relations.find(table) else { continue };
-            let (columns, table) = (key_columns(table), Arc::new(table.clone()));
+            let columns = key_columns(table);
+            let table = Arc::new(table.clone());
             let mut leaves = relations.leaves(found).into_iter();
             let has_old_keys = leaves.all(|leaf| columns.iter().all(|column| leaf.identifies_by(column)));
             for relation in relations.ancestors(found).skip(1).chain(relations.descendants(found)) {

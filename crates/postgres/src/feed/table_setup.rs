@@ -71,7 +71,8 @@ impl<'a> TableSetup<'a> {
 
     fn unpublished(&self, mut tables: Vec<(&str, &Relation)>) -> String {
         tables.sort_by_key(|(name, _)| *name);
-        let (mut repair, mut leaves) = (self.repair(), BTreeMap::new());
+        let mut repair = self.repair();
+        let mut leaves = BTreeMap::new();
         for (_, table) in &tables {
             let mut missing = self.relations.leaves(table);
             missing.retain(|leaf| !self.relations.is_published(leaf));
@@ -97,7 +98,8 @@ impl<'a> TableSetup<'a> {
             repair.identify(leaf, &[]);
             !repair.is_empty()
         };
-        let (mut repair, mut is_filtered) = (self.repair(), false);
+        let mut repair = self.repair();
+        let mut is_filtered = false;
         for leaf in leaves.iter().filter(needs_repair).take(MAX_LEAVES) {
             is_filtered |= self.relations.ancestors(leaf).any(|relation| relation.is_filtered);
             repair.identify(leaf, &[]);
@@ -113,7 +115,9 @@ impl<'a> TableSetup<'a> {
     }
 
     fn check_key(&self, table: &Table, found: &Relation, leaves: &[&Relation], findings: &mut Findings) {
-        let (name, key, Findings { faults, advice }) = (&table.name, key_columns(table), findings);
+        let name = &table.name;
+        let key = key_columns(table);
+        let Findings { faults, advice } = findings;
         let what = if table.tag.is_some() { "tag" } else { "key" };
         let mut is_sound = true;
         for column in &key {

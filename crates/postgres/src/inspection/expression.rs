@@ -79,7 +79,8 @@ fn within_parentheses(text: &str) -> Option<&str> {
 
 /// Splits at a separator that is outside all parentheses and quotes.
 fn split<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
-    let (mut parts, mut start) = (Vec::new(), 0);
+    let mut parts = Vec::new();
+    let mut start = 0;
     for at in outermost(text) {
         if at >= start && text[at..].starts_with(separator) {
             parts.push(&text[start..at]);
@@ -92,7 +93,8 @@ fn split<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
 
 /// The positions before which all parentheses and quotes are closed.
 fn outermost(text: &str) -> impl Iterator<Item = usize> {
-    let (mut depth, mut quote) = (0, None);
+    let mut depth = 0;
+    let mut quote = None;
     text.char_indices().filter_map(move |(at, character)| {
         let is_outermost = depth == 0 && quote.is_none();
         match (quote, character) {
@@ -112,7 +114,8 @@ mod tests {
 
     #[test]
     fn operators_and_parentheses_in_quotes_are_text() {
-        let (text, name) = (|text: &str| Part::Text(text.into()), |name: &str| Part::Expression(name.into()));
+        let text = |text: &str| Part::Text(text.into());
+        let name = |name: &str| Part::Expression(name.into());
         let key = r#"(((p."a || b")::text || ') || ''é'::text) || (p.id)::text)"#;
         assert_eq!(concatenated(key), [name("p.a || b"), text(") || 'é"), name("p.id")]);
         assert_eq!(concatenated("concat(a, ', ', lower(b))"), [name("a"), text(", "), name("lower(b)")]);

@@ -34,7 +34,8 @@ fn statements(finding: &str) -> Vec<&str> {
 /// Follows the first finding until none with SQL is left, and checks after each statement that `writes` still work.
 /// Returns the findings that were followed, and then the first of the rest.
 async fn follow(server: &Postgres, feed: &ChangeFeed, writes: &str) -> Vec<String> {
-    let (mut followed, mut could_write) = (Vec::new(), server.process.client.run(writes).is_ok());
+    let mut followed = Vec::new();
+    let mut could_write = server.process.client.run(writes).is_ok();
     while let Some(finding) = findings(server, feed).await.into_iter().next() {
         assert!(!followed.contains(&finding), "{finding} remains after {followed:?}");
         followed.push(finding.clone());
@@ -65,7 +66,8 @@ async fn run_cases(server: &Postgres, cases: &[(String, &str, &[&str])]) {
 /// Catches: advice that makes the application's updates fail, or that goes round in circles.
 #[tokio::test]
 async fn advice_for_tables_keeps_them_writable() {
-    let (table, keyless) = (format!("create table t {COLUMNS}"), format!("create table t {KEYLESS}"));
+    let table = format!("create table t {COLUMNS}");
+    let keyless = format!("create table t {KEYLESS}");
     let inserts = "with (publish = 'insert')";
     let other_list = "create publication other for table t (id, user_id)";
     let cases: &[(String, &str, &[&str])] = &[
@@ -107,7 +109,8 @@ async fn advice_for_tables_keeps_them_writable() {
 #[tokio::test]
 async fn advice_covers_partitions_and_children() {
     let server = start("");
-    let (table, keyless) = (format!("create table t {COLUMNS}"), format!("create table t {KEYLESS}"));
+    let table = format!("create table t {COLUMNS}");
+    let keyless = format!("create table t {KEYLESS}");
     let via_root = format!("{PUBLISH} with (publish_via_partition_root = true)");
     let child = "create table child () inherits (t)";
     let cases: &[(String, &str, &[&str])] = &[

@@ -63,7 +63,8 @@ fn settings() -> (ChangeFeed, Vec<GroupQuery>) {
 /// Catches: a migration that leaves stale rows, one that flushes unrelated groups, and a flush after each vacuum.
 #[tokio::test]
 async fn migrations_change_the_fingerprints_of_their_groups() {
-    let (server, (feed, queries)) = (start(SCHEMA), settings());
+    let server = start(SCHEMA);
+    let (feed, queries) = settings();
     let observer = observer(&server).await;
     let read = async || Setup::read(&observer, &feed, "groupcache_own", &queries).await.unwrap();
     let mut before = read().await.fingerprint;
@@ -79,7 +80,8 @@ async fn migrations_change_the_fingerprints_of_their_groups() {
 /// Catches: a catalog query that waits for a migration, as `pg_publication_tables` does since PostgreSQL 16.
 #[tokio::test]
 async fn locked_tables_do_not_hold_up_the_inspection() {
-    let (server, (feed, queries)) = (start(SCHEMA), settings());
+    let server = start(SCHEMA);
+    let (feed, queries) = settings();
     let observer = observer(&server).await;
     let before = Setup::read(&observer, &feed, "groupcache_own", &queries).await.unwrap();
     let _lock = server.lock("plain, parts, parent, people, names").await;

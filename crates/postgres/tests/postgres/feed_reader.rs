@@ -26,7 +26,8 @@ async fn update_sources(server: &Postgres, feed: &ChangeFeed, reader: &mut Reade
 
 /// What the next transaction invalidates, as `group:key`, or `group:*` for a flush.
 async fn outdated(reader: &mut Reader, sources: &Arc<Sources>) -> String {
-    let (mut changes, mut found) = (Changes::default(), Vec::new());
+    let mut changes = Changes::default();
+    let mut found = Vec::new();
     timeout(LIMIT, reader.next(true)).await.unwrap().unwrap().add_to(&mut changes, sources);
     for (group, outdated) in changes.into_groups() {
         match outdated {
@@ -75,7 +76,8 @@ async fn rows_of_partitions_and_children_invalidate_their_tables() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_reader_is_never_a_synchronous_standby() {
     let server = Arc::new(start("create table t (id int primary key); create publication cache for table t"));
-    let (feed, observer) = (feed("cache", &[("t", "{id}")]), observer(&server).await);
+    let feed = feed("cache", &[("t", "{id}")]);
+    let observer = observer(&server).await;
     let mut reader = reader(&server, &feed).await;
     let limit = observer.slot(SLOT).await.unwrap().written;
     let commits = Arc::clone(&server);

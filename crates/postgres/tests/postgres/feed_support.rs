@@ -22,7 +22,8 @@ pub(crate) fn feed(publication: &str, tables: &[(&str, &str)]) -> ChangeFeed {
         key: Some((*key).to_owned()),
         tag: None,
     };
-    let (database, publication) = ("shop".to_owned(), publication.to_owned());
+    let database = "shop".to_owned();
+    let publication = publication.to_owned();
     ChangeFeed { database, publication, tables: tables.iter().map(table).collect() }
 }
 

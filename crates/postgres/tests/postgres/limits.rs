@@ -87,11 +87,13 @@ async fn load_beside_a_lock(time: Duration) {
     let mut waiting = JoinSet::new();
     for query in (0..4).map(|_| names_of("users", HOUR)) {
         for _ in 0..16 {
-            let (database, query) = (database.clone(), Arc::clone(&query));
+            let database = database.clone();
+            let query = Arc::clone(&query);
             waiting.spawn(async move { load(&database, &query, &["1"]).await });
         }
     }
-    let (orders, impatient) = (names_of("orders", HOUR), names_of("users", Duration::from_secs(1)));
+    let orders = names_of("orders", HOUR);
+    let impatient = names_of("users", Duration::from_secs(1));
     let began = Instant::now();
     while began.elapsed() < time {
         assert_eq!(timeout(LIMIT, load(&database, &orders, &["1"])).await.unwrap(), value("Ada"));

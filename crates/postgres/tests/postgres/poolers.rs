@@ -33,7 +33,8 @@ async fn two_queries_get_their_own_rows_and_leave_nothing_in_the_backends() {
         let table = ["users", "orders"][caller % 2];
         let query = Query::new(&format!("select id as key, v, s from {table} where id = any($1)"), LIMIT);
         for number in 1..=40 {
-            let (key, row) = (number.to_string(), format!(r#"{{"v":"{table} {number}","s":"new"}}"#));
+            let key = number.to_string();
+            let row = format!(r#"{{"v":"{table} {number}","s":"new"}}"#);
             assert_eq!(load(&database, &query, &[&key]).await, value(&row));
             if number % 10 == 0 {
                 let mixed = load(&database, &query, &["x", &key, "0", "y"]).await.unwrap();

@@ -44,7 +44,8 @@ impl World {
     fn join_or_start(&self, policy: JoinPolicy) -> Waiter<TestResult> {
         let start = self.generations.purge_state(HASH, Instant::now());
         let at_first = self.source.load(Ordering::SeqCst);
-        let (source, asking) = (self.source.clone(), self.asking.clone());
+        let source = self.source.clone();
+        let asking = self.asking.clone();
         let run = move |leader: Arc<FlightLeader<TestResult>>| async move {
             leader.wait_for_predecessor().await;
             future::yield_now().await;

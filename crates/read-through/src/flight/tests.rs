@@ -131,8 +131,10 @@ async fn an_unsent_flight_stops_with_its_last_waiter() {
 #[tokio::test(start_paused = true)]
 async fn a_sent_flight_continues_without_waiters_and_can_be_joined() {
     let fixture = Fixture::new(1);
-    let (sent, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (sent_too, go_too) = (sent.clone(), go.clone());
+    let sent = Arc::new(Notify::new());
+    let go = Arc::new(Notify::new());
+    let sent_too = sent.clone();
+    let go_too = go.clone();
     let first = fixture
         .join_or_start(|leader| async move {
             assert!(leader.mark_sent(true));
@@ -226,7 +228,8 @@ async fn an_exclusive_flight_neither_joins_nor_is_joined() {
     let fixture = Fixture::new(3);
     let solo = |n: u32| fixture.join_or_start_as(JoinPolicy::Exclusive, move |_| async move { n }).unwrap();
     let shared = fixture.join_or_start(|_| async { 1 }).unwrap();
-    let (a, b) = (solo(2), solo(3));
+    let a = solo(2);
+    let b = solo(3);
     assert!(!shared.joined && !a.joined && !b.joined);
     assert_eq!(a.wait(in_a_second()).await, Ok(2));
     assert_eq!(b.wait(in_a_second()).await, Ok(3));
@@ -248,8 +251,10 @@ async fn no_flight_starts_beyond_the_limit() {
 /// Starts or joins a flight like a node that may not serve copies. The first [`Notify`] signals that the load was sent,
 /// the second one ends it.
 fn start_without_lease(fixture: &Fixture, run_to_end: bool) -> (Waiter<u32>, Arc<Notify>, Arc<Notify>) {
-    let (sent, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (sent_too, go_too) = (sent.clone(), go.clone());
+    let sent = Arc::new(Notify::new());
+    let go = Arc::new(Notify::new());
+    let sent_too = sent.clone();
+    let go_too = go.clone();
     let run = |leader: Arc<FlightLeader<u32>>| async move {
         leader.wait_for_predecessor().await;
         assert!(leader.mark_sent(run_to_end));

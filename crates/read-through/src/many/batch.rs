@@ -65,8 +65,8 @@ impl<'a> Batch<'a> {
         F: Future<Output = (FlightResult, Count)>,
     {
         let mut results: Vec<Option<(FlightResult, Count)>> = flights.iter().map(|_| None).collect();
-        let (mut places, mut abort_handles) =
-            (Vec::with_capacity(results.len()), Vec::with_capacity(results.len()));
+        let mut places = Vec::with_capacity(results.len());
+        let mut abort_handles = Vec::with_capacity(results.len());
         let mut running = FuturesUnordered::new();
         for (index, (at, flight)) in flights.into_iter().enumerate() {
             let (flight, handle) = abortable(async move { (index, flight.await) });

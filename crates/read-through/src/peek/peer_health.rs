@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn an_unresponsive_peer_is_skipped_for_a_second() {
-        let (health, now) = (PeerHealth::default(), Instant::now());
+        let health = PeerHealth::default();
+        let now = Instant::now();
         assert!(health.may_ask("a", now));
         health.record("a", &TIMED_OUT, now);
         // The answer to an earlier peek, which arrives late.
@@ -69,7 +70,8 @@ mod tests {
 
     #[test]
     fn a_peer_that_answered_recently_may_be_slow() {
-        let (health, now) = (PeerHealth::default(), Instant::now());
+        let health = PeerHealth::default();
+        let now = Instant::now();
         health.record("a", &Ok(()), now);
         health.record("a", &TIMED_OUT, now + OBSERVATION_LIFETIME / 2);
         assert!(health.may_ask("a", now + OBSERVATION_LIFETIME / 2));
@@ -82,7 +84,8 @@ mod tests {
     /// Fails if a rejection marks the peer as unresponsive.
     #[test]
     fn a_peer_that_rejects_is_alive() {
-        let (health, now) = (PeerHealth::default(), Instant::now());
+        let health = PeerHealth::default();
+        let now = Instant::now();
         health.record::<()>("a", &Err(PeerError::Refused("it may serve nothing now".into())), now);
         assert!(health.may_ask("a", now));
         health.record("a", &TIMED_OUT, now + OBSERVATION_LIFETIME / 2);
@@ -91,7 +94,8 @@ mod tests {
 
     #[test]
     fn an_unreachable_peer_is_not_asked_even_if_it_answered_recently() {
-        let (health, now) = (PeerHealth::default(), Instant::now());
+        let health = PeerHealth::default();
+        let now = Instant::now();
         health.record("a", &Ok(()), now);
         health.record::<()>("a", &Err(PeerError::Unreachable("gone".into())), now);
         assert!(!health.may_ask("a", now));

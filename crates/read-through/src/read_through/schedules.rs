@@ -42,10 +42,13 @@ fn key() -> Key {
 
 impl World {
     fn new() -> Arc<Self> {
-        let (source, asked) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-        let (source_too, asked_too) = (source.clone(), asked.clone());
+        let source = Arc::new(AtomicU64::new(0));
+        let asked = Arc::new(AtomicBool::new(false));
+        let source_too = source.clone();
+        let asked_too = asked.clone();
         let loader = FnLoader::new("counter", move |_| {
-            let (source_too, asked_too) = (source_too.clone(), asked_too.clone());
+            let source_too = source_too.clone();
+            let asked_too = asked_too.clone();
             async move {
                 let value = source_too.load(Ordering::SeqCst);
                 asked_too.store(true, Ordering::SeqCst);

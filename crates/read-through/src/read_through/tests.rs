@@ -79,7 +79,8 @@ impl Model {
     fn new() -> Self {
         let loader = Arc::new(FnLoader::new("none", |_| async { Ok(Loaded::not_found()) }));
         let group = ReadThrough::alone(Settings::new("g", 8 << 20), loader);
-        let (expected, running) = (HashMap::new(), Vec::new());
+        let expected = HashMap::new();
+        let running = Vec::new();
         Model { group, expected, running, values: 0, views: 0, now: Instant::now() }
     }
 
@@ -181,7 +182,8 @@ async fn a_revalidation_that_starts_during_a_flush_is_not_cached() {
 
     let answers = Arc::new(Semaphore::new(0));
     let group = ReadThrough::alone(Settings::new("g", 8 << 20), Arc::new(Unchanged(answers.clone())));
-    let (mut metadata, ttl) = (Metadata::default(), Duration::from_secs(1));
+    let mut metadata = Metadata::default();
+    let ttl = Duration::from_secs(1);
     metadata.set_etag("1").unwrap();
     group
         .set_with_metadata(key(0), "old".into(), metadata, Some(ttl), None, Instant::now() + ttl)
@@ -295,7 +297,8 @@ fn the_count_of_evictions_never_goes_back_while_budgets_change() {
             for round in 1..3_000 {
                 for n in 0..40 {
                     let purge_state = group.cache.generations.purge_state(n.into(), Instant::now());
-                    let (outcome, loaded) = (Outcome::NotFound, Instant::now());
+                    let outcome = Outcome::NotFound;
+                    let loaded = Instant::now();
                     let entry = Entry { outcome, loaded, expires: None, source_version: None };
                     group.cache.keep(
                         CacheKind::Main,

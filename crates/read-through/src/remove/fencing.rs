@@ -152,7 +152,8 @@ impl Fences {
                 cache.leases.fence(scope.id, nodes, true);
                 continue;
             }
-            let (cache, call) = (cache.clone(), call.clone());
+            let cache = cache.clone();
+            let call = call.clone();
             // If this fails, the fence expires by itself.
             tokio::spawn(async move { cache.peers.ask(&voter, call).await.ok() });
         }

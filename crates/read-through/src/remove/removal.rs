@@ -105,7 +105,8 @@ impl Removal {
             return Err(AttemptError::Failed(first.failures(&BTreeMap::new())));
         }
         let mut unreachable = first.missing();
-        let (mut reasons, mut ended_early) = (first.reasons, first.ended_early);
+        let mut reasons = first.reasons;
+        let mut ended_early = first.ended_early;
         loop {
             let leases_end = Box::pin(fences.fence(scope, &unreachable, &reasons)).await?;
             if take(&mut ended_early) && Box::pin(repeat_first_round(scope, rounds, leases_end)).await {

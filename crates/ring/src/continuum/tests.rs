@@ -73,7 +73,8 @@ fn the_order_of_the_list_does_not_matter() {
         let forward = peers(library, 20);
         let mut backward = forward.clone();
         backward.reverse();
-        let (one, other) = (Continuum::new(library, forward), Continuum::new(library, backward));
+        let one = Continuum::new(library, forward);
+        let other = Continuum::new(library, backward);
         assert_eq!(one.hash(), other.hash());
         assert!((0..KEYS).all(|number| one.ranked(&key(number)) == other.ranked(&key(number))));
     }

@@ -55,7 +55,8 @@ fn the_order_of_the_list_does_not_matter() {
     let forward = members(0..7);
     let mut backward = forward.clone();
     backward.reverse();
-    let (a, b) = (Ring::new(&forward), Ring::new(&backward));
+    let a = Ring::new(&forward);
+    let b = Ring::new(&backward);
     assert_eq!(a.hash(), b.hash());
     for i in 0..1_000 {
         let names = |ring: &Ring, list: &[Member]| -> Vec<String> {

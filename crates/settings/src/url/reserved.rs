@@ -30,7 +30,8 @@ pub(super) fn expand(before: &str, key: &[u8], after: &str) -> Result<String, &'
 /// The rest of the template's path stays in the path, and the key's query follows the template's own.
 fn expand_in_path(before: &str, key: &[u8], after: &str) -> Result<String, &'static str> {
     let mut parts = key.splitn(2, |byte| *byte == b'?');
-    let (key_path, key_query) = (encoded(parts.next().unwrap_or_default(), IN_PATH), parts.next());
+    let key_path = encoded(parts.next().unwrap_or_default(), IN_PATH);
+    let key_query = parts.next();
     let (suffix, own_query) = after.split_once('?').unwrap_or((after, ""));
     // Otherwise `/public{+key}` would reach `/public-not/`.
     let below = match key_path.strip_prefix('/') {
@@ -78,7 +79,8 @@ fn is_separator(byte: &u8) -> bool {
 /// Encodes the query of a key, unless it has a parameter of the template's `own` query.
 fn parameters(query: &[u8], own: &str) -> Result<String, &'static str> {
     let query = encoded(query, IN_QUERY);
-    let (added, own) = (names(&query)?, names(own)?);
+    let added = names(&query)?;
+    let own = names(own)?;
     // `a[b]` and `a.b` are parts of `a` for many frameworks, and `a_b` for PHP.
     let is_same = |one: &Name, other: &Name| {
         one.starts_with(other) || other.starts_with(one) || one.concat() == other.concat()

@@ -31,7 +31,8 @@ pub(super) async fn flush_early(
 ) -> Result<Infallible, Failures> {
     loop {
         sleep(POLL_INTERVAL).await;
-        let (pending, mut outdated) = (pending.lock().clone(), BTreeSet::new());
+        let pending = pending.lock().clone();
+        let mut outdated = BTreeSet::new();
         for (transaction, names) in pending {
             if observer.has_committed(transaction).await? {
                 outdated.extend(names);

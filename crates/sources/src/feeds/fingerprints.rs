@@ -67,8 +67,10 @@ impl Seen {
 
 /// Compares the server of a new connection with the previous one. Returns its identity.
 pub(super) async fn compare_server(feed: &Feed, observer: &Observer) -> Result<Identity, Failures> {
-    let (run, slot) = (observer.run().await?, observer.slot(&feed.slot).await?);
-    let (loads, mut seen) = (feed.loads.load(), feed.seen.lock());
+    let run = observer.run().await?;
+    let slot = observer.slot(&feed.slot).await?;
+    let loads = feed.loads.load();
+    let mut seen = feed.seen.lock();
     let former = seen.history.identity();
     // A node that could not connect for long may have taken over entries from nodes that knew an older state.
     let was_blind = former.is_none() && seen.has_failed && seen.created.elapsed() > MAX_LAG;
@@ -102,7 +104,8 @@ pub(super) async fn compare_catalog(
     observer: &Observer,
     groups: &Arc<Groups>,
 ) -> Result<Vec<String>, Failures> {
-    let (began, loads) = (Instant::now(), feed.loads.load_full());
+    let began = Instant::now();
+    let loads = feed.loads.load_full();
     let Setup { findings, fingerprint, sources } =
         Setup::read(observer, &feed.settings, &feed.own_slots, &loads.queries).await?;
     feed.state.set_advice(findings.advice);

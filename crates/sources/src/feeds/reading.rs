@@ -83,7 +83,8 @@ pub(super) async fn read(
     groups: &Arc<Groups>,
     progress: Progress,
 ) -> Result<Infallible, Failures> {
-    let (flushes, slot_limit) = (PendingFlushes::default(), AtomicU64::new(0));
+    let flushes = PendingFlushes::default();
+    let slot_limit = AtomicU64::new(0);
     tokio::select! {
         failed = remove_changes(feed, reader, observer, groups, &flushes, &slot_limit) => failed,
         failed = flush_early(&flushes, observer, groups) => failed,
@@ -105,7 +106,8 @@ async fn poll_slot(
     mut progress: Progress,
     slot_limit: &AtomicU64,
 ) -> Result<Infallible, Failures> {
-    let (mut ticks, mut written) = (ticks(), 0);
+    let mut ticks = ticks();
+    let mut written = 0;
     loop {
         for _ in 0..POLLS_PER_CLEANUP {
             ticks.tick().await;
@@ -137,10 +139,13 @@ async fn remove_changes(
     flushes: &PendingFlushes,
     slot_limit: &AtomicU64,
 ) -> Result<Infallible, Failures> {
-    let (mut waiting, mut pause, mut ticks) = (Waiting::default(), Duration::ZERO, ticks());
+    let mut waiting = Waiting::default();
+    let mut pause = Duration::ZERO;
+    let mut ticks = ticks();
     let mut removal: Option<BoxFuture<'_, Result<Vec<u64>, Failures>>> = None;
     // Transactions of other tables in the publication wait for the next tick, so that they cost no query each.
-    let (mut is_due, mut count) = (false, 0);
+    let mut is_due = false;
+    let mut count = 0;
     loop {
         reader.set_sources(feed.sources.load_full());
         tokio::select! {
@@ -191,7 +196,9 @@ async fn remove_seen(
         sleep(pause).await;
     }
     let seen = observer.seen().await?;
-    let (mut changes, mut ends, sources) = (Changes::default(), Vec::new(), feed.sources.load_full());
+    let mut changes = Changes::default();
+    let mut ends = Vec::new();
+    let sources = feed.sources.load_full();
     for transaction in transactions.iter().filter(|transaction| seen.has(transaction.number)) {
         transaction.add_to(&mut changes, &sources);
         ends.push(transaction.end);

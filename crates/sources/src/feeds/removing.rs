@@ -58,7 +58,8 @@ pub(super) async fn remove(
 
 /// Splits keys and tags into calls. One that is over the limits is left out, because no cached entry can have it.
 fn batches(names: HashSet<Name>) -> Vec<PurgeTarget> {
-    let (mut keys, mut tags) = (Vec::new(), Vec::new());
+    let mut keys = Vec::new();
+    let mut tags = Vec::new();
     for name in names {
         match name {
             Name::Key(key) => keys.extend(Key::new(key, MAX_KEY_BYTES as usize).ok()),

@@ -246,7 +246,8 @@ impl Window {
 
     fn has_failed(&self, percent: u32) -> bool {
         let now = self.current_slot();
-        let (mut total, mut failed) = (0u64, 0u64);
+        let mut total = 0u64;
+        let mut failed = 0u64;
         for slot in self.slots.iter().filter(|slot| slot.number + SLOTS as u128 > now) {
             total += u64::from(slot.answered) + u64::from(slot.failed);
             failed += u64::from(slot.failed);

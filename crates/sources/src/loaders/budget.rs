@@ -174,7 +174,8 @@ impl BudgetState {
 
     /// Removes and returns the waiters that can now be served, preserving FIFO order within each group.
     fn take_ready_waiters(&mut self) -> Vec<Waiter> {
-        let (mut granted, mut remaining) = (Vec::new(), VecDeque::new());
+        let mut granted = Vec::new();
+        let mut remaining = VecDeque::new();
         for waiter in std::mem::take(&mut self.waiting) {
             if waiter.sender.is_closed() {
                 continue;
@@ -259,7 +260,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_response_larger_than_the_budget_can_be_read() {
         let budget = MemoryBudget::new(MIB);
-        let (one, other) = (budget.group(), budget.group());
+        let one = budget.group();
+        let other = budget.group();
         let first = one.reserve(8 * MIB).await;
         assert_eq!(budget.taken(), MIB / 2);
         let _second = other.reserve(8 * MIB).await;

@@ -114,8 +114,9 @@ impl Connection {
 impl Connections {
     /// Connects to the addresses of `resolver` when needed. `calls` is the maximum number of concurrent calls.
     pub(crate) fn new(resolver: Resolver, dialer: Dialer, calls: usize) -> Self {
-        let (next, endpoints, (attempt_ended, _)) =
-            (AtomicUsize::new(0), Mutex::default(), watch::channel(()));
+        let next = AtomicUsize::new(0);
+        let endpoints = Mutex::default();
+        let (attempt_ended, _) = watch::channel(());
         Connections { shared: Arc::new(Shared { resolver, dialer, calls, next, endpoints, attempt_ended }) }
     }
 
@@ -229,7 +230,8 @@ impl Shared {
 
     /// Opens a connection and waits until something arrives on it.
     async fn open(&self, address: SocketAddr) -> Result<Connection, String> {
-        let (activity, identity) = (Arc::<Activity>::default(), self.dialer.identity()?);
+        let activity = Arc::<Activity>::default();
+        let identity = self.dialer.identity()?;
         let stream = TokioIo::new(self.dialer.dial(address).await?);
         let stream = TokioIo::new(MonitoredStream::new(stream, Arc::clone(&activity)));
         let mut http2 = Builder::new(TokioExecutor::new());

@@ -80,7 +80,8 @@ impl Credentials {
     /// The client certificate, if one is configured.
     pub(crate) fn certificate(&self) -> Option<ClientCertificate> {
         let settings = self.settings.client_certificate.as_ref()?;
-        let (secrets, secret) = (self.secrets.clone(), settings.secret_name.clone());
+        let secrets = self.secrets.clone();
+        let secret = settings.secret_name.clone();
         Some(ClientCertificate { secrets, secret, in_use: Arc::default() })
     }
 }

@@ -33,7 +33,8 @@ pub(crate) struct DatabaseServer {
 
 impl DatabaseServer {
     pub(crate) fn new(settings: Database, max_connections: usize, secrets: Secrets) -> Self {
-        let (limit, dialer) = (ConnectionLimit::new(max_connections), Dialer::http(None, MAX_LOAD_TIMEOUT));
+        let limit = ConnectionLimit::new(max_connections);
+        let dialer = Dialer::http(None, MAX_LOAD_TIMEOUT);
         DatabaseServer { settings, secrets, limit, dialer, resolver: Mutex::default() }
     }
 
@@ -49,7 +50,8 @@ impl DatabaseServer {
     }
 
     fn resolver(&self) -> Result<Resolver, String> {
-        let (address, mut last) = (self.address()?, self.resolver.lock());
+        let address = self.address()?;
+        let mut last = self.resolver.lock();
         last.take_if(|(former, _)| *former != address);
         Ok(last.get_or_insert_with(|| (address.clone(), Resolver::system(&address))).1.clone())
     }

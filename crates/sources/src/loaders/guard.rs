@@ -166,7 +166,9 @@ impl Guard {
     /// The error for a load that this node has shed. Counts it.
     fn overloaded(&self, reason: &str) -> LoadError {
         self.metrics.shed.inc();
-        let (name, group, loads) = (self.source.name(), &self.group, self.queue.in_flight());
+        let name = self.source.name();
+        let group = &self.group;
+        let loads = self.queue.in_flight();
         LoadError::Overloaded {
             message: Arc::from(format!(
                 "loader {name}: {loads} loads of group {group} are in flight and {reason}; try again later"
@@ -238,7 +240,8 @@ impl Guard {
         let propagated = deadline - (left / MARGIN_DIVISOR).min(MAX_MARGIN);
         let span = Span::start(SpanKind::Client, || format!("loader {}", self.source.name()));
         span.note(|| [KeyValue::new("groupcache.attempt", i64::from(attempt))]);
-        let (stopwatch, may_extend) = (Stopwatch::default(), || !self.is_stalled.load(Ordering::Relaxed));
+        let stopwatch = Stopwatch::default();
+        let may_extend = || !self.is_stalled.load(Ordering::Relaxed);
         let call = stopwatch.timeout_at(deadline, may_extend, stopwatch.measure(call(propagated)));
         let result = span.around(timeout_at(limit, call)).await;
         // The source may give up at the deadline that it was told, while this node keeps it waiting.

@@ -95,7 +95,9 @@ impl HttpLoader {
             Pool::new(resolver, host, dialer.with_certificate(credentials.certificate()))
         });
         let pool = pool.map_err(|errors| errors.iter().map(ToString::to_string).collect());
-        let (name, pause, requests) = (settings.name.clone(), Pause::default(), RequestLog::new());
+        let name = settings.name.clone();
+        let pause = Pause::default();
+        let requests = RequestLog::new();
         HttpLoader { name, template, cache_limits, credentials, budget, pause, requests, pool }
     }
 
@@ -139,7 +141,9 @@ impl HttpLoader {
         sent: &HeaderMap,
         cached: &Metadata,
     ) -> Result<SourceAnswer, Failure> {
-        let (status, headers, limits) = (response.status(), response.headers(), &self.cache_limits);
+        let status = response.status();
+        let headers = response.headers();
+        let limits = &self.cache_limits;
         match status {
             StatusCode::OK | StatusCode::NON_AUTHORITATIVE_INFORMATION => {
                 let freshness = Freshness::of(headers);
@@ -178,7 +182,8 @@ impl HttpLoader {
 
     /// Describes a response that has no result, and begins a pause if it asks for one.
     async fn status_failure(&self, response: Response<Incoming>, url: &Uri, sent: &HeaderMap) -> Failure {
-        let (status, headers) = (response.status(), response.headers());
+        let status = response.status();
+        let headers = response.headers();
         let wait = pause::requested(status, headers);
         let is_repeated = wait.is_some_and(|wait| !self.pause.begin(status, wait));
         let location = headers.get(LOCATION).and_then(|location| location.to_str().ok());

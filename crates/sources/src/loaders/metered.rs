@@ -56,7 +56,8 @@ impl Service<Request<Body>> for MeteredConnection {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let (budget, max_bytes) = (self.budget.clone(), self.max_bytes);
+        let budget = self.budget.clone();
+        let max_bytes = self.max_bytes;
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(AGENT));
         let response = self.calls.send_request(request);
         Box::pin(async move {
@@ -93,7 +94,8 @@ impl http_body::Body for MeteredBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if let Stage::Waiting(reservation, data, rest) = &mut self.stage {
             let reserved = ready!(reservation.poll_unpin(cx));
-            let (data, rest) = (std::mem::take(data), *rest);
+            let data = std::mem::take(data);
+            let rest = *rest;
             self.stage = Stage::Message(reserved, rest);
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }

@@ -106,7 +106,8 @@ impl LoadQueue {
             return Ok(permit);
         }
         let _span = Span::internal("queue");
-        let (ahead, queued) = (self.queued.fetch_add(1, Ordering::Relaxed), Queued(&self.queued));
+        let ahead = self.queued.fetch_add(1, Ordering::Relaxed);
+        let queued = Queued(&self.queued);
         if ahead >= self.max_queued {
             return Err(Rejection::Full);
         }

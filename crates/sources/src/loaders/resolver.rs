@@ -74,7 +74,8 @@ impl Resolver {
         target: &str,
         resolve: impl Fn() -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> + Send + Sync + 'static,
     ) -> Self {
-        let (cache, looking_up) = (Mutex::default(), tokio::sync::Mutex::default());
+        let cache = Mutex::default();
+        let looking_up = tokio::sync::Mutex::default();
         Resolver {
             shared: Arc::new(Shared {
                 target: target.to_owned(),

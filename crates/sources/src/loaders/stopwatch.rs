@@ -61,7 +61,8 @@ impl Stopwatch {
         may_extend: impl Fn() -> bool,
         step: F,
     ) -> Option<F::Output> {
-        let (mut step, mut until) = (pin!(step), deadline);
+        let mut step = pin!(step);
+        let mut until = deadline;
         loop {
             if let Ok(output) = timeout_at(until, &mut step).await {
                 return Some(output);

@@ -33,7 +33,8 @@ pub(super) fn concat(parts: &[&[u8]]) -> Bytes {
 }
 
 fn new_block<const SIZE: usize>(parts: &[&[u8]]) -> Bytes {
-    let (mut block, mut at) = ([0; SIZE], 0);
+    let mut block = [0; SIZE];
+    let mut at = 0;
     for part in parts {
         block[at..at + part.len()].copy_from_slice(part);
         at += part.len();

@@ -154,7 +154,8 @@ impl StoredEntry {
             value.advance(self.value_start());
             Outcome::Value(value)
         };
-        let (loaded, expires) = (self.freshness.loaded(), self.freshness.expires());
+        let loaded = self.freshness.loaded();
+        let expires = self.freshness.expires();
         Hit { outcome, loaded, expires, source_version: self.source_version() }
     }
 

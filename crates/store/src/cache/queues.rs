@@ -91,7 +91,8 @@ impl Queues {
 
     /// Adds an entry at the end of a queue.
     pub(super) fn push(&mut self, place: Place, queue: Queue, bytes: u64) {
-        let (at, end) = (place as usize + ENDS, queue as usize);
+        let at = place as usize + ENDS;
+        let end = queue as usize;
         if at >= self.links.len() {
             // Grows by less than doubling, because each entry is charged only for its own link.
             self.links.reserve_exact(at + 1 + at / 8 - self.links.len());

@@ -108,7 +108,8 @@ impl Store {
     /// Inserts an entry, and evicts others until all are within the bound.
     pub(super) fn insert(&self, entry: StoredEntry, now: Timestamp) -> Removed {
         let hash = self.hasher.hash_one(entry.key_bytes());
-        let (bytes, expires) = (entry.charge(), entry.freshness.expires());
+        let bytes = entry.charge();
+        let expires = entry.freshness.expires();
         let mut queues = self.queues.lock();
         let (slot, replaced) =
             self.shards[shard_of(hash)].0.write().insert(hash, entry, |key| self.hasher.hash_one(key));
@@ -203,7 +204,8 @@ impl Store {
     /// Cuts the store into ranges whose entries have about `bytes` together, and returns where each range begins.
     /// `size_of`: the bytes of one entry.
     pub(super) fn cut(&self, bytes: usize, size_of: impl Fn(&StoredEntry) -> usize) -> Vec<Position> {
-        let (mut starts, mut in_range) = (vec![Position::default()], 0);
+        let mut starts = vec![Position::default()];
+        let mut in_range = 0;
         for (shard, lane) in self.shards.iter().enumerate() {
             for (slot, entry) in lane.0.read().slots() {
                 let size = size_of(entry);

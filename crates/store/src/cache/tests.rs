@@ -115,10 +115,13 @@ fn entries_displaced_by_others_count_as_evictions() {
 #[test]
 fn big_values_from_many_writers_stay_within_their_bound() {
     let cache = Cache::new(64 * MIB, 0, None, RandomState::new());
-    let (peak, kept) = (AtomicU64::new(0), AtomicU64::new(0));
+    let peak = AtomicU64::new(0);
+    let kept = AtomicU64::new(0);
     std::thread::scope(|scope| {
         for writer in 0..8 {
-            let (cache, peak, kept) = (&cache, &peak, &kept);
+            let cache = &cache;
+            let peak = &peak;
+            let kept = &kept;
             scope.spawn(move || {
                 for n in 0..200 {
                     let new = keep(cache, &key(&format!("{writer}-{n}")), &entry(MIB as usize));
@@ -128,7 +131,8 @@ fn big_values_from_many_writers_stay_within_their_bound() {
             });
         }
     });
-    let (peak, kept) = (peak.into_inner(), kept.into_inner());
+    let peak = peak.into_inner();
+    let kept = kept.into_inner();
     println!("peak {:.2} of the capacity, {kept} of 1600 kept", peak as f64 / (64 * MIB) as f64);
     // Each of the eight writers may have charged one more value before it found the cache full.
     assert!(peak <= 64 * MIB * 9 / 8 + OVERSHOOT_BYTES + 8 * (MIB + 1024), "{peak}");

@@ -57,7 +57,8 @@ fn to_pkcs8(key: &PrivateKeyDer<'_>, public: &[u8]) -> ASN1Result<Vec<u8>> {
             let (algorithm, key) = parse_der(key.secret_pkcs8_der(), |reader| {
                 reader.read_sequence(|reader| {
                     reader.next().read_i64()?;
-                    let (algorithm, key) = (reader.next().read_der()?, reader.next().read_bytes()?);
+                    let algorithm = reader.next().read_der()?;
+                    let key = reader.next().read_bytes()?;
                     // Attributes and similar fields.
                     while reader.read_optional(|reader| reader.read_der())?.is_some() {}
                     Ok((algorithm, key))

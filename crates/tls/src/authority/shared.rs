@@ -66,7 +66,8 @@ mod tests {
         let issued =
             one.issue(&Identity::new("c", Role::Node), SystemTime::now(), Duration::from_secs(60)).unwrap();
         let credentials = |by: &Authority| {
-            let (chain, key) = (issued.chain_pem.as_bytes(), issued.key_pem.as_bytes());
+            let chain = issued.chain_pem.as_bytes();
+            let key = issued.key_pem.as_bytes();
             Credentials::from_pem(chain, key, by.certificate_pem().as_bytes())
         };
         let signature = one.sign(b"a ring").unwrap();

@@ -25,7 +25,8 @@ fn an_authority_works_with_every_usual_encoding_of_its_key() {
         let authority = Authority::from_pem(text, text).unwrap_or_else(|error| panic!("{name}: {error}"));
         let issued = authority.issue(&Identity::new("uid-1", Role::Node), SystemTime::now(), DAY);
         let issued = issued.unwrap_or_else(|error| panic!("{name}: {error}"));
-        let (chain, key) = (issued.chain_pem.as_bytes(), issued.key_pem.as_bytes());
+        let chain = issued.chain_pem.as_bytes();
+        let key = issued.key_pem.as_bytes();
         let credentials = Credentials::from_pem(chain, key, authority.certificate_pem().as_bytes());
         let credentials = credentials.unwrap_or_else(|error| panic!("{name}: nodes refuse it: {error}"));
 
@@ -41,7 +42,8 @@ fn an_authority_works_with_every_usual_encoding_of_its_key() {
 
 #[test]
 fn an_unusable_key_has_a_message() {
-    let (rsa, sec1) = (include_str!("authorities/rsa-pkcs1.pem"), include_str!("authorities/p256-sec1.pem"));
+    let rsa = include_str!("authorities/rsa-pkcs1.pem");
+    let sec1 = include_str!("authorities/p256-sec1.pem");
     let error = |certificate, key| Authority::from_pem(certificate, key).expect_err("a fault");
     let encrypted = include_str!("authorities/rsa-locked.pem");
     assert!(matches!(error(rsa, encrypted), AuthorityError::Encrypted));

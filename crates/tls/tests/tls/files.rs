@@ -27,7 +27,8 @@ fn publish(folder: &Path, version: &str, by: &Authority) {
 #[test]
 fn new_files_are_used_and_invalid_ones_are_not() {
     let folder = tempfile::tempdir().expect("it works");
-    let (old, new) = (authority("old"), authority("new"));
+    let old = authority("old");
+    let new = authority("new");
     publish(folder.path(), "..1", &old);
     let reloader = Reloader::new(Credentials::read(folder.path()).expect("it works"));
     let first = reloader.current();

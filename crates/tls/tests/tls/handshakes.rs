@@ -29,7 +29,8 @@ async fn nodes_and_the_operator_of_a_cluster_can_connect() {
 
 #[tokio::test]
 async fn a_client_with_another_authority_is_rejected() {
-    let (ours, theirs) = (new_authority("ours"), new_authority("theirs"));
+    let ours = new_authority("ours");
+    let theirs = new_authority("theirs");
     let called = reloader(&ours, "uid-1", Role::Node);
     // It trusts our CA, so that the server rejects and not the client.
     let caller = Reloader::new(credentials(&theirs, "uid-1", Role::Node, &[&theirs, &ours]));
@@ -97,7 +98,8 @@ async fn plain_text_is_rejected() {
 
 #[tokio::test]
 async fn all_nodes_can_connect_during_a_change_of_the_authority() {
-    let (old, new) = (new_authority("old"), new_authority("new"));
+    let old = new_authority("old");
+    let new = new_authority("new");
     let node = |by, trusted: &[_]| Reloader::new(credentials(by, "uid-1", Role::Node, trusted));
     // The order of steps: trust the new CA as well, use its certificates, stop trusting the old one.
     let steps =
@@ -114,8 +116,10 @@ async fn all_nodes_can_connect_during_a_change_of_the_authority() {
 
 #[test]
 fn credentials_that_peers_would_reject_are_rejected_when_read() {
-    let (ours, theirs) = (new_authority("ours"), new_authority("theirs"));
-    let (one, other) = (issue(&ours, "uid-1", Role::Node), issue(&ours, "uid-1", Role::Node));
+    let ours = new_authority("ours");
+    let theirs = new_authority("theirs");
+    let one = issue(&ours, "uid-1", Role::Node);
+    let other = issue(&ours, "uid-1", Role::Node);
     let check = |chain: &str, key: &str, roots: &str| {
         Credentials::from_pem(chain.as_bytes(), key.as_bytes(), roots.as_bytes()).expect_err("a fault")
     };

@@ -40,7 +40,8 @@ fn the_api_server_does_not_answer_for_a_minute() {
         load::wait_running(|| Ok(sources.keys.loads()))?;
 
         let stopped = stopped::api_server()?;
-        let (started, removes) = (Instant::now(), check.removes());
+        let started = Instant::now();
+        let removes = check.removes();
         ensure!(!answers(kubectl)?, "the API server answers though it is stopped");
         thread::sleep(DURATION.saturating_sub(started.elapsed()));
         let removes = check.removes() - removes;
@@ -51,7 +52,8 @@ fn the_api_server_does_not_answer_for_a_minute() {
         wait::until("the API server to accept a change", LIMIT, || cluster.apply(&spec))?;
         cluster.wait_converged(4)?;
         let recovered = started.elapsed();
-        let (report, verdict) = (load::stop_process(load)?, check.end());
+        let report = load::stop_process(load)?;
+        let verdict = check.end();
         report.ensure_no_errors("while the API server did not answer")?;
         verdict.ensure_none_stale()?;
         ensure!(removes > 0, "no Remove succeeded meanwhile");

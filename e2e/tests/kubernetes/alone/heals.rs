@@ -67,7 +67,8 @@ fn a_cluster_recovers_from_a_random_series_of_faults() {
         let check = sources.check_slowly(&fleet)?;
 
         let seed = settings::number("SEED").unwrap_or(1);
-        let (mut random, mut series) = (Random(seed), Vec::new());
+        let mut random = Random(seed);
+        let mut series = Vec::new();
         let kinds = [Fault::Crash, Fault::BackOff, Fault::Eviction, Fault::Resize, Fault::Scaling];
         while series.len() < FAULTS {
             sleep(Duration::from_millis(random.below(MAX_PAUSE_MILLIS) as u64));

@@ -47,7 +47,8 @@ fn histories_are_linearizable_with_the_operator() {
         // The clients need the cluster's network, and kubectl needs the host's.
         let node_losses = thread::scope(|scope| {
             let (done, result) = mpsc::channel();
-            let (network, histories) = (&network, &histories);
+            let network = &network;
+            let histories = &histories;
             scope.spawn(move || done.send(inject_faults(kubectl, network, histories)));
             network.run_inside(move || histories.record(|| result.recv()?))
         })?;
@@ -64,7 +65,8 @@ fn inject_faults(
     let cluster = CacheCluster::existing(kubectl);
     let settle = |nodes| cluster.wait_converged(nodes).and_then(|()| histories.wait_for_writes());
     settle(3)?;
-    let (pods, (host, _)) = (cluster.pods()?, cluster.emptiest_and_fullest_host()?);
+    let pods = cluster.pods()?;
+    let (host, _) = cluster.emptiest_and_fullest_host()?;
     let failures: [&dyn Fn() -> Result<()>; 3] = [
         &|| kill(&pods[0]),
         &|| stopped::container(&format!("POD_UID={}", pods[1].uid)).map(|_paused| thread::sleep(FAULT_TIME)),

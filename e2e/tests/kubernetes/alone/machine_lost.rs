@@ -87,7 +87,8 @@ fn cut_off(
 ) -> Result<String> {
     let load = PodLoad::start_on(kubectl, "impatient", stays, &cluster.address(), &SHORT_DEADLINE)?;
     wait_seconds(&load, 3)?;
-    let (second, started) = (load.seconds(), Instant::now());
+    let second = load.seconds();
+    let started = Instant::now();
     let link = network.cut_off(lost)?;
     let active = |cc: &Value| cc["status"]["membership"]["active"] == 2;
     kubectl.wait(("cc", NAME), "two nodes that own keys", LIMIT, active, |cc| cc["status"].to_string())?;

@@ -82,7 +82,9 @@ fn kill_after_steps(
     from: Version,
     kills: u64,
 ) -> Result<(String, Vec<Pod>)> {
-    let (mut last, mut at, mut pods) = (from, Vec::new(), Vec::new());
+    let mut last = from;
+    let mut at = Vec::new();
+    let mut pods = Vec::new();
     for _ in 0..kills {
         last = versions::wait_ledger_above(kubectl, last)?;
         let reason = condition(&kubectl.get("cc", NAME)?, "RingConverged")["reason"].clone();

@@ -30,7 +30,8 @@ fn no_entry_is_lost_to_an_undone_scale_down_or_a_resize() {
         let cluster = CacheCluster::create(kubectl, &spec)?;
         let pods = cluster.pods()?;
         let fleet = Fleet::follow(kubectl, pods.len())?;
-        let (nodes, mut entries) = (fleet.data(), Entries::of_groups(&["single"]));
+        let nodes = fleet.data();
+        let mut entries = Entries::of_groups(&["single"]);
         network.run_inside(|| (0..BATCHES).try_for_each(|_| entries.write_batch(&nodes)))?;
 
         let last = nodes.last().context("there are no nodes")?;

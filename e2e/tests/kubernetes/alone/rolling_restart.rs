@@ -67,14 +67,16 @@ fn a_rolling_restart_fails_no_get_and_adds_few_loads() {
         cluster.wait_converged(NODES)?;
         let took = started.elapsed();
         let added = sources.keys.loads() - loads;
-        let (report, verdict) = (load.stop()?, check.end());
+        let report = load.stop()?;
+        let verdict = check.end();
         verdict.ensure_none_stale()?;
         let least = ready.numbers().into_iter().min();
         ensure!(
             least == Some(MIN_READY),
             "one node may be missing at a time, and {MIN_READY} must be ready; the fewest were {least:?}"
         );
-        let (causes, rate) = (LoadCauses::of(&scraper), report.per_second());
+        let causes = LoadCauses::of(&scraper);
+        let rate = report.per_second();
         // Each node's keys move to the others when it leaves, and back when it returns.
         let handed_off = causes.handed_off_since(&causes_before) as f64 / (2 * keys) as f64;
         let fraction = added as f64 / keys as f64;

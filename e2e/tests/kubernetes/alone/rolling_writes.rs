@@ -23,7 +23,8 @@ fn no_write_stalls_during_a_rolling_restart() {
         let cluster = CacheCluster::create(kubectl, &spec)?;
         let before = cluster.pods()?;
         let fleet = Fleet::follow(kubectl, before.len())?;
-        let (check, nodes) = (sources.check(&fleet)?, fleet.data());
+        let check = sources.check(&fleet)?;
+        let nodes = fleet.data();
         let groups = ["unicode", "sessions", "flags"];
         let writes = network.run_inside(|| Ok(TimedWrites::start(&nodes, ADMIN_PORT, &groups)))?;
 
@@ -31,7 +32,8 @@ fn no_write_stalls_during_a_rolling_restart() {
         cluster.wait_all_replaced(&before)?;
         cluster.wait_converged(spec.replicas)?;
 
-        let (writes, verdict) = (writes.ensure_none_stalled(), check.end());
+        let writes = writes.ensure_none_stalled();
+        let verdict = check.end();
         verdict.ensure_none_stale()?;
         Ok(format!("{} nodes restarted: {}; {}", spec.replicas, writes?, verdict.summary()))
     });

@@ -60,7 +60,8 @@ fn a_cluster_grows_and_shrinks_under_load() {
         let (shared, least) = wait_for_shares(&cluster, &scraper, &new, up)?;
         let (down, less) = scale_to(kubectl, &cluster, (&sources, &scraper), FEW)?;
 
-        let (report, verdict) = (load.stop()?, check.end());
+        let report = load.stop()?;
+        let verdict = check.end();
         report.ensure_no_errors("while the cluster grew and shrank")?;
         verdict.ensure_none_stale()?;
         Ok(format!(
@@ -85,7 +86,9 @@ fn scale_to(
     (sources, scraper): (&Sources, &MetricsScraper),
     nodes: u32,
 ) -> Result<(Duration, String)> {
-    let (started, loads, causes_before) = (Instant::now(), sources.keys.loads(), LoadCauses::of(scraper));
+    let started = Instant::now();
+    let loads = sources.keys.loads();
+    let causes_before = LoadCauses::of(scraper);
     kubectl.run(&["scale", &format!("cc/{NAME}"), &format!("--replicas={nodes}")])?;
     cluster.wait_converged(nodes)?;
     // Leaving pods keep serving while they drain. That time counts, too.
@@ -94,9 +97,10 @@ fn scale_to(
         ensure!(pods == nodes as usize, "{pods} pods");
         Ok(())
     })?;
-    let (took, added) = (started.elapsed(), sources.keys.loads() - loads);
-    let (fraction, causes) =
-        (added as f64 / KEYS as f64, LoadCauses::of(scraper).summary_since(&causes_before));
+    let took = started.elapsed();
+    let added = sources.keys.loads() - loads;
+    let fraction = added as f64 / KEYS as f64;
+    let causes = LoadCauses::of(scraper).summary_since(&causes_before);
     let line = format!(
         "{} loads added for {KEYS} warm keys, {:.1} % ({causes})",
         format_count(added),

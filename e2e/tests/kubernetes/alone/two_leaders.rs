@@ -49,8 +49,10 @@ fn a_late_write_of_a_former_leader_is_rejected() {
         let ledger =
             Watch::begin(kubectl, "ledger", &["configmap", &format!("{NAME}-ledger")], "{.data.version}")?;
         let former = Operator::leader()?;
-        let ((host, address), restarts) = (Operator::location(&former)?, Operator::restarts(&former)?);
-        let (process, log) = (format!("POD_NAME={former}"), Operator::follow_log(&former)?);
+        let (host, address) = Operator::location(&former)?;
+        let restarts = Operator::restarts(&former)?;
+        let process = format!("POD_NAME={former}");
+        let log = Operator::follow_log(&former)?;
         wait_idle(kubectl, address)?;
         let delayed_write = DelayedWrite::large_requests(&fixture.network, &host, address)?;
         change(&mut fixture)?;
@@ -110,7 +112,8 @@ fn change(fixture: &mut Fixture<'_>) -> Result<()> {
 fn wait_ended((former, restarts): (&str, u64), log: &ChildProcess, successor: &str) -> Result<Duration> {
     let started = Instant::now();
     Operator::wait_restarted(former, restarts)?;
-    let (noticed, log) = (started.elapsed(), log.log_text());
+    let noticed = started.elapsed();
+    let log = log.log_text();
     ensure!(log.contains("no longer the leader"), "{former} did not exit because it lost the Lease: {log}");
     ensure!(Operator::leader()? == successor, "{successor} led and does not any more");
     Ok(noticed)
@@ -160,6 +163,7 @@ fn check_versions(ledger: &Watch) -> Result<String> {
     let versions: Vec<Version> = output.lines().filter_map(Version::parse).collect();
     let fell = versions.windows(2).find(|pair| pair[1] < pair[0]);
     ensure!(fell.is_none(), "the ledger's version decreased: {fell:?}");
-    let (first, last) = (versions.first().context("the watch printed no version")?, versions.last());
+    let first = versions.first().context("the watch printed no version")?;
+    let last = versions.last();
     Ok(format!("from {first} to {}", last.unwrap_or(first)))
 }

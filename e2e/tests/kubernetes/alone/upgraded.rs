@@ -44,7 +44,8 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         let uid = uid(kubectl)?;
         let fleet = Fleet::follow(kubectl, 3)?;
         sources.fill(&fleet, 1000)?;
-        let (nodes, mut entries) = (fleet.data(), Entries::of_groups(&KEY_VALUE_GROUPS));
+        let nodes = fleet.data();
+        let mut entries = Entries::of_groups(&KEY_VALUE_GROUPS);
         network.run_inside(|| entries.write_batch(&nodes))?;
         let versions = Versions::watch(kubectl, &network, &fleet)?;
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &load::FEW_CALLERS)?;
@@ -52,7 +53,8 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
 
         // Returns how long it took until all nodes ran the other release and the ring had converged.
         let mut change_release = |change: fn() -> Result<()>, when: &str, empties: bool| -> Result<String> {
-            let (before, started) = (cluster.pods()?, Instant::now());
+            let before = cluster.pods()?;
+            let started = Instant::now();
             change()?;
             // A rollout begins with the highest ordinal.
             for (at, pod) in before.iter().rev().enumerate() {
@@ -70,7 +72,8 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         let upgrade = change_release(|| Release::current()?.install(), "after the upgrade", false)?;
         let rollback = change_release(Release::roll_back, "after the rollback", true)?;
 
-        let (report, [owned, replicated]) = (load.stop()?, checks.map(Check::end));
+        let report = load.stop()?;
+        let [owned, replicated] = checks.map(Check::end);
         report.ensure_no_errors("during the upgrade and the rollback")?;
         owned.ensure_none_stale()?;
         replicated.ensure_none_stale()?;

@@ -75,7 +75,8 @@ fn a_broken_spec_stops_at_most_one_node_and_fails_no_get() {
                 format_time(took)
             ));
         }
-        let (report, verdict) = (load.stop()?, check.end());
+        let report = load.stop()?;
+        let verdict = check.end();
         report.ensure_no_errors("while the spec was broken")?;
         verdict.ensure_none_stale()?;
         Ok(format!(

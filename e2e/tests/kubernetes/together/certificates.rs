@@ -47,7 +47,8 @@ fn the_cluster_ports_certificates_are_replaced_under_load() {
 /// Deletes the Secret, as a user might; the nodes must get a new certificate from the same CA.
 fn renew_certificate(kubectl: &Kubectl, cluster: &CacheCluster<'_>, nodes: &[Pod]) -> Result<Duration> {
     let expiries = || nodes.iter().map(|pod| expiry(kubectl, pod)).collect::<Result<Vec<_>>>();
-    let (old, issuer) = (expiries()?, ca(kubectl)?);
+    let old = expiries()?;
+    let issuer = ca(kubectl)?;
     let started = Instant::now();
     kubectl.run(&["delete", "secret", &format!("{NAME}-peer-tls")])?;
     // The operator does not watch Secrets. Any change of the CacheCluster makes it check them.

@@ -81,7 +81,8 @@ fn require_tokens(
         {"name": "writer", "verbs": ["Get", "Set", "Remove"]},
     ]}});
     let took = enable_before_secret(kubectl, cluster, &access, "tokens", || apply_tokens(kubectl, FIRST))?;
-    let (report, verdict) = (load.stop()?, check.end());
+    let report = load.stop()?;
+    let verdict = check.end();
     report.ensure_no_errors("while nodes began to require tokens")?;
     verdict.ensure_none_stale()?;
     Ok(format!(
@@ -184,7 +185,8 @@ fn apply_tokens(kubectl: &Kubectl, reader: &str) -> Result<()> {
 
 /// Creates a CA and a certificate for the data port.
 fn certificate(files: &TempDir) -> Result<()> {
-    let (ca_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
+    let ca_key = KeyPair::generate()?;
+    let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca = params.self_signed(&ca_key)?;

@@ -61,7 +61,8 @@ fn a_new_group_and_a_new_ttl_apply_without_a_restart() {
 /// Larger budgets that need more memory must be sent only when all pods are new. An old pod would reject them, and with
 /// them every membership change.
 fn more_memory(cluster: &CacheCluster<'_>, spec: &mut ClusterSpec) -> Result<Duration> {
-    let (before, started) = (cluster.pods()?, Instant::now());
+    let before = cluster.pods()?;
+    let started = Instant::now();
     (spec.memory, spec.max_bytes) = ("256Mi", "80Mi");
     cluster.apply(spec)?;
     cluster.wait_condition("ConfigurationApplied", "False", "MemoryPending")?;

@@ -57,7 +57,8 @@ fn when_all_probes_fail_at_once_the_ring_keeps_its_members() {
         let back = started.elapsed();
 
         let added = sources.keys.loads() - loads;
-        let (report, verdict) = (load.stop()?, check.end());
+        let report = load.stop()?;
+        let verdict = check.end();
         report.ensure_no_errors("while no node was ready")?;
         verdict.ensure_none_stale()?;
         ensure!(removes > 0, "no Remove succeeded meanwhile");

@@ -67,7 +67,8 @@ fn the_plugin_finds_the_nodes_and_their_values_survive_a_rollout() {
             let value = plugin(kubectl, &["get", "sessions", key])?;
             ensure!(value.trim() == format!("value of {key}"), "{key} is {value:?}");
         }
-        let (status, hot) = (plugin(kubectl, &["status"])?, plugin(kubectl, &["hot", "sessions"])?);
+        let status = plugin(kubectl, &["status"])?;
+        let hot = plugin(kubectl, &["hot", "sessions"])?;
         ensure!(
             before.iter().all(|pod| status.contains(&pod.name)) && hot.contains("user-"),
             "{status}{hot}"

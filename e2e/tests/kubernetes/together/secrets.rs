@@ -31,7 +31,8 @@ const STATEMENTS: &str = "create table rows (name text primary key, id int);
 #[test]
 fn new_databases_and_logins_restart_no_pod_and_fail_no_load() {
     scenario("secrets", |kubectl| -> Result<String> {
-        let (network, loader) = (ClusterNetwork::from_settings()?, PodLoader::deploy(kubectl)?);
+        let network = ClusterNetwork::from_settings()?;
+        let loader = PodLoader::deploy(kubectl)?;
         let server = start_server(&network)?;
         let spec = ClusterSpec { bound_seconds: 2, ..ClusterSpec::three_nodes(loader.target()) };
         let cluster = CacheCluster::create(kubectl, &spec)?;
@@ -52,7 +53,8 @@ fn new_databases_and_logins_restart_no_pod_and_fail_no_load() {
         wait::until("all nodes to use the second login", LIMIT, || {
             // Nodes keep a connection for up to ten minutes, unless the server ends it.
             server.client.run("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'first' and state = 'idle'")?;
-            let (old, new) = (logins(&server, "first")?, logins(&server, "second")?);
+            let old = logins(&server, "first")?;
+            let new = logins(&server, "second")?;
             ensure!(old == 0 && new == 3, "{old} nodes use the first login, {new} the second");
             Ok(())
         })?;

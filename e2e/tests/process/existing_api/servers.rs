@@ -72,7 +72,8 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn nginx(name: &str) -> Result<Self> {
-        let (address, folder) = (ports::free(1)?[0], tempfile::tempdir()?);
+        let address = ports::free(1)?[0];
+        let folder = tempfile::tempdir()?;
         let text = NGINX
             .replace("ADDRESS", &address.to_string())
             .replace("FOLDER", &folder.path().to_string_lossy());

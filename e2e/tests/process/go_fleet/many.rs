@@ -11,7 +11,8 @@ const KEYS: usize = 16_667;
 #[test]
 fn a_hundred_thousand_gets_load_each_key_once() {
     let scenario = Scenario::begin("go_fleet::many");
-    let (mut gets, mut removes) = (0, 0);
+    let mut gets = 0;
+    let mut removes = 0;
     for (library, subnet) in [(Library::Golang, 84), (Library::Mailgun, 85)] {
         let mut fleet = GoFleet::start("go_fleet_many", library, subnet).unwrap();
         gets += check_single_loads(&mut fleet, &keys("calm", KEYS)).unwrap();

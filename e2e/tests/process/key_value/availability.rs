@@ -35,8 +35,9 @@ fn a_set_is_visible_right_after_the_only_owner_was_paused() {
             // These writes find the node unresponsive.
             scope.spawn(|| (0..KEYS).try_for_each(|n| set(ports[2], &format!("all:other-{n}"), LIMIT)));
             Fault::Pause(Duration::from_millis(1600)).inject(lan, nodes, 1)?;
-            let (resumed, mut connection, mut stored) =
-                (Instant::now(), Connection::open(ports[0], LIMIT)?, 0);
+            let resumed = Instant::now();
+            let mut connection = Connection::open(ports[0], LIMIT)?;
+            let mut stored = 0;
             while resumed.elapsed() < STATIC.bound || stored < KEYS {
                 let key = format!("one:key-{stored}");
                 let replies = [connection.call(&["SET", &key, "fresh"])?, connection.call(&["GET", &key])?];
@@ -52,7 +53,8 @@ fn a_set_is_visible_right_after_the_only_owner_was_paused() {
 #[test]
 fn a_node_that_resumes_does_not_fence_the_healthy_ones() {
     STATIC.run("resume_fences_nobody", |lan, nodes| {
-        let (ports, is_over) = (redis_ports(&nodes.nodes), AtomicBool::new(false));
+        let ports = redis_ports(&nodes.nodes);
+        let is_over = AtomicBool::new(false);
         // The first node's callers may fail. They are many, so that its pause interrupts some writes.
         let write = |node: usize| {
             let mut connection = Connection::open(ports[node], LIMIT)?;
@@ -136,11 +138,13 @@ fn only_the_keys_of_a_killed_node_wait() {
 #[test]
 fn a_replicated_counter_waits_for_at_most_one_lease_after_a_quick_restart() {
     STATIC.run("quick_restart_waits", |lan, nodes| {
-        let (ports, is_over) = (redis_ports(&nodes.nodes), AtomicBool::new(false));
+        let ports = redis_ports(&nodes.nodes);
+        let is_over = AtomicBool::new(false);
         // Returns the longest time without a successful increment.
         let count = |port: SocketAddr| {
             let mut connection = Connection::open(port, LIMIT)?;
-            let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
+            let mut last = Instant::now();
+            let mut longest = Duration::ZERO;
             while !is_over.load(Ordering::Relaxed) {
                 if connection.call(&["INCR", "all:counter"])?.starts_with(':') {
                     longest = longest.max(std::mem::replace(&mut last, Instant::now()).elapsed());

@@ -67,7 +67,8 @@ fn send(node: SocketAddr, requests: &[u8]) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(node)?;
     stream.write_all(requests)?;
     stream.set_read_timeout(Some(GET_TIMEOUT))?;
-    let (mut received, mut piece) = (Vec::new(), vec![0; 64 << 10]);
+    let mut received = Vec::new();
+    let mut piece = vec![0; 64 << 10];
     while !received.windows(ALL_SENT.len()).any(|bytes| bytes == ALL_SENT) {
         let read = stream.read(&mut piece)?;
         ensure!(read > 0, "the node has closed the connection");

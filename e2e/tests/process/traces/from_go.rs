@@ -13,8 +13,8 @@ use super::{THROUGH_OWNER, owner_and_other, start};
 fn a_trace_from_go_to_python_is_complete_and_in_order() {
     let scenario = Scenario::begin("traces_from_go");
     let collector = Collector::start("traces_from_go", &[]).unwrap();
-    let (url, loader) =
-        (format!("http://{}", collector.http), json!({"grpc": {"target": collector.grpc.to_string()}}));
+    let url = format!("http://{}", collector.http);
+    let loader = json!({"grpc": {"target": collector.grpc.to_string()}});
     let nodes = start("traces_from_go", 3, loader, &["--otlp-endpoint", &url]).unwrap();
 
     for (protocol, name) in [(Protocol::Http, "GET"), (Protocol::Grpc, "groupcache.v1.CacheService/Get")] {
@@ -26,7 +26,8 @@ fn a_trace_from_go_to_python_is_complete_and_in_order() {
             trace.unwrap().trim().to_owned()
         };
         let [owner, other] = owner_and_other(&nodes, &key).unwrap();
-        let (miss, hit) = (get(other), get(owner));
+        let miss = get(other);
+        let hit = get(owner);
 
         let path = collector.path_to(&miss, "", "query").unwrap();
         assert_eq!(names(&path)[0], "checkout");

@@ -80,7 +80,8 @@ impl AnswerParts {
 
     /// As many results as fit into one part.
     fn first_results(&mut self) -> Vec<wire::KeyResult> {
-        let (mut results, mut bytes) = (Vec::new(), 0);
+        let mut results = Vec::new();
+        let mut bytes = 0;
         while let Some(result) = self.results.front() {
             let more = value_of(result).map_or(0, Bytes::len);
             if bytes + more > PART_BYTES && !results.is_empty() {

@@ -10,9 +10,11 @@ const ONE: u128 = 10_u128.pow(PLACES);
 
 /// The sum of two numbers, without an exponent or trailing zeros.
 pub(super) fn add(left: &[u8], right: &[u8]) -> Result<String, Reply> {
-    let ((left, left_float), (right, right_float)) = (parse(left)?, parse(right)?);
+    let (left, left_float) = parse(left)?;
+    let (right, right_float) = parse(right)?;
     if let Some(sum) = left.zip(right).and_then(|(left, right)| left.checked_add(right)) {
-        let (sign, size) = (if sum < 0 { "-" } else { "" }, sum.unsigned_abs());
+        let sign = if sum < 0 { "-" } else { "" };
+        let size = sum.unsigned_abs();
         let text = format!("{sign}{}.{:0places$}", size / ONE, size % ONE, places = PLACES as usize);
         return Ok(text.trim_end_matches('0').trim_end_matches('.').to_owned());
     }

@@ -120,7 +120,8 @@ async fn change_ttl(
     ttl: Option<Duration>,
     is_allowed: impl Fn(Option<Duration>) -> bool,
 ) -> CallResult {
-    let (operation, now) = (Operation::from(Action::Expire(ttl)), call.now());
+    let operation = Operation::from(Action::Expire(ttl));
+    let now = call.now();
     let decide = |present: Option<&Entry>| match present {
         Some(entry) if is_allowed(entry.remaining(now)) => (operation.decide(present).0, 1),
         _ => (Update::Keep, 0),

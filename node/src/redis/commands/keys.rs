@@ -64,7 +64,8 @@ async fn remove(call: Call) -> CallResult {
         let existed = draft.update(|present| (Update::Remove, value_of(present).is_some()))?;
         return Ok(Reply::Integer(existed.into()).into());
     }
-    let (mut removed, deadline) = (0, deadlines::deadline(None));
+    let mut removed = 0;
+    let deadline = deadlines::deadline(None);
     for (group, _, keys) in call.by_group(&call.words[1..])? {
         for chunk in keys.chunks(MAX_KEYS) {
             let keys: Vec<_> = chunk.iter().map(|key| Bytes::copy_from_slice(key)).collect();

@@ -81,7 +81,8 @@ async fn keys(call: Call) -> CallResult {
 async fn scan(call: Call) -> CallResult {
     let cursor = std::str::from_utf8(&call.words[1]).ok().and_then(|text| text.parse().ok());
     let cursor: u64 = cursor.ok_or_else(|| Reply::error("ERR invalid cursor"))?;
-    let (mut pattern, mut limit) = (Bytes::from_static(b"*"), MIN_SCANNED);
+    let mut pattern = Bytes::from_static(b"*");
+    let mut limit = MIN_SCANNED;
     for option in call.words[2..].chunks(2) {
         match option {
             [name, value] if name.eq_ignore_ascii_case(b"MATCH") => pattern = value.clone(),

@@ -72,11 +72,12 @@ fn sent(call: &Call) -> Result<Bytes, Reply> {
 
 /// SCRIPT.
 async fn manage(call: Call) -> CallResult {
-    let (server, is) =
-        (&call.connection.server, |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes()));
+    let server = &call.connection.server;
+    let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
     let reply = match &call.words[1..] {
         [load, script] if is(load, "load") => {
-            let (script, scripts) = (check_length(script)?, Arc::clone(&server.scripts));
+            let script = check_length(script)?;
+            let scripts = Arc::clone(&server.scripts);
             let is_quick = script.len() <= MAX_QUICK_SCRIPT_BYTES;
             let load = move || {
                 groupcache_lua::check_syntax(shebang::parse(&script)?.code)

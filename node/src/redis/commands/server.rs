@@ -86,7 +86,9 @@ fn memory(server: &RedisServer) -> Vec<String> {
 
 fn stats(server: &RedisServer) -> Vec<String> {
     let totals = server.statistics.totals();
-    let (mut hits, mut misses, mut evictions) = (0_u64, 0_u64, 0_u64);
+    let mut hits = 0_u64;
+    let mut misses = 0_u64;
+    let mut evictions = 0_u64;
     for group in server.calls.groups().all() {
         let stats = group.stats();
         let cached = stats.main_hits + stats.hot_hits;

@@ -92,7 +92,8 @@ fn execute(client: &mut Client, call: &Call) -> Running {
 /// The first key of a transaction, if it is in a key-value group. `None` for a single command, which is atomic anyway.
 fn first_key(call: &Call, commands: &VecDeque<Words>) -> Option<GroupKey> {
     let mut names = commands.iter().filter_map(|words| Command::find(words).ok()?.keys.of(words).next());
-    let (first, _second) = (names.next()?, names.next()?);
+    let first = names.next()?;
+    let _second = names.next()?;
     let (group, key) = call.group_key(first).ok()?;
     call.connection.server.calls.groups().get(&*group)?.is_key_value().then_some((group, key))
 }
@@ -113,7 +114,9 @@ fn steps(call: &Call, key: &GroupKey, commands: &VecDeque<Words>) -> Result<Vec<
 
 /// Runs the commands on the draft, and gathers their replies.
 fn run_steps(call: &Call, group: &str, steps: &[Step]) -> CallResult {
-    let (mut replies, mut copies, mut bytes) = (Vec::new(), Vec::new(), 0);
+    let mut replies = Vec::new();
+    let mut copies = Vec::new();
+    let mut bytes = 0;
     let mut reservation = call.connection.unsent.buffer_reservation(group, usize::MAX);
     let end = Instant::now() + if call.may_block { SLOW_TIME } else { QUICK_TIME };
     for (command, words) in steps {

@@ -56,9 +56,12 @@ fn get(call: &Call) -> Running {
         Ok(looked_up) => looked_up,
         Err(error) => return Either::Left(Err(error)),
     };
-    let (call, group, rest) = (call.clone(), group.into_owned(), key.slice_ref(rest));
+    let call = call.clone();
+    let group = group.into_owned();
+    let rest = key.slice_ref(rest);
     later(async move {
-        let (calls, deadline) = (call.calls(), deadlines::deadline(None));
+        let calls = call.calls();
+        let deadline = deadlines::deadline(None);
         let (answer, permit) = match hit {
             hit if !call.is_concurrent => {
                 let unsent = &call.connection.unsent;
@@ -104,7 +107,8 @@ async fn get_many(call: Call) -> CallResult {
 
 /// GETRANGE. Both ends are included, and negative ones count from the end of the value.
 async fn get_range(call: Call) -> CallResult {
-    let (first, last) = (parse_integer(&call.words[2])?, parse_integer(&call.words[3])?);
+    let first = parse_integer(&call.words[2])?;
+    let last = parse_integer(&call.words[3])?;
     let (answers, bytes, buffers) = call.answers(&call.words[1..2]).await?;
     let value = value_of(Some(&answers[0].entry)).cloned().unwrap_or_default();
     let index = |end: i64| (if end < 0 { end + value.len() as i64 } else { end }).max(0) as usize;
@@ -124,7 +128,9 @@ fn value(answer: Served) -> Reply {
 
 /// SET, with its options in any order.
 fn set(call: &Call) -> Result<Running, Reply> {
-    let (mut condition, mut keeps_ttl, mut returns_former) = (None, false, false);
+    let mut condition = None;
+    let mut keeps_ttl = false;
+    let mut returns_former = false;
     // Redis uses the last of several expiry options of one kind, and rejects mixed kinds.
     let mut ttl: Option<(ExpiryFormat, &Bytes)> = None;
     let mut options = &call.words[3..];

@@ -59,7 +59,9 @@ pub(super) struct TrackedKeys {
 
 impl TrackedKeys {
     pub(super) fn new(max_bytes: usize) -> Self {
-        let (keys, by_age, by_expiry) = (HashMap::new(), BTreeMap::new(), BTreeSet::new());
+        let keys = HashMap::new();
+        let by_age = BTreeMap::new();
+        let by_expiry = BTreeSet::new();
         TrackedKeys { max_bytes, bytes: 0, keys, by_age, by_expiry, next_age: 0, started: Instant::now() }
     }
 
@@ -174,7 +176,8 @@ mod tests {
     /// Catches: one expiry entry per Get of a key, which would crowd out other keys.
     #[tokio::test(start_paused = true)]
     async fn a_key_that_is_read_often_expires_once() {
-        let (mut keys, start) = (TrackedKeys::new(1 << 10), Instant::now());
+        let mut keys = TrackedKeys::new(1 << 10);
+        let start = Instant::now();
         keys.note(b"a", FIRST);
         for seconds in [3, 2, 4] {
             keys.note_expiry(b"a", start + Duration::from_secs(seconds));

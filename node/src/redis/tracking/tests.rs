@@ -17,8 +17,10 @@ const WINDOW: Duration = Duration::from_secs(1);
 fn tracker(max_bytes: usize) -> (Sender<Arc<Purge>>, Arc<Tracker>) {
     let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()));
     let database = Database::new(groups, DatabaseGroups::default());
-    let (purges, tracker) = (Sender::new(4), Arc::new(Tracker::new(database, max_bytes)));
-    let (receiver, running) = (purges.subscribe(), Arc::clone(&tracker));
+    let purges = Sender::new(4);
+    let tracker = Arc::new(Tracker::new(database, max_bytes));
+    let receiver = purges.subscribe();
+    let running = Arc::clone(&tracker);
     tokio::spawn(async move { running.run(receiver).await });
     (purges, tracker)
 }
@@ -50,7 +52,8 @@ fn forget_all() -> Reply {
 #[tokio::test]
 async fn with_too_many_keys_the_oldest_are_invalidated_and_the_last_stay_tracked() {
     let (purges, tracker) = tracker(500);
-    let (first, second) = (client(&tracker), client(&tracker));
+    let first = client(&tracker);
+    let second = client(&tracker);
     read(&first, &["g:a", "g:b"]);
     read(&second, &["g:b", "g:c"]);
     assert_eq!((first.message(), second.message()), (None, None));
@@ -77,7 +80,8 @@ async fn a_client_that_falls_behind_on_many_keys_invalidates_all() {
 #[tokio::test(start_paused = true)]
 async fn a_purge_is_repeated_when_its_window_is_over() {
     let (purges, tracker) = tracker(1 << 20);
-    let (client, started) = (client(&tracker), Instant::now());
+    let client = client(&tracker);
+    let started = Instant::now();
     read(&client, &["g:a"]);
     purges.send(purge(&["a"])).unwrap();
     assert_eq!(client.next().await, forget(&["g:a"]));
@@ -94,7 +98,8 @@ async fn a_purge_is_repeated_when_its_window_is_over() {
 #[tokio::test(start_paused = true)]
 async fn clients_forget_all_keys_after_missed_purges_and_when_their_windows_are_over() {
     let (purges, tracker) = tracker(1 << 20);
-    let (client, started) = (client(&tracker), Instant::now());
+    let client = client(&tracker);
+    let started = Instant::now();
     for _ in 0..10 {
         purges.send(purge(&["x"])).unwrap();
     }
@@ -106,7 +111,8 @@ async fn clients_forget_all_keys_after_missed_purges_and_when_their_windows_are_
 #[tokio::test(start_paused = true)]
 async fn keys_are_invalidated_when_they_expire_the_first_one_first() {
     let (_purges, tracker) = tracker(1 << 20);
-    let (reader, follower) = (client(&tracker), Tracking::begin(&tracker, &["BCAST".into()]).unwrap());
+    let reader = client(&tracker);
+    let follower = Tracking::begin(&tracker, &["BCAST".into()]).unwrap();
     let started = Instant::now();
     read(&reader, &["g:a", "g:b"]);
     reader.note_expiry(&"g:a".into(), started + 9 * WINDOW);

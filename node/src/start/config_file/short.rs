@@ -184,7 +184,8 @@ mod tests {
                 "stalenessBound": "1500ms", "purgeTimeout": "1s"}"#,
         )
         .unwrap();
-        let (group, loader) = (&read.groups[0], &read.loaders[0]);
+        let group = &read.groups[0];
+        let loader = &read.loaders[0];
         assert_eq!((group.max_bytes.whole(), group.ttl_seconds), (Some(64 << 20), Some(300.into())));
         assert_eq!((loader.timeout_milliseconds, loader.concurrency.max_queued), (750, 4096));
         let invalidation = &read.invalidation;

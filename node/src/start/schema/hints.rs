@@ -38,7 +38,8 @@ pub(super) fn wrong_value(path: &str, value: &Value) -> Option<String> {
     if path.ends_with("].loader") {
         return Some(format!("to name the group's loader, write loaderName: {}", text.escape_debug()));
     }
-    let (unit, time) = (unit(path)?, humantime::parse_duration(text).ok()?);
+    let unit = unit(path)?;
+    let time = humantime::parse_duration(text).ok()?;
     let number = if unit == "seconds" { u128::from(time.as_secs()) } else { time.as_millis() };
     Some(format!("write a number of {unit} without a unit, such as {}", number.max(1)))
 }

@@ -6,7 +6,8 @@ const LEAF_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
 
 /// A request for no change, with a CA of the operator.
 fn request(now: SystemTime) -> Request<'static> {
-    let (cluster_uid, lifetime) = ("uid-1", LEAF_LIFETIME);
+    let cluster_uid = "uid-1";
+    let lifetime = LEAF_LIFETIME;
     Request { cluster_uid, user_authority: None, keep: false, rotate: "", lifetime, now }
 }
 
@@ -62,7 +63,8 @@ impl World {
 #[test]
 fn valid_certificates_do_not_change() {
     let mut world = World::new(3);
-    let (signer, leaf) = (world.signer(), world.rotation.leaf.clone());
+    let signer = world.signer();
+    let leaf = world.rotation.leaf.clone();
     for _ in 0..3 {
         world.step(None, false, "");
     }
@@ -193,7 +195,8 @@ fn a_mode_that_is_changed_back_during_a_rotation_stops_it() {
 #[test]
 fn certificates_are_renewed_after_a_third_and_authorities_while_a_third_is_left() {
     let mut world = World::new(1);
-    let (signer, leaf) = (world.signer(), world.rotation.leaf.clone());
+    let signer = world.signer();
+    let leaf = world.rotation.leaf.clone();
     world.now += LEAF_LIFETIME / 3 - DAY;
     world.step(None, false, "");
     assert_eq!(world.rotation.leaf, leaf);

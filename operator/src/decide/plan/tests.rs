@@ -115,7 +115,8 @@ fn a_request_to_restart_changes_the_pods_and_nothing_else() {
     let before = cluster("quick", "{}");
     let mut after = before.clone();
     after.metadata.annotations = Some([(crate::names::RESTARTED_AT.to_owned(), "now".to_owned())].into());
-    let (before, after) = (children(&before, &defaults()), children(&after, &defaults()));
+    let before = children(&before, &defaults());
+    let after = children(&after, &defaults());
     assert_eq!(before.services, after.services);
     assert_ne!(before.statefulset, after.statefulset);
 }
@@ -147,7 +148,8 @@ fn nodes_are_spread_over_hosts_also_without_labels_for_zones() {
         let preferred = preferred.into_iter().flatten().map(|rule| rule.pod_affinity_term.topology_key);
         (constraints.map(|one| one.topology_key).collect::<Vec<_>>(), preferred.collect::<Vec<_>>())
     };
-    let (host, zone) = ("kubernetes.io/hostname".to_owned(), "topology.kubernetes.io/zone".to_owned());
+    let host = "kubernetes.io/hostname".to_owned();
+    let zone = "topology.kubernetes.io/zone".to_owned();
     assert_eq!(labels("{}"), (vec![host.clone()], vec![zone.clone()]));
     assert_eq!(labels("scheduling: { spread: Required }"), (vec![zone, host], vec![]));
     assert_eq!(labels("scheduling: { spread: Disabled }"), (vec![], vec![]));
@@ -236,7 +238,8 @@ fn nodes_run_as_the_fixed_or_the_assigned_user() {
     };
     let secrets = "tls: { data: { secretName: shown } }, access: { secretName: tokens, tokens: [] }";
     let with = |user: &str| format!("{{ {user} {secrets} }}");
-    let (fixed, chosen) = (([Some(65532); 3], vec![0o440; 4]), ([None; 3], vec![0o444; 4]));
+    let fixed = ([Some(65532); 3], vec![0o440; 4]);
+    let chosen = ([None; 3], vec![0o444; 4]);
     assert_eq!(users(&with(""), &defaults()), fixed);
     assert_eq!(users(&with("podUser: Assigned,"), &defaults()), chosen);
     assert_eq!(users(&with(""), &assigned), chosen);

@@ -220,7 +220,8 @@ fn cache_memory(pod: &Value) -> u64 {
     let args = pod["spec"]["containers"][0]["args"].as_array().expect("arguments");
     let value =
         |flag: &str| args.iter().find_map(|arg| arg.as_str()?.strip_prefix(flag)?.parse::<u64>().ok());
-    let (limit, share) = (value("--memory-limit="), value("--memory-share="));
+    let limit = value("--memory-limit=");
+    let share = value("--memory-share=");
     limit.expect("a limit") * share.expect("a share") / 100
 }
 

@@ -69,7 +69,8 @@ impl<'a> LoaderFailures<'a> {
     }
 
     fn text(&self, loader: &str) -> String {
-        let (groups, nodes) = (self.groups.join(", "), self.nodes.join(", "));
+        let groups = self.groups.join(", ");
+        let nodes = self.nodes.join(", ");
         let why = if self.failure.is_empty() { "its circuit breaker is open" } else { self.failure };
         format!("{loader} fails for {groups} at {nodes}: {why}")
     }

@@ -20,7 +20,8 @@ impl Facts<'_> {
         if let Some((_, text)) = self.problems() {
             return finding(False, reason::STALLED, text);
         }
-        let (present, ready) = (alive.clone().count(), alive.filter(|pod| pod.ready).count());
+        let present = alive.clone().count();
+        let ready = alive.filter(|pod| pod.ready).count();
         if !is_processed {
             return finding(
                 True,

@@ -27,7 +27,8 @@ pub(super) fn certificates_ready(state: &CertificateState) -> Finding {
             finding(False, reason_of(error), message)
         }
         CertificateState::Ready { phase: Phase::Steady, leaf_until, authority_until, .. } => {
-            let (leaf, authority) = (day(*leaf_until), day(*authority_until));
+            let leaf = day(*leaf_until);
+            let authority = day(*authority_until);
             let message = format!("the nodes' certificate is valid until {leaf}, its CA until {authority}");
             finding(True, reason::ISSUED, message)
         }

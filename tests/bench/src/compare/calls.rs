@@ -38,7 +38,8 @@ impl Callers<CacheServiceClient<tonic::transport::Channel>> {
     /// Gets one key per call.
     pub(super) fn get(&self, callers: usize, length: Duration) -> anyhow::Result<Round> {
         self.round(callers, length, 1, |mut client, indexes, mut names| async move {
-            let (index, key) = (indexes[0] as usize, names.remove(0));
+            let index = indexes[0] as usize;
+            let key = names.remove(0);
             let request = GetRequest { group: keys::GROUP.into(), key, ..Default::default() };
             let answer = client.get(request).await?.into_inner();
             let Some(Outcome::Value(value)) = answer.outcome else {
@@ -97,11 +98,14 @@ impl<C: Clone + Send + 'static> Callers<C> {
     {
         timed(length, |stop| {
             let caller = |caller: usize| {
-                let (client, stop) = (self.client.clone(), Arc::clone(stop));
-                let (order, names) = (Arc::clone(&self.order), Arc::clone(&self.names));
+                let client = self.client.clone();
+                let stop = Arc::clone(stop);
+                let order = Arc::clone(&self.order);
+                let names = Arc::clone(&self.names);
                 self.runtime.spawn(async move {
                     let chunks = order.len() / keys;
-                    let (mut at, mut count) = (chunks / callers * caller, 0);
+                    let mut at = chunks / callers * caller;
+                    let mut count = 0;
                     while !stop.load(Ordering::Relaxed) {
                         at = (at + 1) % chunks;
                         let indexes = order[at * keys..][..keys].to_vec();

@@ -87,7 +87,8 @@ impl Connections {
     }
 
     fn run(&mut self, length: Duration, counts: &mut [usize]) -> anyhow::Result<Round> {
-        let (runtime, connections) = (&self.runtime, &mut self.connections);
+        let runtime = &self.runtime;
+        let connections = &mut self.connections;
         timed(length, |stop| {
             let running: Vec<_> = connections
                 .drain(..)
@@ -109,7 +110,8 @@ impl Connections {
 impl Connection {
     /// Sends at most `limit` requests. Returns how many were sent, and the number of values.
     async fn run(mut self, stop: Arc<AtomicBool>, limit: usize) -> anyhow::Result<(Self, usize, u64)> {
-        let (mut sent, mut count) = (0, 0);
+        let mut sent = 0;
+        let mut count = 0;
         while sent < limit && !stop.load(Ordering::Relaxed) {
             sent += 1;
             self.next = (self.next + 1) % self.requests.len();
@@ -146,7 +148,8 @@ pub(super) fn store(protocol: Protocol, address: SocketAddr, keys: usize) -> any
     use std::io::{Read, Write};
     let mut stream = std::net::TcpStream::connect(address)?;
     for first in (0..keys).step_by(1_000) {
-        let (mut requests, mut expected) = (Vec::new(), Vec::<u8>::new());
+        let mut requests = Vec::new();
+        let mut expected = Vec::<u8>::new();
         for index in first..keys.min(first + 1_000) {
             let (request, response) = protocol.set(index)?;
             requests.extend(request);

@@ -83,7 +83,8 @@ impl Goodput {
         let node = Process::start(
             rust_driver()?.arg("sized").args([free_ports(1)?[0].to_string(), self.mib.to_string()]),
         )?;
-        let (address, length) = (node.ready.data[0], Duration::from_secs(self.seconds.into()));
+        let address = node.ready.data[0];
+        let length = Duration::from_secs(self.seconds.into());
         let (flood, bystanders) = tokio::runtime::Runtime::new()?.block_on(async {
             tokio::try_join!(
                 Clients::new(address, large(self.mib), Some(READ_RATE)).offer(offered, length),
@@ -99,7 +100,8 @@ fn table(points: &[Point]) -> Result<String, std::fmt::Error> {
     let mut text = "| offered/s | in time/s | rejected |   failed | other group in time |\n".to_owned();
     text.push_str("| --------: | --------: | -------: | -------: | ------------------: |\n");
     for Point { offered, goodput, flood, bystanders } in points {
-        let (rejected, failed) = (flood.percent(flood.rejected), flood.percent(flood.failed));
+        let rejected = flood.percent(flood.rejected);
+        let failed = flood.percent(flood.failed);
         let others = bystanders.percent(bystanders.in_time);
         writeln!(
             text,

@@ -50,8 +50,8 @@ pub(super) fn run(store: Store, count: usize, order: &Path) -> anyhow::Result<()
     let before = resident_bytes()?;
     let mut after = Ok(0);
     let gets = fill(count, &Arc::new(runtime), &mut || after = resident_bytes())?;
-    let (ready, order) =
-        (Ready { bytes: after?.saturating_sub(before), ..Ready::default() }, keys::read(order)?);
+    let ready = Ready { bytes: after?.saturating_sub(before), ..Ready::default() };
+    let order = keys::read(order)?;
     serve(&ready, |callers, length| {
         timed(length, |stop| {
             std::thread::scope(|scope| {

@@ -69,7 +69,8 @@ pub(super) fn run(
 ) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     let _traces = runtime.block_on(async { Export::start(traces, "bench") });
-    let (loader, ring) = (BenchLoader::default(), ring(members));
+    let loader = BenchLoader::default();
+    let ring = ring(members);
     let nodes: Vec<Node> =
         runtime.block_on(async { try_join_all(mine.clone().map(|at| start(at, members, &loader))).await })?;
     runtime.block_on(fill(count, mine.start, &nodes, &ring))?;
@@ -85,7 +86,9 @@ pub(super) fn run(
     serve(&ready(&nodes), |callers, length| {
         timed(length, |stop| {
             let calls = (0..callers).map(|caller| {
-                let (group, remote, stop) = (Arc::clone(&group), Arc::clone(&remote), Arc::clone(stop));
+                let group = Arc::clone(&group);
+                let remote = Arc::clone(&remote);
+                let stop = Arc::clone(stop);
                 let first = remote.len() / callers * caller;
                 // Each caller is a task, as in an application.
                 runtime.spawn(async move { get_remote(&group, &remote, first, &stop).await })
@@ -106,7 +109,8 @@ pub(super) fn run_key_value(copies: Option<usize>, members: &[SocketAddr]) -> an
     let settings = json!({"groups": [group], "invalidation": {"stalenessBoundSeconds": 2}});
     let configuration = to_wire(&serde_json::from_value(settings)?);
     let nodes = (0..members.len()).map(|at| start_with(at, members, configuration.clone(), None));
-    let (nodes, started) = (runtime.block_on(try_join_all(nodes))?, Wall::now());
+    let nodes = runtime.block_on(try_join_all(nodes))?;
+    let started = Wall::now();
     while let Some(missing) = nodes.iter().map(|node| node.readiness().missing()).find(|all| !all.is_empty())
     {
         ensure!(started.elapsed() < TIMEOUT, "a node is not ready: {missing:?}");

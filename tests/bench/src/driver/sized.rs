@@ -53,8 +53,8 @@ async fn start(cluster_address: SocketAddr, mib: u8) -> anyhow::Result<Node> {
         let settings = Settings { max_value_bytes: bytes, ..Settings::new(group, GROUP_BYTES) };
         (settings, Arc::new(FnLoader::new("sized", load)) as Arc<dyn Loader>)
     });
-    let (local, configuration) =
-        (Config::local("node"), Configuration { staleness_bound_ms: 2_000, ..Configuration::default() });
+    let local = Config::local("node");
+    let configuration = Configuration { staleness_bound_ms: 2_000, ..Configuration::default() };
     let member = member::Config {
         cluster_address,
         fixed: Some(snapshot("node", &format!("node={cluster_address}"), configuration)?),
@@ -62,7 +62,8 @@ async fn start(cluster_address: SocketAddr, mib: u8) -> anyhow::Result<Node> {
         ..local.member
     };
     let config = Config { member, own_groups: Some(OwnGroups(Arc::new(groups))), ..local };
-    let (node, deadline) = (Node::start(config, Shutdown::new(), None).await?, Instant::now() + TIMEOUT);
+    let node = Node::start(config, Shutdown::new(), None).await?;
+    let deadline = Instant::now() + TIMEOUT;
     for SizedValue { group, bytes } in [large(mib), SMALL] {
         let key = Key::new(bytes.to_string(), 1_024)?;
         // A new node caches nothing until it holds a lease.

@@ -71,7 +71,9 @@ impl Display for Outcome {
 
 /// Searches until all states are explored, `limit` states are found, or a guarantee is violated.
 pub(super) fn search<M: Machine>(setup: &M::Setup, limit: usize) -> Outcome {
-    let (mut seen, mut outcome, mut expanded) = (States::new(), Outcome::default(), 0);
+    let mut seen = States::new();
+    let mut outcome = Outcome::default();
+    let mut expanded = 0;
     seen.add(M::start(setup), 0);
     while expanded < seen.len() && seen.len() < limit {
         let state: M = seen.state(expanded).clone();
@@ -99,7 +101,8 @@ fn after<M: Machine>(setup: &M::Setup, state: &M, event: &M::Event) -> M {
 fn trace<M: Machine>(setup: &M::Setup, seen: &States<M>, mut number: usize) -> Vec<String> {
     let mut events = Vec::new();
     while number != 0 {
-        let (from, mut found) = (seen.state(seen.parent(number)), None);
+        let from = seen.state(seen.parent(number));
+        let mut found = None;
         from.events(setup, &mut |event| {
             if found.is_none() && after(setup, from, &event) == *seen.state(number) {
                 found = Some(format!("{event:?}"));

@@ -72,7 +72,8 @@ impl Machine for Loan {
 
     fn events(&self, rules: &Rules, visit: &mut impl FnMut(Event)) {
         let mut visit_if = |is_possible: bool, event| is_possible.then(|| visit(event));
-        let (primary, borrower) = (self.primary, self.borrower);
+        let primary = self.primary;
+        let borrower = self.borrower;
         visit_if(self.writes < WRITES && !primary.is_pending, Event::Write);
         visit_if(self.is_recorded && self.log.is_empty(), Event::Recall);
         let is_awaited = self.log.iter().any(|pending| pending.awaits_borrower);

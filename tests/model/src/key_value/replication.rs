@@ -185,7 +185,8 @@ impl Machine for Replicas {
         let is_replicated = |it: &Record| it.lacking.is_empty() || !rules.has(Rule::O1Backups);
         visit_if(self.log.first().is_some_and(is_replicated), Event::Commit);
         visit_if(self.stray.is_some(), Event::ReceiveFromEarlierLayout);
-        let (alive, primary) = (self.layout.current - self.layout.failed, self.primary(bounds));
+        let alive = self.layout.current - self.layout.failed;
+        let primary = self.primary(bounds);
         for name in bounds.nodes.iter() {
             let node = &self.nodes[name];
             visit_if(self.log.iter().any(|record| record.lacking.has(name)), Event::Receive(name));
@@ -221,7 +222,8 @@ impl Machine for Replicas {
             Event::Set(value) => self.write(setup, value),
             Event::Delete => self.write(setup, MISSING),
             Event::Increment => {
-                let (primary, none) = (self.primary(bounds), Nodes::NONE);
+                let primary = self.primary(bounds);
+                let none = Nodes::NONE;
                 let newcomers = self.layout.newcomers(bounds.copies);
                 let backups = self.recipients(setup) - newcomers.filter(|_| !rules.has(Rule::O7Newcomers));
                 let has_backup = !(backups - newcomers).is_empty();
@@ -345,7 +347,8 @@ impl Replicas {
     }
 
     fn receive(&mut self, setup @ (bounds, rules): &(Bounds, Rules), name: Name) {
-        let (primary, is_shared) = (self.primary(bounds), self.recipients(setup).len() > 1);
+        let primary = self.primary(bounds);
+        let is_shared = self.recipients(setup).len() > 1;
         let Some(record) = self.log.iter_mut().find(|record| record.lacking.has(name)) else { return };
         record.lacking.set(name, false);
         record.received.set(name, true);
@@ -359,7 +362,8 @@ impl Replicas {
     }
 
     fn commit(&mut self, (bounds, rules): &(Bounds, Rules)) {
-        let (Record { kind, value, .. }, primary) = (self.log.remove(0), self.primary(bounds));
+        let Record { kind, value, .. } = self.log.remove(0);
+        let primary = self.primary(bounds);
         if kind == Kind::Copy {
             return;
         }
@@ -387,7 +391,8 @@ impl Replicas {
     }
 
     fn fail(&mut self, setup @ (bounds, _): &(Bounds, Rules), name: Name, loses_memory: bool) {
-        let (lost, is_primary) = (Nodes::of(name), name == self.primary(bounds));
+        let lost = Nodes::of(name);
+        let is_primary = name == self.primary(bounds);
         self.failures += 1;
         if self.layout.replicas(bounds.copies) == lost {
             self.possible |= 1 << MISSING;
@@ -419,14 +424,15 @@ impl Replicas {
 
     /// Activates the next layout, which lacks the nodes that are `lost`.
     fn advance(&mut self, setup @ (bounds, rules): &(Bounds, Rules), next: Layout, lost: Nodes) {
-        let (former, is_completion) =
-            (self.primary(bounds), self.layout.target == next.current && next.target.is_empty());
+        let former = self.primary(bounds);
+        let is_completion = self.layout.target == next.current && next.target.is_empty();
         if !rules.has(Rule::O2Writes) {
             let in_flight = self.log.first().and_then(|it| Some((it.lacking.iter().next()?, it.value)));
             self.stray = self.stray.or(in_flight);
         }
         (self.layout, self.has_copied, self.is_completion_pending) = (next, false, false);
-        let (primary, replicas) = (self.primary(bounds), next.replicas(bounds.copies));
+        let primary = self.primary(bounds);
+        let replicas = next.replicas(bounds.copies);
         for name in bounds.nodes.iter() {
             let node = &mut self.nodes[name];
             let is_unsure = !(node.unsure_of & lost).is_empty();

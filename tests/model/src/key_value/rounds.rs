@@ -119,7 +119,8 @@ impl Machine for Cluster {
     type Event = Event;
 
     fn start((Bounds { members, .. }, _): &Self::Setup) -> Self {
-        let (mut nodes, mut layouts) = ([Node::default(); 3], [Layout::default(); LAYOUTS]);
+        let mut nodes = [Node::default(); 3];
+        let mut layouts = [Layout::default(); LAYOUTS];
         let active = Some(Held { id: 0, is_confirmed: true, gap: None });
         for name in members.iter() {
             nodes[name] = Node { promised: 1, active, entry: Entry::Current, ..Node::default() };
@@ -296,13 +297,17 @@ impl Cluster {
         self.exclusions += round.excluded.len();
         self.rounds += 1;
         let survey = Survey { cluster: self, answers: round.nodes, members, rules };
-        let (parent, available) = (survey.base(), round.nodes - round.excluded);
+        let parent = survey.base();
+        let available = round.nodes - round.excluded;
         let intact = parent.map_or(Nodes::NONE, |id| {
-            let (base, is_checked) = (self.layout(id), rules.has(Rule::L3Instance));
+            let base = self.layout(id);
+            let is_checked = rules.has(Rule::L3Instance);
             let is_intact = |name| survey.holds(name, id) && base.participants.has(name);
             (base.replicas & available).filter(|name| is_intact(name) || !is_checked)
         });
-        let (id, number, serving) = (self.rounds, self.next_number(round.nodes), available - round.leaseless);
+        let id = self.rounds;
+        let number = self.next_number(round.nodes);
+        let serving = available - round.leaseless;
         self.layouts[usize::from(id)] = Layout {
             epoch: (number, if round.wins_tie { id as i8 } else { -(id as i8) }),
             parent,
@@ -320,7 +325,8 @@ impl Cluster {
     }
 
     fn install(&mut self, name: Name, id: Id) {
-        let (parent, round) = (self.layout(id).parent, self.nodes[name].round);
+        let parent = self.layout(id).parent;
+        let round = self.nodes[name].round;
         if self.nodes[name].pending.is_some_and(|pending| Some(pending.id) == parent) {
             self.activate(name);
         }
@@ -402,7 +408,8 @@ impl Survey<'_> {
     }
 
     fn is_abandoned(&self, id: Id) -> bool {
-        let (nodes, layout) = (&self.cluster.nodes, self.cluster.layout(id));
+        let nodes = &self.cluster.nodes;
+        let layout = self.cluster.layout(id);
         let lacks = |name: Name| match (nodes[name].active, nodes[name].pending) {
             (_, Some(pending)) if pending.id == id => false,
             (Some(held), _) | (None, Some(held)) => self.cluster.layout(held.id).epoch < layout.epoch,

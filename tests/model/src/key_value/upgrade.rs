@@ -102,7 +102,8 @@ impl Machine for Upgrade {
     fn events(&self, rules: &Rules, visit: &mut impl FnMut(Event)) {
         self.previous_events(*rules, &mut |event| visit(Event::Previous(event)));
         let mut visit_if = |is_possible: bool, event| is_possible.then(|| visit(event));
-        let (old, pending) = (self.old(), self.in_mode(Mode::Pending));
+        let old = self.old();
+        let pending = self.in_mode(Mode::Pending);
         let in_sync = old.filter(|name| self.nodes[name].is_in_sync);
         let is_void = !(self.prepared - self.installed - self.in_mode(Mode::Paused)).is_empty();
         for name in ALL.iter() {

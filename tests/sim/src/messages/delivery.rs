@@ -231,7 +231,9 @@ impl Delivery {
     /// Tells the caller that no process accepts its call, as a closed port does.
     fn refuse(&mut self, message: &Message) {
         if matches!(message.body, Body::Request(..)) {
-            let (call, from, to) = (message.call, message.to, message.from);
+            let call = message.call;
+            let from = message.to;
+            let to = message.from;
             let body = Body::Reply(Reply::Unreachable);
             let reply =
                 Message { call, from, to, sender: self.processes[from], process: self.processes[to], body };

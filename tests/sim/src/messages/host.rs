@@ -65,7 +65,10 @@ impl Host {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime without I/O");
         let entered = runtime.enter();
-        let (base, skew, drift, slept) = (Instant::now(), self.skew, self.drift, self.slept.clone());
+        let base = Instant::now();
+        let skew = self.skew;
+        let drift = self.drift;
+        let slept = self.slept.clone();
         let clock = Clock::new(move || {
             let now = Instant::now();
             let gained = u64::try_from((now - base).as_nanos()).unwrap_or(0) / 1_000_000 * drift;
@@ -142,7 +145,8 @@ impl Host {
 
     /// Calls a function inside the process's runtime; `None` if there is no process.
     pub fn with_node<R>(&self, act: impl FnOnce(&Arc<Node>) -> R) -> Option<R> {
-        let (runtime, node) = (self.runtime.as_ref()?, self.node.as_ref()?);
+        let runtime = self.runtime.as_ref()?;
+        let node = self.node.as_ref()?;
         let _entered = runtime.enter();
         Some(act(node))
     }

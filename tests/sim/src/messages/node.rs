@@ -73,7 +73,9 @@ impl Node {
         };
         groups.configure(vec![(shared.plan.settings(), loader)]);
         let serving = Mutex::default();
-        let (shared, delivery, pod) = (shared.clone(), delivery.clone(), pod.clone());
+        let shared = shared.clone();
+        let delivery = delivery.clone();
+        let pod = pod.clone();
         let node = Arc::new(Node { me, pod, groups, clock, shared, delivery, serving, announcements });
         // K4: a process starts with the last view of its pod.
         let last = node.pod.disk.lock().clone();

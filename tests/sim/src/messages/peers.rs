@@ -80,7 +80,9 @@ impl MessagePeers {
 
     /// Sends a call and waits for the answer. A peer that is asked for a key must send keepalives.
     async fn send(&self, peer: &Member, call: Call) -> Result<peer::Reply, PeerError> {
-        let (to, version, deadline) = (node_of(&peer.name), call.version, call.deadline);
+        let to = node_of(&peer.name);
+        let version = call.version;
+        let deadline = call.deadline;
         let is_fetch = matches!(call.request, peer::Request::Fetch(_));
         let mut next_keepalive_by = if is_fetch { Instant::now() + FIRST_KEEPALIVE } else { deadline };
         let left = deadline.saturating_duration_since(Instant::now());
@@ -113,7 +115,8 @@ impl MessagePeers {
             // Every node may answer for every key.
             return;
         }
-        let (now, at) = (self.shared.now(), self.shared.key_index(key));
+        let now = self.shared.now();
+        let at = self.shared.key_index(key);
         let mut checker = self.shared.checker.lock();
         if let Some(view) = checker.reasons().view_of(self.me, version) {
             checker.check_fetch(now, self.me, &peer.name, at, key, &view);
@@ -143,7 +146,8 @@ impl MessagePeers {
             Call { request, ..call.clone() }
         };
         let fetches = keys.iter().map(|key| self.fetch(peer, key, one(key)));
-        let (mut outcomes, mut version) = (Vec::new(), Version::PROVISIONAL);
+        let mut outcomes = Vec::new();
+        let mut version = Version::PROVISIONAL;
         for reply in join_all(fetches).await {
             match reply {
                 Ok(reply) => {

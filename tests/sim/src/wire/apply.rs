@@ -29,7 +29,8 @@ pub async fn run(
     acks: mpsc::UnboundedSender<PushAck>,
 ) -> turmoil::Result {
     while let Some(push) = pushes.recv().await {
-        let (shared, acks) = (Arc::clone(&shared), acks.clone());
+        let shared = Arc::clone(&shared);
+        let acks = acks.clone();
         tokio::spawn(async move {
             if let Ok(Some(ack)) = timeout(PUSH, apply(&shared, push)).await {
                 let _ = acks.send(ack);

@@ -71,7 +71,8 @@ impl Application {
     }
 
     async fn get(&self, keys: &[Key], deadline: Instant) -> Result<Vec<GetResult>, Failure> {
-        let (group, mut client) = (GROUP.to_owned(), self.connect(deadline).await?);
+        let group = GROUP.to_owned();
+        let mut client = self.connect(deadline).await?;
         if let [key] = keys {
             let get = GetRequest { group, key: key.to_bytes(), ..Default::default() };
             let answer = with_timeout(client.get(request(get, deadline)), deadline).await?;
@@ -89,7 +90,8 @@ impl Client for Application {
     }
 
     async fn remove(&self, keys: Vec<Key>, deadline: Instant) -> Result<(), Failure> {
-        let (group, mut client) = (GROUP.to_owned(), self.connect(deadline).await?);
+        let group = GROUP.to_owned();
+        let mut client = self.connect(deadline).await?;
         if let [key] = &keys[..] {
             let remove = RemoveRequest { group, key: key.to_bytes(), source_version: None };
             return with_timeout(client.remove(request(remove, deadline)), deadline).await.map(drop);
@@ -99,20 +101,24 @@ impl Client for Application {
     }
 
     async fn remove_matching(&self, selector: Selector, deadline: Instant) -> Result<(), Failure> {
-        let (group, mut client) = (GROUP.to_owned(), self.connect(deadline).await?);
-        let (tags, prefixes) = (selector.tags().to_vec(), selector.prefixes().to_vec());
+        let group = GROUP.to_owned();
+        let mut client = self.connect(deadline).await?;
+        let tags = selector.tags().to_vec();
+        let prefixes = selector.prefixes().to_vec();
         let remove = RemoveMatchingRequest { group, tags, prefixes };
         with_timeout(client.remove_matching(request(remove, deadline)), deadline).await.map(drop)
     }
 
     async fn set(&self, key: Key, value: Bytes, deadline: Instant) -> Result<(), Failure> {
-        let (group, mut client) = (GROUP.to_owned(), self.connect(deadline).await?);
+        let group = GROUP.to_owned();
+        let mut client = self.connect(deadline).await?;
         let set = SetRequest { group, key: key.to_bytes(), value, ..Default::default() };
         with_timeout(client.set(request(set, deadline)), deadline).await.map(drop)
     }
 
     async fn flush(&self, deadline: Instant) -> Result<(), Failure> {
-        let (group, mut client) = (GROUP.to_owned(), self.connect(deadline).await?);
+        let group = GROUP.to_owned();
+        let mut client = self.connect(deadline).await?;
         with_timeout(client.flush(request(FlushRequest { group }, deadline)), deadline).await.map(drop)
     }
 }

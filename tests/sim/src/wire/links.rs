@@ -62,7 +62,8 @@ impl Links {
     pub fn apply_faults(&mut self, net: &mut Sim<'_>, faults: &Faults, plan: &Plan) {
         for link in &mut self.0 {
             let state = link_state(faults, link.one, link.other);
-            let (one, other) = (host(link.one), host(link.other));
+            let one = host(link.one);
+            let other = host(link.other);
             if state != link.state {
                 change(net, (&one, link.state), (&other, state));
                 link.state = state;

@@ -110,12 +110,14 @@ pub async fn run(shared: Arc<Shared>, host: Arc<Mutex<WireHost>>) -> turmoil::Re
     if let Some(last) = last {
         membership.offer(to_wire(&last, &shared.plan));
     }
-    let (serving, go) = (Arc::clone(&control) as Arc<dyn Control>, Arc::default());
+    let serving = Arc::clone(&control) as Arc<dyn Control>;
+    let go = Arc::default();
     let calls = Calls::new(Arc::clone(&groups), Incoming::new(BYTES), Access::open());
     let (data, _) = endpoints::data(&calls, serving, &go)?;
     let cluster = cluster::endpoints::of(Arc::clone(&groups), Arc::clone(&control) as Arc<dyn Control>);
     for (port, number, served) in [("data", DATA_PORT, data), ("cluster", CLUSTER_PORT, cluster)] {
-        let (limits, end) = (limits(port), PortShutdown::default());
+        let limits = limits(port);
+        let end = PortShutdown::default();
         let listener = Box::new(Port::open(number).await?);
         let outgoing = Outgoing::new(BYTES);
         tokio::spawn(listener::serve(listener, served, limits, end, outgoing, metrics.connections.clone()));
@@ -143,7 +145,9 @@ fn limits(port: &'static str) -> Limits {
 
 /// Installs a snapshot as the real node does, but with the simulated source instead of its loaders.
 fn install(groups: &Arc<Groups>, peers: &Arc<TonicPeers>, shared: &Arc<Shared>, slot: usize) -> Install {
-    let (groups, peers, loads) = (Arc::clone(groups), Arc::clone(peers), LoadMetrics::default());
+    let groups = Arc::clone(groups);
+    let peers = Arc::clone(peers);
+    let loads = LoadMetrics::default();
     let shared = Arc::clone(shared);
     let loader: OnceLock<Arc<dyn Loader>> = OnceLock::new();
     Box::new(move |checked, view| {

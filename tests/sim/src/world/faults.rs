@@ -79,7 +79,8 @@ impl<N: Network> World<N> {
     fn change_membership(&mut self, now: u64) {
         let newest = self.operator.newest();
         let rng = self.faults.rng();
-        let (slot, choice) = (rng.index(self.pods.len()), rng.number(0, 10));
+        let slot = rng.index(self.pods.len());
+        let choice = rng.number(0, 10);
         let after = rng.number(500, 6000);
         let is_member = newest.member(&name(slot)).is_some();
         let may_shrink = newest.members().len() > MIN_MEMBERS;

@@ -22,7 +22,9 @@ fn membership(voter: &str, sequence: u64) -> Arc<Snapshot> {
 #[test]
 fn only_a_node_whose_lease_has_expired_may_serve_stale_copies() {
     let plan = Plan { serve_stale: true, ..Plan::of(1) };
-    let (shared, mut host, pod) = (Shared::new(plan, false), Host::new(0, 0, 0), Pod::new(0, 0));
+    let shared = Shared::new(plan, false);
+    let mut host = Host::new(0, 0, 0);
+    let pod = Pod::new(0, 0);
     *pod.disk.lock() = Some(membership("n0", 1));
     host.start(&shared, &Arc::new(Mutex::new(Delivery::new(&shared))), &pod);
     let serves = |host: &Host| host.with_node(|node| node.groups.leases().serves(node.clock.now())).unwrap();

@@ -38,7 +38,8 @@ pub(crate) fn serve(target: &str) -> Result<()> {
             eprintln!("rejected a connection: {MAX_CONNECTIONS} are open");
             continue;
         }
-        let (target, open) = (target.to_owned(), Arc::clone(&open));
+        let target = target.to_owned();
+        let open = Arc::clone(&open);
         open.fetch_add(1, Ordering::Relaxed);
         let worker = thread::Builder::new().stack_size(STACK_BYTES).spawn({
             let open = Arc::clone(&open);

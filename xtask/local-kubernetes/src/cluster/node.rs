@@ -267,7 +267,8 @@ mod tests {
     #[test]
     fn two_nodes_share_no_folder_socket_or_cgroup() {
         let plan = Plan::new("some", 0, 2).unwrap();
-        let (one, two) = (plan.node(1), plan.node(2));
+        let one = plan.node(1);
+        let two = plan.node(2);
 
         assert_ne!(kubelet_config(&plan, &one)["cgroupRoot"], kubelet_config(&plan, &two)["cgroupRoot"]);
         let text = containerd_config(&plan, &one, "pause", "overlayfs");

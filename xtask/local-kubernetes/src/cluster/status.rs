@@ -105,7 +105,8 @@ fn nodes(cluster: &Cluster) -> Result<Vec<Node>> {
         kubectl.args(["--request-timeout=10s", "get", what, "--all-namespaces", "--output", "json"]);
         Ok(serde_json::from_str(&run::output(&mut kubectl)?)?)
     };
-    let (list, pods) = (get("nodes")?, get("pods")?);
+    let list = get("nodes")?;
+    let pods = get("pods")?;
     let ready = boot::ready_nodes(&list);
     let items = |list: &Value| list["items"].as_array().cloned().unwrap_or_default();
     let nodes = items(&list).into_iter().map(|node| {

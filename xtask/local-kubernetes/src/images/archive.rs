@@ -120,7 +120,8 @@ pub(crate) fn pack_with_tag(name: &str, tag: &str, content: &Content) -> Result<
 /// # Errors
 /// When there is no image, or an entry does not fit into a tar.
 pub fn pack_index(reference: ImageRef, contents: &[(&str, Content)]) -> Result<Archive> {
-    let (mut images, mut manifests) = (Vec::new(), Vec::new());
+    let mut images = Vec::new();
+    let mut manifests = Vec::new();
     for (architecture, content) in contents {
         let image = Blobs::new(content, architecture)?;
         let mut manifest = descriptor(MANIFEST_TYPE, &image.manifest);
@@ -296,7 +297,8 @@ mod tests {
             let mut bytes = Vec::new();
             entry.read_to_end(&mut bytes).unwrap();
             let path = entry.path().unwrap().display().to_string();
-            let (mode, time) = (entry.header().mode().unwrap(), entry.header().mtime().unwrap());
+            let mode = entry.header().mode().unwrap();
+            let time = entry.header().mtime().unwrap();
             found.insert(path, (bytes, mode, time));
         }
         found
@@ -304,7 +306,8 @@ mod tests {
 
     #[test]
     fn the_same_content_gives_the_same_bytes_and_name() {
-        let (one, two) = (pack("node", &content(b"same")).unwrap(), pack("node", &content(b"same")).unwrap());
+        let one = pack("node", &content(b"same")).unwrap();
+        let two = pack("node", &content(b"same")).unwrap();
 
         assert_eq!(one.bytes, two.bytes);
         assert_eq!(one.reference, two.reference);
@@ -312,7 +315,8 @@ mod tests {
 
     #[test]
     fn other_content_gives_another_tag() {
-        let (one, two) = (pack("node", &content(b"old")).unwrap(), pack("node", &content(b"new")).unwrap());
+        let one = pack("node", &content(b"old")).unwrap();
+        let two = pack("node", &content(b"new")).unwrap();
 
         assert_eq!(one.reference.repository, two.reference.repository);
         assert_ne!(one.reference.tag, two.reference.tag);
@@ -320,10 +324,11 @@ mod tests {
 
     #[test]
     fn a_fixed_tag_does_not_depend_on_the_content() {
-        let (one, two) = (content(b"old"), content(b"new"));
+        let one = content(b"old");
+        let two = content(b"new");
 
-        let (one, two) =
-            (pack_with_tag("python", "3", &one).unwrap(), pack_with_tag("python", "3", &two).unwrap());
+        let one = pack_with_tag("python", "3", &one).unwrap();
+        let two = pack_with_tag("python", "3", &two).unwrap();
 
         assert_eq!(one.reference.to_string(), "localhost/python:3");
         assert_eq!(one.reference, two.reference);

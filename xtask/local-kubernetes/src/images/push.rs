@@ -89,7 +89,8 @@ impl Pusher {
         match self {
             Self::Skopeo => {
                 // The digest stays the same, so that the pushed image can be compared with the built one.
-                let (from, target) = (format!("oci-archive:{path}"), format!("docker://{to}"));
+                let from = format!("oci-archive:{path}");
+                let target = format!("docker://{to}");
                 let mut skopeo = skopeo("copy", &["--preserve-digests"]);
                 if is_local(to) {
                     skopeo.arg("--dest-tls-verify=false");

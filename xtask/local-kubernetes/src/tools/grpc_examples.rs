@@ -59,7 +59,8 @@ fn build_go(folder: &Path) -> Result<()> {
 }
 
 fn build_python(root: &Path) -> Result<()> {
-    let (folder, libraries) = (root.join(EXAMPLES).join("python"), root.join(PYTHON_LIBRARIES));
+    let folder = root.join(EXAMPLES).join("python");
+    let libraries = root.join(PYTHON_LIBRARIES);
     let mut pip = Command::new("python3");
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--target"]);
     pip.arg(&libraries).arg("-r").arg(folder.join("requirements.txt")).arg("-r").arg(root.join(CHECKERS));

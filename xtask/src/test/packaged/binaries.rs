@@ -29,7 +29,8 @@ struct Node {
 /// Checks that nodes of both architectures form a ring, agree on the owners of keys, and read each other's writes.
 pub(super) fn check(package: &Path, progress: &Progress) -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let (amd64, arm64) = (unpack(package, Amd64, folder.path())?, unpack(package, Arm64, folder.path())?);
+    let amd64 = unpack(package, Amd64, folder.path())?;
+    let arm64 = unpack(package, Arm64, folder.path())?;
     let command = |architecture: Architecture, program: &str| {
         let binaries = if architecture == Amd64 { &amd64 } else { &arm64 };
         rust::emulated(&binaries.join(program), architecture.target(), progress)
@@ -44,7 +45,8 @@ pub(super) fn check(package: &Path, progress: &Progress) -> Result<()> {
     let members: Vec<_> = NODES.iter().zip(peers).map(|((name, _), peer)| format!("{name}={peer}")).collect();
     let mut nodes = Vec::new();
     for ((name, architecture), peer) in NODES.into_iter().zip(peers) {
-        let (data, admin) = (server::free_address()?, server::free_address()?);
+        let data = server::free_address()?;
+        let admin = server::free_address()?;
         let mut node = command(architecture, "groupcache-node")?;
         node.args(["--name", name, "--config=cache.yaml", "--members", &members.join(",")])
             .current_dir(&folder);
@@ -66,7 +68,8 @@ fn check_keys(nodes: &mut [Node]) -> Result<()> {
     let mut served_by_arm64 = 0;
     for key in 0..KEYS {
         let url = |address: &SocketAddr| format!("http://{address}/v1/groups/notes/keys/{key}");
-        let (value, writer) = (format!("value-{key}"), &mut nodes[key % addresses.len()]);
+        let value = format!("value-{key}");
+        let writer = &mut nodes[key % addresses.len()];
         let put = url(&writer.data);
         // A ready node rejects writes until its peers have answered it.
         writer.server.wait_until("a write", || curl(&["--request", "PUT", "--data", &value, &put]))?;

@@ -71,7 +71,8 @@ async fn a_lost_membership_stays_in_effect_until_a_majority_of_its_voters_has_ad
     let mut settled = |adopted: &str, after: u64| {
         let applied = Some(Applied { version: next.version(), ring_hash: 1, boot: 1 });
         let report = |uid: char| (uid.to_string(), Report { applied, ..Report::default() });
-        let (reports, now) = (adopted.chars().map(report).collect(), tokio::time::Instant::now());
+        let reports = adopted.chars().map(report).collect();
+        let now = tokio::time::Instant::now();
         let now = now + std::time::Duration::from_secs(after);
         settling.update(&SettleInput { now, ledger: &next, reports: &reports, alive: &alive }).settled
     };

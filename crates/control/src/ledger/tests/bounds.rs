@@ -31,7 +31,8 @@ fn nodes_get_the_previous_longer_bound_until_all_its_leases_have_expired() {
     assert_eq!(longest(&writer), 60_000);
     assert!(writer.0.is_configured_as(&with_bound(2)) && !writer.0.is_configured_as(&with_bound(60)));
     assert!(!writer.write(with(2)), "the settings of the user have not changed");
-    let (since, configured) = (writer.0.membership_since, writer.0.configuration_since);
+    let since = writer.0.membership_since;
+    let configured = writer.0.configuration_since;
     let without = WantedLedger { configuration: None, settled: since, ..with(2) };
     assert!(writer.write(without));
     assert_eq!((longest(&writer), writer.0.configuration_since), (0, configured));
@@ -43,10 +44,12 @@ fn a_ledger_without_the_longest_bound_is_written_again() {
     let with = |seconds| WantedLedger { configuration: Some(with_bound(seconds)), ..wanted(&["a"]) };
     writer.write(with(60));
     writer.write(with(2));
-    let (version, longest) = (writer.0.version(), writer.0.longest_bound);
+    let version = writer.0.version();
+    let longest = writer.0.longest_bound;
     writer.0.configuration.longest_staleness_bound_ms = 0;
     let bytes = writer.0.to_wire().encode_to_vec();
-    let (membership, configuration) = (writer.0.membership_since, writer.0.configuration_since);
+    let membership = writer.0.membership_since;
+    let configuration = writer.0.configuration_since;
     writer.0 = Ledger::from_stored(&bytes, membership, configuration, Some(longest)).unwrap();
     assert!(
         writer.write(with(2)),

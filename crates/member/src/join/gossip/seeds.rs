@@ -119,8 +119,9 @@ mod tests {
     /// Catches: a process that mistakes the only name it can resolve for the only seed, and bootstraps a ring alone.
     #[test]
     fn an_unresolved_name_counts_as_an_address_and_errors_keep_the_last_addresses() {
-        let (me, mut one, mut other) =
-            (at("10.0.0.1:8081"), ResolvedName::default(), ResolvedName::default());
+        let me = at("10.0.0.1:8081");
+        let mut one = ResolvedName::default();
+        let mut other = ResolvedName::default();
         one.update("a:8081", Ok(vec![me]), me);
         other.update("b:8081", Err(io::Error::other("no answer")), me);
         assert_eq!(seeds([&one, &other].into_iter()).count(), 2);

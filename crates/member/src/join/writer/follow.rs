@@ -128,8 +128,9 @@ impl Writer {
     /// The status of this process.
     pub(super) fn status(&self, follows: bool, faults: Vec<String>) -> FollowResponse {
         let following = self.following.lock().clone();
-        let (ring, in_force, local_status) =
-            (self.membership.ring(), self.membership.in_force(), (self.local_status)());
+        let ring = self.membership.ring();
+        let in_force = self.membership.in_force();
+        let local_status = (self.local_status)();
         // Without a ring, this node's last version tells the bootstrapping process which members are up to date.
         let earlier =
             self.earlier.as_ref().filter(|_| ring.is_none()).map(|earlier| earlier.snapshot.version());

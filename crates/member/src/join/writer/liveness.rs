@@ -24,7 +24,8 @@ impl Writer {
     /// voter of a membership in effect, they would wait for it forever.
     pub async fn wait_for_quorum_without_me(&self) {
         while let Some(ring) = self.membership.ring() {
-            let (alive, me) = (self.alive.borrow().clone(), self.me.uid());
+            let alive = self.alive.borrow().clone();
+            let me = self.me.uid();
             let stays = |member: &Member| member.pod_uid != me && is_alive(member, &alive);
             let is_owner = ring.view.my_state() == Some(State::Active);
             let can_leave = !is_owner && writer::has_majority(ring.view.snapshot(), stays);

@@ -66,7 +66,8 @@ impl Writer {
         if let Some(reason) = self.missing_majority() {
             return Some(reason);
         }
-        let (snapshot, is_alive) = (ring.view.snapshot(), |member: &Member| is_alive(member, &alive));
+        let snapshot = ring.view.snapshot();
+        let is_alive = |member: &Member| is_alive(member, &alive);
         if ring.view.my_state() != Some(State::Active) {
             return Some("the ring does not count this node as an owner of keys yet".to_owned());
         }
@@ -86,7 +87,8 @@ impl Writer {
             return unresponsive_members(&earlier.snapshot, &alive).count();
         }
         let seeds = self.bootstrap_seeds(&alive);
-        let (present, count) = (at_seeds(&alive, &seeds).count(), seeds.count());
+        let present = at_seeds(&alive, &seeds).count();
+        let count = seeds.count();
         if present * 2 > count { 0 } else { count - present }
     }
 
@@ -99,7 +101,8 @@ impl Writer {
             );
         }
         let seeds = self.bootstrap_seeds(alive);
-        let (present, count) = (at_seeds(alive, &seeds).count(), seeds.count());
+        let present = at_seeds(alive, &seeds).count();
+        let count = seeds.count();
         if present * 2 > count {
             return "there is no ring yet: the seeds are bootstrapping one; if this persists, give all of them the same addresses"
                 .to_owned();

@@ -49,10 +49,8 @@ impl Writer {
         if let Some((uid, version)) = &self.following.lock().last_sent {
             state.settling.note(uid, *version);
         }
-        let (reports, acting) = (
-            observation::reports(current.cluster_uid(), &state.statuses),
-            observation::acting(Some(&ledger), alive),
-        );
+        let reports = observation::reports(current.cluster_uid(), &state.statuses);
+        let acting = observation::acting(Some(&ledger), alive);
         let seen = SettleInput { now: Instant::now(), ledger: &ledger, reports: &reports, alive: &acting };
         let in_effect = chain::since(&ledger, state.settling.update(&seen).settled);
         if !has_majority_of(in_effect, |member| state.is_followed_by(&member.pod_uid, &me)) {
@@ -138,7 +136,8 @@ impl Writer {
         alive: &[Process],
         state: &WriterState,
     ) -> Option<Ledger> {
-        let (ring_uid, own_version) = (ring.view.snapshot().cluster_uid(), ring.view.version());
+        let ring_uid = ring.view.snapshot().cluster_uid();
+        let own_version = ring.view.version();
         let ahead = state.statuses.iter().filter(|(_, status)| status.cluster_uid == ring_uid);
         let version =
             |status: &groupcache_proto::cluster::FollowResponse| convert::version(status.version.as_ref());

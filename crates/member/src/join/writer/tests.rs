@@ -23,7 +23,8 @@ async fn fifty_processes_join_from_one_address_and_five_crash() {
     (0..50).for_each(|port| network.start(port));
     let joined = network.becomes_one_ring(0..50).await;
 
-    let (before, rest) = (network.datagrams(), 20);
+    let before = network.datagrams();
+    let rest = 20;
     sleep(SECOND * rest).await;
     let datagrams = (network.datagrams() - before) / 50 / u64::from(rest);
     [3, 11, 0, 29, 47].into_iter().for_each(|port| network.kill(port));

@@ -70,11 +70,13 @@ impl Backlog {
     /// being sent have `held` bytes.
     pub(super) fn admits(&mut self, ahead: u64, held: u64, now: Instant, deadline: Instant) -> bool {
         let seconds_per_byte = self.seconds_per_byte(now);
-        let (length, granted) = (now - self.window.0, self.window.1);
+        let length = now - self.window.0;
+        let granted = self.window.1;
         if length >= WINDOW && granted / WINDOW_BUDGETS >= self.limit {
             (self.previous, self.window) = ((length, granted), (now, 0));
         }
-        let (left, age) = (deadline - now, now - self.since);
+        let left = deadline - now;
+        let age = now - self.since;
         if age < left / OBSERVATION_DIVISOR {
             return true;
         }

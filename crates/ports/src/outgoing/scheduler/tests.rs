@@ -65,7 +65,8 @@ impl Calls {
 
     async fn call(self, scheduler: Scheduler, start: Instant) -> Result<(), PermitError> {
         sleep_until(start).await;
-        let (arrived, deadline) = (Instant::now(), Instant::now() + self.deadline);
+        let arrived = Instant::now();
+        let deadline = Instant::now() + self.deadline;
         let reserved = scheduler.reserve(GroupId::of(self.group), self.bytes, deadline, IfLate::Reject).await;
         assert!(Instant::now() <= deadline);
         assert!(!matches!(reserved, Err(PermitError::Overloaded)) || Instant::now() == arrived);
@@ -114,7 +115,8 @@ async fn bursts_below_capacity_are_served_completely_also_after_overload() {
 #[tokio::test(start_paused = true)]
 async fn each_call_is_admitted_by_its_own_deadline() {
     let scheduler = Scheduler::new(LIMIT);
-    let (patient, hurried) = (Calls { deadline: ms(30_000), ..FLOOD }, Calls { deadline: ms(500), ..FLOOD });
+    let patient = Calls { deadline: ms(30_000), ..FLOOD };
+    let hurried = Calls { deadline: ms(500), ..FLOOD };
     let (patient, hurried) = tokio::join!(
         patient.at(&scheduler, (0..600).map(|n| ms(10 * n))),
         hurried.at(&scheduler, (1..6).map(|n| ms(1_000 * n)))
@@ -124,7 +126,8 @@ async fn each_call_is_admitted_by_its_own_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn groups_share_the_budget_equally_whatever_they_ask_for() {
-    let (scheduler, other) = (Scheduler::new(LIMIT), Calls { group: "other", ..FLOOD });
+    let scheduler = Scheduler::new(LIMIT);
+    let other = Calls { group: "other", ..FLOOD };
     let (flood, modest) = tokio::join!(FLOOD.per_second(&scheduler, 320), other.per_second(&scheduler, 12));
     assert_eq!(modest, all_in_time(12 * SECONDS));
     assert!(flood.in_time >= 18 * SECONDS, "{flood:?}");
@@ -149,7 +152,8 @@ async fn smaller_responses_overtake_a_flood_in_their_own_group() {
 #[tokio::test(start_paused = true)]
 async fn a_flood_of_small_responses_does_not_starve_large_ones() {
     let scheduler = Scheduler::new(LIMIT);
-    let (small, large) = (Calls { bytes: 60 * KIB, send: ms(500), ..FLOOD }, Calls { bytes: LIMIT, ..FLOOD });
+    let small = Calls { bytes: 60 * KIB, send: ms(500), ..FLOOD };
+    let large = Calls { bytes: LIMIT, ..FLOOD };
     let (small, large) = tokio::join!(small.per_second(&scheduler, 500), large.per_second(&scheduler, 1));
     assert!(small.rejected > 0);
     assert_eq!(large, all_in_time(SECONDS));
@@ -170,7 +174,8 @@ async fn slow_readers_of_the_largest_values_delay_only_each_other() {
 
 #[tokio::test(start_paused = true)]
 async fn a_response_that_must_not_be_rejected_waits_until_its_deadline() {
-    let (scheduler, group) = (Scheduler::new(LIMIT), GroupId::of("g"));
+    let scheduler = Scheduler::new(LIMIT);
+    let group = GroupId::of("g");
     let _held = scheduler.try_reserve(group, LIMIT).expect("the budget is free");
     let reserve = |time, if_late| scheduler.reserve(group, LIMIT, Instant::now() + time, if_late);
     let mut first = Box::pin(reserve(ms(60_000), IfLate::Reject));
@@ -186,7 +191,8 @@ proptest! {
     fn memory_is_bounded_and_returned_in_any_order(
         steps in prop::collection::vec((0..3u64, 12..=23u32, prop::option::of(any::<prop::sample::Index>())), 1..200)
     ) {
-        let (scheduler, mut grants) = (Scheduler::new(LIMIT), Vec::new());
+        let scheduler = Scheduler::new(LIMIT);
+        let mut grants = Vec::new();
         for (group, size, dropped) in steps {
             let mut state = scheduler.0.lock();
             let demand = state.demand(GroupId(group), 1 << size);

@@ -100,7 +100,8 @@ async fn without_a_connection_a_load_fails_and_the_next_one_tries_again() {
 
 #[tokio::test]
 async fn a_removed_address_gets_no_more_loads() {
-    let ((old, _), (new, opened)) = (live_server().await, live_server().await);
+    let (old, _) = live_server().await;
+    let (new, opened) = live_server().await;
     let (connections, addresses) = connections_to(&[old]);
     let first = connections.pick().await.unwrap();
     *addresses.lock() = vec![new];

@@ -221,7 +221,8 @@ mod tests {
         let budget = MemoryBudget::new(64 << 20);
         let group = budget.group();
         let gibibyte = response("gzip", Full::<Bytes>::from(mebibyte.repeat(1024)));
-        let (mut reading, mut most) = (Box::pin(read_value(gibibyte, &group, MIB)), 0);
+        let mut reading = Box::pin(read_value(gibibyte, &group, MIB));
+        let mut most = 0;
         let result = loop {
             match (&mut reading).now_or_never() {
                 Some(result) => break result,

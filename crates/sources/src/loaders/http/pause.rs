@@ -29,7 +29,8 @@ pub(super) struct Pause(Mutex<Option<(StatusCode, Instant)>>);
 impl Pause {
     /// Begins a pause. Returns false if there already is one, which is then extended if necessary.
     pub(super) fn begin(&self, status: StatusCode, length: Duration) -> bool {
-        let (mut pause, now) = (self.0.lock(), Instant::now());
+        let mut pause = self.0.lock();
+        let now = Instant::now();
         let running = pause.map(|(_, end)| end).filter(|end| *end > now);
         *pause = Some((status, running.unwrap_or(now).max(now + length)));
         running.is_none()
@@ -71,7 +72,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_pause_ends_with_the_latest_time_that_was_asked_for() {
-        let (pause, second) = (Pause::default(), Duration::from_secs(1));
+        let pause = Pause::default();
+        let second = Duration::from_secs(1);
         assert_eq!(pause.remaining(), None);
         assert!(pause.begin(BUSY, 5 * second));
         tokio::time::advance(2 * second).await;

@@ -44,7 +44,8 @@ fn code_of_answer(status: StatusCode) -> i32 {
 
 /// Resolves a Location against the URL of its request, which callers do not know. Dot segments are left to them.
 pub(super) fn absolute(location: &str, url: &Uri) -> String {
-    let (scheme, path) = (url.scheme_str().unwrap_or_default(), url.path());
+    let scheme = url.scheme_str().unwrap_or_default();
+    let path = url.path();
     let origin = format!("{scheme}://{}", url.authority().map_or("", |authority| authority.as_str()));
     match location.char_indices().find(|(_, it)| ":/?#".contains(*it)) {
         Some((_, ':')) => location.to_owned(),

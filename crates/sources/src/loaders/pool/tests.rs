@@ -92,7 +92,8 @@ async fn load(loader: &HttpLoader) -> Result<SourceAnswer, Failure> {
 
 #[tokio::test]
 async fn a_load_tries_the_next_address_if_the_first_is_dead() {
-    let (live, dead) = (live_server("alive").await, listener().await.1);
+    let live = live_server("alive").await;
+    let dead = listener().await.1;
     let (resolver, _) = resolver(&[dead, live]);
     let loader = loader(resolver);
     for _ in 0..20 {
@@ -147,7 +148,8 @@ async fn a_load_is_repeated_if_the_idle_connection_was_closed() {
 
 #[tokio::test]
 async fn loads_follow_the_name_and_continue_while_it_does_not_resolve() {
-    let (old, new) = (live_server("old").await, live_server("new").await);
+    let old = live_server("old").await;
+    let new = live_server("new").await;
     let (resolver, known) = resolver(&[old]);
     let loader = loader(resolver);
     assert_eq!(load(&loader).await, Ok(Loaded::value("old").into()));

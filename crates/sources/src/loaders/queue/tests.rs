@@ -63,9 +63,11 @@ fn default_limits() -> LoaderSettings {
 
 fn guard(group: &str, limits: &LoaderSettings, seen: &Arc<Mutex<Seen>>) -> Arc<dyn Loader> {
     // Each load in flight holds a clone.
-    let (seen, in_flight) = (Arc::clone(seen), Arc::new(()));
+    let seen = Arc::clone(seen);
+    let in_flight = Arc::new(());
     let source = FnLoader::new("source", move |request: LoadRequest| {
-        let (mut seen, load) = (seen.lock(), Arc::clone(&in_flight));
+        let mut seen = seen.lock();
+        let load = Arc::clone(&in_flight);
         seen.loads += 1;
         seen.most_in_flight = seen.most_in_flight.max(Arc::strong_count(&load) - 1);
         let takes = Duration::from_millis(300 + seen.loads as u64 * 37 % 101);
@@ -86,12 +88,14 @@ impl Cluster {
         let version = Version::new(1, 1);
         let snapshot =
             Arc::new(Snapshot::new("u", version, version, names.clone(), members.clone()).unwrap());
-        let (by_name, seen) = (Arc::new(OnceLock::new()), Arc::default());
+        let by_name = Arc::new(OnceLock::new());
+        let seen = Arc::default();
         let node = |name: &String| {
             let peers = DirectPeers { me: name.clone(), nodes: Arc::clone(&by_name) };
             let groups = Arc::new(Groups::new(Arc::new(peers), Leases::new(Clock::runtime())));
             let group = |name| {
-                let (ttl, stale_if_error) = (Some(LONG * 10), LONG * 10);
+                let ttl = Some(LONG * 10);
+                let stale_if_error = LONG * 10;
                 let settings = Settings {
                     load_timeout: limits.timeout,
                     ttl,
@@ -126,7 +130,9 @@ impl Cluster {
 
     /// Starts a Get in the group `a`, which returns its result and its duration.
     fn get(&self, node: usize, key: &str, timeout: Duration) -> impl Future<Output = Got> + use<> {
-        let (group, key, called) = (self.group(node, "a"), key.to_owned(), Instant::now());
+        let group = self.group(node, "a");
+        let key = key.to_owned();
+        let called = Instant::now();
         let get = async move {
             let result = group.get(key.as_str(), Origin::Client, called + timeout).await;
             (result.map(|answer| answer.source), called.elapsed())

@@ -46,7 +46,8 @@ fn count_shed(results: &[Result<Loaded, LoadError>]) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn the_wait_for_memory_does_not_count_toward_the_timeout() {
-    let (guard, start) = (guard(64, in_half_a_second), Instant::now());
+    let guard = guard(64, in_half_a_second);
+    let start = Instant::now();
     assert!(flood(&guard, SECOND * 30).await.iter().all(Result::is_ok));
     assert_eq!((guard.circuit(), start.elapsed()), (Circuit::Closed, SECOND * 8));
 }
@@ -73,7 +74,8 @@ async fn a_source_that_gives_up_while_the_node_waits_has_not_failed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_source_that_stalls_and_holds_the_memory_still_opens_the_breaker() {
-    let (guard, start) = (guard(64, |_| std::future::pending()), Instant::now());
+    let guard = guard(64, |_| std::future::pending());
+    let start = Instant::now();
     let results = flood(&guard, SECOND * 30).await;
     assert!(results.iter().all(|result| matches!(result, Err(LoadError::Failed { .. }))));
     assert!(guard.circuit() != Circuit::Closed && start.elapsed() <= SECOND * 2);
@@ -81,7 +83,8 @@ async fn a_source_that_stalls_and_holds_the_memory_still_opens_the_breaker() {
 
 #[tokio::test(start_paused = true)]
 async fn each_key_of_a_batch_that_is_loaded_singly_has_its_own_timeout() {
-    let (guard, single) = (guard(1, in_half_a_second), request("k"));
+    let guard = guard(1, in_half_a_second);
+    let single = request("k");
     let _permit = guard.admit(&single).await.unwrap();
     let batch = LoadManyRequest { group: single.group, keys: vec![single.key; 8], deadline: single.deadline };
     assert!(guard.load_many(batch).await.unwrap().iter().all(Result::is_ok));

@@ -73,12 +73,13 @@ fn with_a_synchronous_standby_no_change_is_lost_and_the_entries_stay() {
         let (_programs, client) = postgres::install(VERSION)?;
         let (mut cluster, standby) = start("failover-synchronous", client, NODES)?;
         set_synchronous(&cluster.server, STANDBY)?;
-        let (least, writers) =
-            (settings::number("CHANGES").unwrap_or(CHANGES), Writers::begin(&cluster.server.client));
+        let least = settings::number("CHANGES").unwrap_or(CHANGES);
+        let writers = Writers::begin(&cluster.server.client);
         wait_for_copy(&cluster, &standby)?;
         writers.end(least / 2)?;
         cluster.wait_caught_up()?;
-        let (reader, flushes) = (cluster.reader()?, cluster.flushes()?);
+        let reader = cluster.reader()?;
+        let flushes = cluster.flushes()?;
         cluster.wait_equal()?;
 
         // Only the standby can report this commit: the reader is frozen, and no later change hides its loss.

@@ -18,8 +18,8 @@ fn time_of(node: &mut BufReader<TcpStream>, keys: &[String], batch_size: usize) 
     let started = Instant::now();
     for keys in keys.chunks(batch_size) {
         node.get_mut().write_all(format!("MGET {}\r\n", keys.join(" ")).as_bytes())?;
-        let (expected, mut reply) =
-            (format!("*{batch_size}\r\n{}", "$1\r\n7\r\n".repeat(batch_size)), String::new());
+        let expected = format!("*{batch_size}\r\n{}", "$1\r\n7\r\n".repeat(batch_size));
+        let mut reply = String::new();
         while reply.len() < expected.len() && expected.starts_with(&reply) && node.read_line(&mut reply)? > 0
         {
         }
@@ -40,7 +40,8 @@ fn a_batch_of_a_hundred_rows_is_faster_than_single_gets() {
             .run(&format!("insert into items select n, 7 from generate_series({ROWS}, {last}) n"))?;
         let node = TcpStream::connect(cluster.nodes.nodes[0].redis())?;
         node.set_read_timeout(Some(LIMIT))?;
-        let (mut node, mut unread) = (BufReader::new(node), (ROWS..last).map(|key| format!("items:{key}")));
+        let mut node = BufReader::new(node);
+        let mut unread = (ROWS..last).map(|key| format!("items:{key}"));
         let mut times = [Vec::new(), Vec::new()];
         for _ in 0..ROUNDS {
             for (times, batch_size) in times.iter_mut().zip([KEYS, 1]) {

@@ -49,7 +49,8 @@ fn cached_rows_are_served_while_the_database_is_down() {
         let readers = Readers::begin(&cluster.nodes.data());
 
         cluster.server.crash();
-        let (crashed, mut gets) = (Instant::now(), 0);
+        let crashed = Instant::now();
+        let mut gets = 0;
         while crashed.elapsed() < OUTAGE {
             gets += get_cached(&mut callers)?;
         }

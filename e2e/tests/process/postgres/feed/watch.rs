@@ -47,10 +47,13 @@ impl Readers {
     /// Starts the readers, spread over these nodes.
     pub(super) fn begin(nodes: &[SocketAddr]) -> Self {
         let floors = (0..ROWS).map(|_| AtomicU64::new(0)).collect();
-        let (stopped, gets, old) = (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
+        let stopped = AtomicBool::new(false);
+        let gets = AtomicU64::new(0);
+        let old = AtomicU64::new(0);
         let shared = Arc::new(ReadersState { stopped, gets, old, floors });
         let reader = |number: usize| {
-            let (shared, node) = (Arc::clone(&shared), nodes[number % nodes.len()]);
+            let shared = Arc::clone(&shared);
+            let node = nodes[number % nodes.len()];
             thread::spawn(move || shared.read(node, number))
         };
         let threads = (0..READERS).map(reader).collect();
@@ -59,7 +62,8 @@ impl Readers {
 
     /// From now on, no Get may return a row that was changed in this database before [`MAX_LAG`].
     pub(super) fn follow(&mut self, server: &Client) {
-        let (shared, client) = (Arc::clone(&self.shared), server.clone());
+        let shared = Arc::clone(&self.shared);
+        let client = server.clone();
         self.threads.push(thread::spawn(move || shared.follow(&client)));
     }
 
@@ -86,7 +90,8 @@ impl Drop for Readers {
 
 impl ReadersState {
     fn read(&self, node: SocketAddr, number: usize) {
-        let (mut caller, mut key) = (Caller::of(node), number);
+        let mut caller = Caller::of(node);
+        let mut key = number;
         while !self.stopped.load(Ordering::Relaxed) {
             key = (key * 31 + 17) % ROWS;
             let floor = self.floors[key].load(Ordering::Relaxed);
@@ -143,7 +148,8 @@ impl Writers {
     /// Starts them.
     pub(super) fn begin(server: &Client) -> Self {
         let running = Arc::new(());
-        let (client, is_running) = (server.clone(), Arc::downgrade(&running));
+        let client = server.clone();
+        let is_running = Arc::downgrade(&running);
         let thread = thread::spawn(move || {
             while is_running.strong_count() > 0 {
                 let mut bench = client.command("pgbench");

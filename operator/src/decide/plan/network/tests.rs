@@ -73,7 +73,8 @@ fn allows(policy: &NetworkPolicy, target: &CacheCluster, source: &Source, port: 
 
 #[test]
 fn only_nodes_of_the_cluster_and_the_operators_namespace_reach_the_cluster_port() {
-    let (ours, other) = (cluster("ours"), cluster("other"));
+    let ours = cluster("ours");
+    let other = cluster("other");
     let policy = policy(&ours, "groupcache-system").expect("a policy");
     let app = || BTreeMap::from([("app".to_owned(), "web".to_owned())]);
     let sources = [
@@ -96,7 +97,8 @@ fn only_nodes_of_the_cluster_and_the_operators_namespace_reach_the_cluster_port(
 
 #[test]
 fn the_policy_selects_exactly_the_pods_of_the_cluster() {
-    let (ours, other) = (cluster("ours"), cluster("other"));
+    let ours = cluster("ours");
+    let other = cluster("other");
     let policy = policy(&ours, "groupcache-system").expect("a policy");
     let defaults = crate::decide::plan::Defaults {
         node_image: "node:1".into(),

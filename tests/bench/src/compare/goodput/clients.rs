@@ -63,7 +63,8 @@ impl Clients {
 
     /// Starts `rate` Gets per second for this long, and waits until all have ended.
     pub(super) async fn offer(self: Arc<Self>, rate: u32, length: Duration) -> anyhow::Result<Counts> {
-        let (start, mut gets) = (Instant::now(), JoinSet::new());
+        let start = Instant::now();
+        let mut gets = JoinSet::new();
         for time in (0..).map(|n| Duration::from_secs(n) / rate).take_while(|time| *time < length) {
             sleep_until(start + time).await;
             let clients = Arc::clone(&self);
@@ -91,13 +92,15 @@ impl Clients {
             Some(connection) => connection,
             None => BufReader::new(self.connect().await?),
         };
-        let (SizedValue { group, bytes }, timeout) = (self.value, DEADLINE.as_millis());
+        let SizedValue { group, bytes } = self.value;
+        let timeout = DEADLINE.as_millis();
         let request = format!(
             "GET /v1/groups/{group}/keys/{bytes} HTTP/1.1\r\nhost: node\r\ngroupcache-timeout-ms: {timeout}\r\n\r\n"
         );
         connection.write_all(request.as_bytes()).await?;
         let (status, bytes) = read_head(&mut connection).await?;
-        let (mut piece, mut due) = (vec![0; bytes.min(PIECE_BYTES)], Instant::now());
+        let mut piece = vec![0; bytes.min(PIECE_BYTES)];
+        let mut due = Instant::now();
         for read in (0..bytes).step_by(PIECE_BYTES) {
             let piece = &mut piece[..PIECE_BYTES.min(bytes - read)];
             if let Some(rate) = self.read_rate.filter(|_| status == 200) {

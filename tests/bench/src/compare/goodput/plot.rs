@@ -19,7 +19,8 @@ const INTERVALS: u32 = 4;
 /// The plot, with its own background so that it is also legible on a dark page.
 pub(super) fn svg(points: &[Point], mib: u8, caption: &str) -> Result<String, fmt::Error> {
     let loads = points.iter().map(|point| f64::from(point.offered).ln());
-    let (first, last) = (loads.clone().fold(f64::MAX, f64::min), loads.fold(0.0, f64::max));
+    let first = loads.clone().fold(f64::MAX, f64::min);
+    let last = loads.fold(0.0, f64::max);
     let x = |point: &Point| {
         let part = (f64::from(point.offered).ln() - first) / (last - first).max(f64::EPSILON);
         LEFT + MARGIN + part * (RIGHT - LEFT - 2.0 * MARGIN)
@@ -56,7 +57,8 @@ pub(super) fn svg(points: &[Point], mib: u8, caption: &str) -> Result<String, fm
     for point @ Point { offered, goodput, flood, bystanders } in points {
         writeln!(svg, r##"<circle cx="{:.1}" cy="{:.1}" r="4" fill="#1565c0"/>"##, x(point), y(*goodput))?;
         text(&mut svg, (x(point), y(*goodput) - 10.0), "middle", &format!("{goodput:.0}"))?;
-        let (rejected, others) = (flood.percent(flood.rejected), bystanders.percent(bystanders.in_time));
+        let rejected = flood.percent(flood.rejected);
+        let others = bystanders.percent(bystanders.in_time);
         for (n, cell) in (0..).zip([offered.to_string(), format!("{rejected:.0}%"), format!("{others:.1}%")])
         {
             text(&mut svg, (x(point), row(n)), "middle", &cell)?;

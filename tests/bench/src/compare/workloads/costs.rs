@@ -63,7 +63,8 @@ pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::
             done(compare(bench, case, &nodes, redis)?);
         }
     }
-    let (node, redis) = (nodes::start(program, 1, folder)?, redis_cluster::standalone()?);
+    let node = nodes::start(program, 1, folder)?;
+    let redis = redis_cluster::standalone()?;
     done(compare(bench, ("Pipelined SET", Operation::PipelinedSet, ONE_COPY), &node, (REDIS, &redis))?);
     Ok(())
 }
@@ -111,7 +112,8 @@ impl<'a> Load<'a> {
             if operation == Operation::Delete {
                 setters.pass(length, &mut counts)?;
             }
-            let (calls_before, cpu_before) = (self.servers.peer_calls()?, self.servers.cpu_time()?);
+            let calls_before = self.servers.peer_calls()?;
+            let cpu_before = self.servers.cpu_time()?;
             let round = match operation {
                 Operation::Delete => clients.pass(PASS_TIMEOUT, &mut counts)?,
                 _ => clients.round(length)?,

@@ -21,7 +21,8 @@ const TONIC: &str = "tonic alone";
 /// The clients' names and commands. `libraries` is the directory with their dependencies.
 fn clients(bench: &Bench, libraries: &Path, address: SocketAddr) -> [(&'static str, Command); 3] {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let (mut java, mut python) = (Command::new("java"), Command::new("python3"));
+    let mut java = Command::new("java");
+    let mut python = Command::new("python3");
     java.arg("--class-path").arg(libraries.join("java/*"));
     java.arg(workspace.join("e2e/languages/java/Languages.java"));
     python.env("PYTHONPATH", libraries.join("python"));

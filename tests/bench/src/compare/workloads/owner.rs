@@ -64,7 +64,8 @@ fn start_go_pair(
 
 /// One process gets keys that another process owns.
 pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
-    let (addresses, count) = (free_ports(2)?, bench.settings.keys);
+    let addresses = free_ports(2)?;
+    let count = bench.settings.keys;
     let owner = start_members(count, 0, 1, &addresses)?;
     let mut pairs =
         vec![Pair { name: "this cache", requester: start_members(count, 1, 1, &addresses)?, _owner: owner }];
@@ -117,7 +118,8 @@ pub(super) fn clusters(bench: &Bench) -> anyhow::Result<Workload> {
         let target =
             |client: usize| (cluster.ready.data[client % count], Arc::clone(&requests[client % count]));
         let mut connections = Connections::connect(protocol, (0..CLIENTS).map(target))?;
-        let (mut gets, pairs) = (0, (count * count) as u64);
+        let mut gets = 0;
+        let pairs = (count * count) as u64;
         while gets < pairs * WARM_UP_GETS {
             gets += connections.round(bench.settings.length)?.operations;
         }

@@ -28,7 +28,8 @@ pub(super) fn measure(bench: &Bench) -> anyhow::Result<Workload> {
         let round = move |length| timed(length, |stop| call(&mut stream, &bench.order, misses, stop));
         anyhow::Ok(server_system(name, &node.program, round))
     };
-    let (hits, misses) = ("only hits", format!("1 % misses of {} ms", SLOW_LOAD.as_millis()));
+    let hits = "only hits";
+    let misses = format!("1 % misses of {} ms", SLOW_LOAD.as_millis());
     let mut systems = [system((&*misses, true))?, system((hits, false))?];
     let name = format!("Get over the Redis protocol, {CALLERS} callers on one connection");
     rounds::measure(&name, "requests/s", &mut systems, &[hits], bench.rounds())
@@ -44,7 +45,10 @@ fn call(stream: &mut TcpStream, order: &[u32], misses: bool, stop: &AtomicBool) 
         }
         false => Protocol::Redis.gets(&[index(number)]),
     };
-    let (mut sent, mut answered, mut arrived, mut buffer) = (0, 0, Vec::new(), vec![0; 64 << 10]);
+    let mut sent = 0;
+    let mut answered = 0;
+    let mut arrived = Vec::new();
+    let mut buffer = vec![0; 64 << 10];
     loop {
         if !stop.load(Ordering::Relaxed) {
             stream.write_all(&(sent..answered + CALLERS).flat_map(request).collect::<Vec<u8>>())?;

@@ -29,13 +29,16 @@ const OFF: &str = "without a collector";
 pub(super) fn measure(bench: &Bench) -> anyhow::Result<Workload> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))?;
-    let (collector, batches) = (listener.local_addr()?, Arc::new(AtomicUsize::new(0)));
+    let collector = listener.local_addr()?;
+    let batches = Arc::new(AtomicUsize::new(0));
     runtime.spawn(collect(listener, Arc::clone(&batches)));
 
-    let (protocol, number) = (Protocol::Http("/v1/groups/bench/keys/"), Cell::new(0_u64));
+    let protocol = Protocol::Http("/v1/groups/bench/keys/");
+    let number = Cell::new(0_u64);
     let requests = requests(&bench.order, 1, |indexes| {
         let id = number.replace(number.get() + 1) + 1;
-        let (plain, is_sampled) = (protocol.gets(indexes), u8::from(id.is_multiple_of(SAMPLE_EVERY)));
+        let plain = protocol.gets(indexes);
+        let is_sampled = u8::from(id.is_multiple_of(SAMPLE_EVERY));
         let header = format!("traceparent: 00-{id:032x}-{id:016x}-0{is_sampled}\r\n\r\n");
         [&plain[..plain.len() - 2], header.as_bytes()].concat()
     });
@@ -56,7 +59,8 @@ pub(super) fn measure(bench: &Bench) -> anyhow::Result<Workload> {
 /// Takes batches of spans, and counts them.
 async fn collect(listener: TcpListener, batches: Arc<AtomicUsize>) -> anyhow::Result<()> {
     loop {
-        let (stream, batches) = (listener.accept().await?.0, Arc::clone(&batches));
+        let stream = listener.accept().await?.0;
+        let batches = Arc::clone(&batches);
         let service = service_fn(move |request: Request<Incoming>| {
             batches.fetch_add(1, Ordering::Relaxed);
             async { request.into_body().collect().await.map(|_| Response::new(Empty::<Bytes>::new())) }

@@ -41,7 +41,8 @@ pub(super) fn start_node(keys: usize, flags: &[&str]) -> anyhow::Result<(Process
     let mut command = process::rust_driver()?;
     command.args(["nodes", &keys.to_string(), "0", "1"]).arg(free_ports(1)?[0].to_string());
     let node = Process::start(command.args(flags))?;
-    let (data, redis) = (node.ready.data[0], node.ready.redis[0]);
+    let data = node.ready.data[0];
+    let redis = node.ready.redis[0];
     Ok((node, data, redis))
 }
 
@@ -143,7 +144,8 @@ pub(super) fn gets(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Res
     let pipelined = format!("Get over the Redis protocol, pipeline of {PIPELINE}");
     for (name, keys) in [("Get over the Redis protocol", 1), (&pipelined, PIPELINE)] {
         let requests = |protocol: Protocol| requests(&bench.order, keys, |indexes| protocol.gets(indexes));
-        let (redis_gets, memcached_gets) = (requests(Protocol::Redis), requests(Protocol::Memcached));
+        let redis_gets = requests(Protocol::Redis);
+        let memcached_gets = requests(Protocol::Memcached);
         let node_port = (&node.program, redis_port);
         let mut systems =
             vec![protocol_system("this cache, Redis port", node_port, Protocol::Redis, &redis_gets)?];
@@ -177,7 +179,9 @@ fn over_http(
     let (tonic, tonic_address) = start_alone(Library::Tonic, bench.settings.keys)?;
     let (hyper, hyper_address) = start_alone(Library::Hyper, bench.settings.keys)?;
     let [grpc, tonic_grpc] = [data, tonic_address].map(|address| Callers::grpc(address, &bench.order));
-    let (grpc, tonic_grpc, client) = (grpc?, tonic_grpc?, Callers::rust_client(data, &bench.order)?);
+    let grpc = grpc?;
+    let tonic_grpc = tonic_grpc?;
+    let client = Callers::rust_client(data, &bench.order)?;
     let single_gets =
         |protocol: Protocol| (protocol, requests(&bench.order, 1, |indexes| protocol.gets(indexes)));
     let (protocol, requests) = single_gets(Protocol::Http("/v1/groups/bench/keys/"));

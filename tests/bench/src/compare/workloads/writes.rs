@@ -24,12 +24,14 @@ fn start_replicated_redis(bench: &Bench) -> anyhow::Result<Vec<Server>> {
     // Start the replicas' initial sync without delay.
     let mut all = vec![start_empty_redis(&["--repl-diskless-sync-delay", "0"])?];
     let primary = all[0].address;
-    let (host, port) = (primary.ip().to_string(), primary.port().to_string());
+    let host = primary.ip().to_string();
+    let port = primary.port().to_string();
     for number in 1..SERVERS {
         let file = format!("replica-{number}.rdb");
         all.push(start_empty_redis(&["--replicaof", &host, &port, "--dir", &folder, "--dbfilename", &file])?);
     }
-    let (mut stream, mut reply) = (TcpStream::connect(primary)?, [0; 4]);
+    let mut stream = TcpStream::connect(primary)?;
+    let mut reply = [0; 4];
     stream.write_all(command(&["WAIT", "2", "30000"]).as_bytes())?;
     stream.read_exact(&mut reply)?;
     ensure!(&reply == b":2\r\n", "the replicas of redis-server are not in sync");
@@ -58,7 +60,8 @@ pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::
             true,
         ));
     }
-    let (value, order) = ("v".repeat(keys::VALUE_BYTES), (0..).take(REQUESTS).collect::<Vec<u32>>());
+    let value = "v".repeat(keys::VALUE_BYTES);
+    let order = (0..).take(REQUESTS).collect::<Vec<u32>>();
     let commands: [(&str, &str, &[&str]); 3] =
         [("SET", "SET", &[&value]), ("INCR", "INCR", &[]), ("SET NX", "SET", &[&value, "NX", "PX", "10"])];
     for (number, (name, verb, arguments)) in commands.into_iter().enumerate() {

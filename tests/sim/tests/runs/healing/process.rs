@@ -81,7 +81,8 @@ impl Process {
         groups.configure(kinds.map(group).into());
         network.lock().insert(name.to_owned(), (boot, Arc::clone(&groups)));
         let heartbeats = tokio::spawn(heartbeats::renew_forever(Arc::clone(&groups))).abort_handle();
-        let (name, network) = (name.to_owned(), Arc::clone(network));
+        let name = name.to_owned();
+        let network = Arc::clone(network);
         Self {
             groups,
             exits_at: None,

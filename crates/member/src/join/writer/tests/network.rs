@@ -107,7 +107,8 @@ impl Network {
         let membership = Membership::new(me, 1 << 30, SnapshotMetrics::default(), Box::new(|_, _| ()));
         let membership = Arc::new(membership);
         let client = SimulatedClient { me: process.clone(), shared: Arc::clone(&self.shared) };
-        let (shared, address) = (Arc::clone(&self.shared), process.address);
+        let shared = Arc::clone(&self.shared);
+        let address = process.address;
         let draining = Arc::<AtomicBool>::default();
         let is_draining = Arc::clone(&draining);
         let local_status = Box::new(move || LocalStatus {
@@ -137,7 +138,8 @@ impl Network {
         let running = tokio::spawn(async move {
             tokio::join!(writer.run(), writer.update_readiness(in_ring));
         });
-        let (gossip, _writer) = (Some(gossip), AbortOnDropHandle::new(running));
+        let gossip = Some(gossip);
+        let _writer = AbortOnDropHandle::new(running);
         let node = Node { process, membership, gossip, readiness, draining, _writer };
         self.nodes.insert(port, node);
     }

@@ -87,7 +87,8 @@ async fn a_member_that_was_cut_off_is_ready_when_the_ring_can_lose_another_one()
 
 /// Restarts all processes but one. Returns whether that one keeps its entries in the first membership of the new ring.
 async fn keeps_entries(network: &mut Network, survivor: u16, meanwhile: impl AsyncFn(&mut Network)) -> bool {
-    let (former, others) = (network.ring(survivor).unwrap(), [1, 2 - survivor]);
+    let former = network.ring(survivor).unwrap();
+    let others = [1, 2 - survivor];
     others.into_iter().for_each(|port| network.kill(port));
     network.cut_off(&[]);
     others.into_iter().for_each(|port| network.start(port));

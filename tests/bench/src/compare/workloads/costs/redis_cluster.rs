@@ -21,7 +21,8 @@ pub(super) fn start(count: usize, primaries: usize, folder: &Path) -> anyhow::Re
     let mut clients: Vec<RedisClient> = Vec::new();
     for at in 0..count {
         let bus = free_ports(1)?[0];
-        let (host, bus_port) = (bus.ip().to_string(), bus.port().to_string());
+        let host = bus.ip().to_string();
+        let bus_port = bus.port().to_string();
         let own_folder = folder.join(format!("redis-{count}-{primaries}-{at}"));
         std::fs::create_dir(&own_folder)?;
         let own_folder = own_folder.display().to_string();

@@ -37,9 +37,11 @@ pub(in crate::compare::workloads) fn measure(bench: &Bench) -> anyhow::Result<Wo
         name: name.to_owned(),
         round: Box::new(move |_| {
             let mut client = RedisClient::connect(node.addresses[0])?;
-            let (cpu_before, started) = (node.cpu_time()?, Instant::now());
+            let cpu_before = node.cpu_time()?;
+            let started = Instant::now();
             let reply = client.ask(&["EVAL", script, "1", key]);
-            let (latency, cpu) = (started.elapsed(), node.cpu_time()? - cpu_before);
+            let latency = started.elapsed();
+            let cpu = node.cpu_time()? - cpu_before;
             ensure!(reply.as_ref().is_err_and(|error| error.to_string().ends_with(STOPPED)), "{reply:?}");
             Ok(Reading { value: latency.as_secs_f64() * 1e3, server: Some(cpu * 1e6), ..Reading::default() })
         }),

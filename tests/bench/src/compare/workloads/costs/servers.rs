@@ -42,7 +42,8 @@ impl Servers {
 
     /// The share of a core that the processes use without clients.
     pub(super) fn idle_share(&self, length: Duration) -> anyhow::Result<f64> {
-        let (before, started) = (self.cpu_time()?, Instant::now());
+        let before = self.cpu_time()?;
+        let started = Instant::now();
         std::thread::sleep(length);
         Ok((self.cpu_time()? - before) / started.elapsed().as_secs_f64())
     }
@@ -100,7 +101,8 @@ impl RedisClient {
 
 /// The whole response, which must have status 200.
 pub(super) fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
-    let (mut stream, mut response) = (connect(address)?, String::new());
+    let mut stream = connect(address)?;
+    let mut response = String::new();
     stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
     stream.read_to_string(&mut response)?;
     ensure!(response.split(' ').nth(1) == Some("200"), "GET {path} at {address}: {response}");
